@@ -10,7 +10,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { humanSize } from "../../base/shown-numbers.js";
 import { dieOf, interruption } from "../../base/signals.js";
-import { systemText } from "../../base/system-errors.js";
+import { isSystemError, systemText } from "../../base/system-errors.js";
 import { needsAnswers } from "../../explore/connection/endpoints.js";
 import { deadlineCause, errorText } from "../../explore/error-text.js";
 import { badArguments, ExitCode, Failure, quietFailure } from "../../explore/failure.js";
@@ -283,12 +283,15 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
   });
   let isLate = false;
   const end = (name: NodeJS.Signals): void => {
-    if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return;
-    process.kill(-child.pid, name);
+    try {
+      if (child.pid !== undefined) process.kill(-child.pid, name);
+    } catch (error) {
+      if (!isSystemError(error) || error.code !== "ESRCH") throw error; // all of them have ended
+    }
   };
   const stop = (): void => {
     end("SIGTERM");
-    kill = setTimeout(() => end("SIGKILL"), graceMs);
+    kill ??= setTimeout(() => end("SIGKILL"), graceMs);
   };
   let kill: NodeJS.Timeout | undefined;
   const timer = setTimeout(() => {
@@ -306,6 +309,7 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
   } finally {
     clearTimeout(timer);
     clearTimeout(kill);
+    if (kill !== undefined) end("SIGKILL"); // the shell may have gone before what it has started
     signal.removeEventListener("abort", stop);
   }
 }

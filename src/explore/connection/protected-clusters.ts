@@ -4,6 +4,7 @@
  */
 import { hexId } from "../../base/shown-numbers.js";
 import type { CallOptions, EtcdClient } from "../../client/index.js";
+import { ExitCode, Failure } from "../failure.js";
 import type { Context, Contexts } from "./contexts.js";
 import { areAnyProtected, changeOwn, protectedClustersFile, readOwn } from "./private-files.js";
 
@@ -23,8 +24,20 @@ interface ProtectedCluster extends Identity {
 
 type ProtectedClusters = Readonly<Record<string, ProtectedCluster>>;
 
+/** Throws Failure (2) for a file that makes no sense: to pass over it would protect nothing, and nobody would know. */
 function clustersIn(text: string | undefined): ProtectedClusters {
-  return text === undefined ? {} : ((JSON.parse(text) as { clusters?: ProtectedClusters }).clusters ?? {});
+  try {
+    const { clusters = {} } = JSON.parse(text ?? "{}") as { clusters?: ProtectedClusters };
+    if (Object.values(clusters).every(isCluster)) return clusters;
+  } catch {
+    // What is no JSON gets the same answer as JSON of another shape.
+  }
+  const way = "remove it, and type 'litectl context set NAME --protected' for each protected context";
+  throw new Failure(ExitCode.BadConnection, `${protectedClustersFile()} is damaged: ${way}`);
+}
+
+function isCluster({ endpoints, clientUrls = [] }: ProtectedCluster): boolean {
+  return [endpoints, clientUrls].every((list) => Array.isArray(list) && list.every((one) => typeof one === "string"));
 }
 
 /** Keeps the cluster of a protected context, and forgets that of another one. Throws Failure (2) if the file cannot be written. */
@@ -98,13 +111,16 @@ export async function protectorsOf(
 
 const loopback = "localhost";
 
-/** Host and port, as they are compared. */
+/** Host and port, as they are compared. No host, and the one that stands for any, lead to this machine, too. */
 function placeOf(endpoint: string): string {
-  const place = endpoint.toLowerCase().replace(/^(?:https?|unixs?):\/*/, "");
-  return place.replace(/^(?:localhost|127\.\d+\.\d+\.\d+|\[::1\])(?=:|$)/, loopback);
+  const place = endpoint
+    .toLowerCase()
+    .replace(/^(?:https?|unixs?):\/*/, "")
+    .replace(/\/+$/, "");
+  return place.replace(/^(?:localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\]|)(?=:|$)/, loopback);
 }
 
-const isLocal = (place: string): boolean => place.startsWith(loopback);
+const isLocal = (place: string): boolean => place === loopback || place.startsWith(`${loopback}:`);
 
 /** Where a cluster is said to be. What members advertise of their own machine means nothing on another one. */
 function placesOf({ endpoints, clientUrls = [] }: ProtectedCluster): readonly string[] {

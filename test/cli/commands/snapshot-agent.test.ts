@@ -103,6 +103,20 @@ describe("snapshot agent --once", () => {
     expect(await readdir(directory)).not.toHaveLength(0);
   });
 
+  it("ends what a command that hangs has started, also if that outlives its shell", async () => {
+    const noted = source.path("stubborn.pid");
+    const command = `sh -c 'trap "" TERM; echo $$ > ${noted}; exec sleep 60' > /dev/null 2>&1 & wait`;
+    await once(
+      source.path("stubborn"),
+      ...at(source.member.endpoint),
+      "--after-save",
+      command,
+      "--after-save-timeout=1s",
+    );
+    const state = `/proc/${Number(await readFile(noted, "utf8"))}/stat`;
+    await expect.poll(() => readFile(state, "utf8").catch(() => ") Z")).toContain(") Z");
+  });
+
   it("checks its arguments before anything else", async () => {
     const refusals = [
       [[], "snapshot agent expects one argument <directory>"],

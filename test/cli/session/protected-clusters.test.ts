@@ -64,6 +64,19 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     expect(await litectl("del", "a/x", ...there, "--confirm-context", "prod")).toMatchObject({ stdout: "1\n" });
   });
 
+  it.each([":PORT", "0.0.0.0:PORT", "http://localhost:PORT/"])("is known as %s", async (form) => {
+    const endpoint = form.replace("PORT", prod.endpoint.split(":")[1] ?? "");
+    expect(await litectl("del", "a/x", "--endpoints", endpoint)).toEqual(refused);
+  });
+
+  it.each(["{", "null", '{"clusters":{"prod":{}}}'])("is not changed while its file says %s", async (text) => {
+    await writeFile(join(directory, "litectl/protected-clusters.json"), text);
+    expect(await litectl("del", "a/x", "--endpoints", prod.endpoint)).toMatchObject({
+      exitCode: 2,
+      stderr: expect.stringContaining("protected-clusters.json is damaged: remove it"),
+    });
+  });
+
   it("is changed unasked by whoever names another context for it", async () => {
     await litectl("context", "add", "careless", "--endpoints", prod.endpoint);
     expect(await litectl("put", "a/x", "3", "--context", "careless")).toMatchObject({ exitCode: 0 });

@@ -13,8 +13,9 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
   static override summary = "Stores an etcd node backend snapshot to a given file";
   static override usage = "snapshot save <filename>";
   static override description =
-    "Saves the data of one member: of a context, the first one that answers, or the one that --member names. The file appears when it is whole, and only its owner can read it. What is no regular file,\n" +
-    "such as a pipe, is written into; - is stdout, and remarks go to stderr then.";
+    "Saves the data of one member: of a context, the first one that answers, or the one that --member names. The file\n" +
+    "appears when it is whole, and only its owner can read it. What is no regular file, such as a pipe, is written into;\n" +
+    "- is stdout, and remarks go to stderr then.";
   static override examples = [
     "litectl snapshot save backup.db",
     "litectl snapshot save - | ssh backup.example.com 'cat > backup.db'",
