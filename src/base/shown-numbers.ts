@@ -1,4 +1,4 @@
-/** Ids and sizes as etcd's tools and logs write them. */
+/** Ids, sizes, counts and times as etcd's tools and logs write them. */
 
 /** A member or cluster id: hex without padding. */
 export function hexId(id: bigint): string {
@@ -26,4 +26,14 @@ function halfToEven(value: number): string {
   const floor = Math.floor(value);
   const isHalf = value - floor === 0.5;
   return String(isHalf ? floor + (floor % 2) : Math.round(value));
+}
+
+/** A number of things in words: "1 key", "2 keys". */
+export function counted(count: number, thing: string): string {
+  return `${count} ${thing}${count === 1 ? "" : "s"}`;
+}
+
+/** RFC 3339, to the second. */
+export function utcText(time: Date): string {
+  return time.toISOString().replace(/\.\d+Z$/, "Z");
 }

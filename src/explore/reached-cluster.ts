@@ -12,8 +12,13 @@ export interface ReachedCluster {
   readonly user: string;
   /** The time that a short question may take, running from now. */
   deadline(): CallOptions & { readonly timeoutMs: number };
+  /** The same for each of the many calls of long work, which an election must not end. */
+  longDeadline(): CallOptions;
   /** Aims a call at one endpoint, in the user's spelling. */
   at(endpoint: string, options: CallOptions): CallOptions;
   /** Where the HTTP pages of an endpoint are, and with which certificates. */
   web(endpoint: string): Web;
 }
+
+/** What it takes to read and write its keys. */
+export type ClusterCalls = Pick<ReachedCluster, "client" | "deadline" | "longDeadline">;

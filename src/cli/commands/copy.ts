@@ -1,9 +1,9 @@
 /** `copy`: gives keys a second name. `move` takes the same arguments. etcdctl has no such command. */
 import { bytesOf, goQuote } from "../../base/go.js";
 import { badArguments } from "../../explore/failure.js";
+import type { Relocation } from "../../explore/transfer/relocation.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, type FlagValues } from "../command-line/flags.js";
-import type { Relocation } from "../transfer/copy-and-move.js";
 import { destContextFlag, openDestination, openToChange } from "../transfer/key-move.js";
 
 export const relocationFlags = {

@@ -2,11 +2,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go.js";
+import { counted } from "../../base/shown-numbers.js";
 import { badArguments } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { boolean, type FlagTable, type FlagValues } from "../command-line/flags.js";
-import { counted } from "../output/results.js";
 import type { Session } from "../session/session.js";
 import { writeError, writeOut } from "../terminal/streams.js";
 import { checkRangeFlags, checkSingleKey } from "./get.js";

@@ -1,9 +1,10 @@
 /** `diff`: whether two clusters hold the same keys. etcdctl has no such command. */
+
+import { counted } from "../../base/shown-numbers.js";
 import { badArguments, ExitCode, quietFailure } from "../../explore/failure.js";
 import type { Comparison, ComparisonState } from "../../explore/keys/comparison.js";
 import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, integer, text } from "../command-line/flags.js";
-import { counted } from "../output/results.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import {

@@ -1,5 +1,6 @@
 /** `doctor`: one look at all that goes wrong with clusters in practice. */
 import { bytesOf } from "../../base/go.js";
+import { counted } from "../../base/shown-numbers.js";
 import { badArguments, quietFailure } from "../../explore/failure.js";
 import type { Diagnosis, Named } from "../../explore/health/diagnosis.js";
 import type { Unseen } from "../../explore/health/facts.js";
@@ -7,7 +8,7 @@ import { listed } from "../../explore/health/judging.js";
 import type { ReportData } from "../../explore/values/report-json.js";
 import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
 import { columnsOf, filled } from "../output/help.js";
-import { counted, type ResultOf } from "../output/results.js";
+import { type ResultOf } from "../output/results.js";
 import { painted } from "../terminal/colours.js";
 import { harmless } from "../terminal/control-characters.js";
 import { ProgressLine } from "../terminal/progress-line.js";

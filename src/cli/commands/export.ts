@@ -1,14 +1,14 @@
 /** `export`: keys at one revision as lines of JSON, for `import` into another cluster. etcdctl has no such command. */
 import { isStandardOutput } from "../../base/file-names.js";
 import { bytesOf } from "../../base/go.js";
+import { counted } from "../../base/shown-numbers.js";
 import { badArguments } from "../../explore/failure.js";
+import type { ExportState } from "../../explore/transfer/export.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
-import { counted } from "../output/results.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { writeOut } from "../terminal/streams.js";
-import type { ExportState } from "../transfer/export.js";
 
 const flags = {
   at: atFlag,
@@ -57,7 +57,7 @@ async function run(
   { auth, prefix, rev, times }: FlagValues<typeof flags>,
   { sink, onSignal }: { sink: (lines: string) => Promise<void>; onSignal: "dies" | "ends-itself" },
 ): Promise<ExportState> {
-  const { Export } = await import("../transfer/export.js");
+  const { Export } = await import("../../explore/transfer/export.js");
   const { readerBelow } = await import("../session/readable-keys.js");
   const reader = await readerBelow(session, bytesOf(prefix));
   const lines = new Export(

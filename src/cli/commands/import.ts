@@ -1,8 +1,8 @@
 /** `import`: writes the keys of an `export` to a cluster. etcdctl has no such command. */
 import { badArguments, badFeature } from "../../explore/failure.js";
+import type { ImportPlan } from "../../explore/transfer/import.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
-import type { ImportPlan } from "../transfer/import.js";
 import { keyMoveOf, moveFlags } from "../transfer/key-move.js";
 
 const flags = {

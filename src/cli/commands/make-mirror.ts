@@ -2,6 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { humanSize } from "../../base/shown-numbers.js";
 import { badArguments } from "../../explore/failure.js";
+import { type KeyMove } from "../../explore/transfer/moved-keys.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
@@ -9,7 +10,6 @@ import { writeOut } from "../terminal/streams.js";
 import {
   destinationAddress,
   destinationFlags,
-  type KeyMove,
   keyMoveOf,
   moveFlags,
   openDestination,

@@ -1,14 +1,13 @@
 /** `tree`: what is in the store, level by level, with the number of keys. etcdctl has no such command. */
 import { bytesOf } from "../../base/go.js";
 import { intervalBelow, type KeyText, keyBytes, keyText } from "../../base/keys.js";
-import { humanSize } from "../../base/shown-numbers.js";
+import { counted, humanSize } from "../../base/shown-numbers.js";
 import { badArguments, badFeature } from "../../explore/failure.js";
 import { intervalRange, type KeyReader } from "../../explore/keys/ranges.js";
 import type { Branch, Order, Rest, Tree, TreePlan } from "../../explore/keys/tree.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import type { Pen, Told } from "../output/person-or-pipe.js";
-import { counted } from "../output/results.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 

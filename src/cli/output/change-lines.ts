@@ -1,7 +1,7 @@
 /** Changes of keys as a person reads them: a line that says when and what, and behind it the value, or what is another in it. */
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { intervalOf } from "../../base/keys.js";
-import { leaseId } from "../../base/shown-numbers.js";
+import { leaseId, utcText } from "../../base/shown-numbers.js";
 import { type CallOptions, type EtcdClient, isEtcdError, type Moment } from "../../client/index.js";
 import type { ChangeKind, Past } from "../../explore/keys/history.js";
 import { intervalRange } from "../../explore/keys/ranges.js";
@@ -10,7 +10,7 @@ import { changeSummary } from "../../explore/values/summary.js";
 import { writeStyled } from "../terminal/streams.js";
 import type { PairView } from "./decode-flag.js";
 import { type Pen, penOf, type Readers, type Told } from "./person-or-pipe.js";
-import { shortTimeText, timeText, utcText } from "./times.js";
+import { shortTimeText, timeText } from "./times.js";
 
 interface KeyChange {
   readonly kind: ChangeKind;

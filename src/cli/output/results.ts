@@ -136,8 +136,3 @@ export interface RangePart {
 export function edges({ place = "whole" }: Partial<Pick<RangePart, "place">>): { begins: boolean; ends: boolean } {
   return { begins: place === "whole" || place === "first", ends: place === "whole" || place === "last" };
 }
-
-/** A number of things in words: "1 key", "2 keys". */
-export function counted(count: number, thing: string): string {
-  return `${count} ${thing}${count === 1 ? "" : "s"}`;
-}

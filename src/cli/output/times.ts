@@ -15,8 +15,3 @@ export function shortTimeText(time: Date, now = new Date()): string {
 function clockText(time: Date): string {
   return time.toTimeString().slice(0, 8);
 }
-
-/** RFC 3339, to the second. */
-export function utcText(time: Date): string {
-  return time.toISOString().replace(/\.\d+Z$/, "Z");
-}

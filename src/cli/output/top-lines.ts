@@ -1,13 +1,13 @@
 /** A measurement as lines for people and pipes, as JSON, and as a table. */
 
-import { humanSize } from "../../base/shown-numbers.js";
+import { counted, humanSize } from "../../base/shown-numbers.js";
 import type { WrittenPart } from "../../explore/keys/write-counter.js";
 import type { Measurement, MemberLoad } from "../../explore/members/load.js";
 import { memberName } from "../../explore/members/member-name.js";
 import type { ReportData } from "../../explore/values/report-json.js";
 import { harmlessLine } from "../terminal/control-characters.js";
 import { cellWidth } from "../terminal/width.js";
-import { counted, type ResultOf } from "./results.js";
+import { type ResultOf } from "./results.js";
 
 const memberColumns = ["MEMBER", "ROLE", "CALLS/S", "READ", "FSYNC", "SIZE", "IN USE", "QUOTA"];
 

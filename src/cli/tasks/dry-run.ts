@@ -10,10 +10,9 @@ import type {
 import { status } from "../../../proto/status.js";
 import { byteText } from "../../base/go.js";
 import { contains, intervalOf, keyText } from "../../base/keys.js";
-import { leaseId } from "../../base/shown-numbers.js";
+import { counted, leaseId } from "../../base/shown-numbers.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 import type { ReportData } from "../../explore/values/report-json.js";
-import { counted } from "../output/results.js";
 import { withoutLimit } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 

@@ -1,5 +1,6 @@
 /** Shows changes of keys as differences, and what became of them. */
 import { bytesOf, byteText } from "../../base/go.js";
+import { counted } from "../../base/shown-numbers.js";
 import { ExitCode, quietFailure } from "../../explore/failure.js";
 import { isSameValue, type KeyChange, type State } from "../../explore/keys/key-change.js";
 import { scanRange } from "../../explore/keys/ranges.js";
@@ -8,7 +9,6 @@ import { differenceLines, differencePaints } from "../../explore/values/differen
 import { editedForm } from "../../explore/values/one-line-json.js";
 import { textOf } from "../../explore/values/report-json.js";
 import { type Pen, tell } from "../output/person-or-pipe.js";
-import { counted } from "../output/results.js";
 import type { Session } from "../session/session.js";
 import { painted } from "../terminal/colours.js";
 import { harmless } from "../terminal/control-characters.js";

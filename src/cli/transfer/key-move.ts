@@ -4,6 +4,7 @@ import { areAnyProtected } from "../../explore/connection/private-files.js";
 import { badArguments } from "../../explore/failure.js";
 import type { Comparison } from "../../explore/keys/comparison.js";
 import type { KeyReader } from "../../explore/keys/ranges.js";
+import { type KeyMove, movedKey } from "../../explore/transfer/moved-keys.js";
 import { boolean, type FlagValue, type FlagValues, type GlobalValues, text } from "../command-line/flags.js";
 import type { Session, SessionFacts } from "../session/session.js";
 import { askPassword } from "../terminal/passwords.js";
@@ -13,14 +14,6 @@ export const moveFlags = {
   "no-dest-prefix": boolean("strip the prefix at the destination"),
 } as const;
 
-/** Which keys travel, and under which prefix they arrive. */
-export interface KeyMove {
-  /** Empty for all keys. */
-  readonly prefix: Uint8Array;
-  /** What takes the place of the prefix; empty strips it. */
-  readonly destPrefix: Uint8Array;
-}
-
 /** Throws Failure (128) if the flags contradict each other. */
 export function keyMoveOf(values: FlagValues<typeof moveFlags> & { readonly prefix: string }): KeyMove {
   const { prefix, "dest-prefix": named, "no-dest-prefix": isStripped } = values;
@@ -28,12 +21,6 @@ export function keyMoveOf(values: FlagValues<typeof moveFlags> & { readonly pref
     throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
   return { prefix: bytesOf(prefix), destPrefix: bytesOf(named === "" && !isStripped ? prefix : named) };
-}
-
-/** The key at the destination; undefined if it does not travel. */
-export function movedKey({ prefix, destPrefix }: KeyMove, key: Uint8Array): Uint8Array | undefined {
-  if (Buffer.compare(key.subarray(0, prefix.length), prefix) !== 0) return undefined;
-  return Buffer.compare(prefix, destPrefix) === 0 ? key : Buffer.concat([destPrefix, key.subarray(prefix.length)]);
 }
 
 interface ComparisonPlan extends KeyMove {

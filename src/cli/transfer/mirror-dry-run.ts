@@ -2,14 +2,15 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "../../../proto/status.js";
 import { keyText } from "../../base/keys.js";
+import { counted } from "../../base/shown-numbers.js";
 import type { CallOptions, Watch } from "../../client/index.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 import type { Comparison } from "../../explore/keys/comparison.js";
 import { scanRange } from "../../explore/keys/ranges.js";
-import { counted } from "../output/results.js";
+import { movedKey } from "../../explore/transfer/moved-keys.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
-import { comparisonOf, movedKey } from "./key-move.js";
+import { comparisonOf } from "./key-move.js";
 import type { MirrorPlan } from "./mirror.js";
 
 /** Prints how many keys would be written, replaced and deleted. Rejects with what the mirror would fail with at once. */

@@ -5,10 +5,10 @@ import { byteText } from "../../base/go.js";
 import { bytes, type EtcdClient, type RawClient } from "../../client/index.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 import { scanRange } from "../../explore/keys/ranges.js";
+import { inParts } from "../../explore/transfer/guarded-batches.js";
+import type { KeyMove } from "../../explore/transfer/moved-keys.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { withoutLimit } from "../session/each-endpoint.js";
-import { inParts } from "./guarded-batches.js";
-import type { KeyMove } from "./key-move.js";
 
 export interface MirrorPlan extends KeyMove {
   /** The first revision to copy, without the keys that were there before; undefined copies those, too. */

@@ -1,8 +1,9 @@
 /** Keys that move while others write them: nothing is lost, and nothing is overwritten. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import type { Session } from "../../../src/cli/session/session.js";
-import { type Relocation, relocate } from "../../../src/cli/transfer/copy-and-move.js";
+import { relocate } from "../../../src/cli/transfer/copy-and-move.js";
 import { bytes, type EtcdClient } from "../../../src/client/index.js";
+import { type Relocation } from "../../../src/explore/transfer/relocation.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 
 let server: TestServer;
@@ -35,8 +36,7 @@ async function move(meanwhile: () => Promise<unknown>, existing: Relocation["exi
   const as = (): object => ({ txn, scan: store.scan.bind(store) });
   const printed: unknown[] = [];
   const session = {
-    client: { as, count: client.count.bind(client) },
-    raw: client.raw,
+    client: { as, count: client.count.bind(client), raw: client.raw },
     longDeadline: () => ({}),
     print: async ({ data }: { data: unknown }) => void printed.push(data),
   };

@@ -2,7 +2,8 @@
 import { gzipSync } from "node:zlib";
 import { describe, expect, it } from "vitest";
 import { decodingOf } from "../../../src/cli/output/decode-flag.js";
-import { type Decoding, indentedJson, shownValue } from "../../../src/explore/values/decoded.js";
+import { type Decoding, shownValue } from "../../../src/explore/values/decoded.js";
+import { indentedJson } from "../../../src/explore/values/one-line-json.js";
 import { configMap, field, small, zipped } from "./stored.js";
 
 function shown(value: string | Uint8Array, decoding?: Decoding, isReadable = false): string {

@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { InputError } from "../../../src/base/go.js";
+import { ExitCode, Failure } from "../../../src/explore/failure.js";
 import {
   type ContentRecord,
   contentOf,
@@ -11,8 +12,7 @@ import {
   type Numbered,
   type ReadOptions,
   recordOf,
-} from "../../../src/cli/transfer/export-file.js";
-import { ExitCode, Failure } from "../../../src/explore/failure.js";
+} from "../../../src/explore/transfer/export-file.js";
 import { agree, cut, lengthened, type Reading } from "../pieces.js";
 import { must, mustBePrintable, type Target, takenOrTold } from "../target.js";
 

@@ -1,8 +1,8 @@
 /** Batches stay within the limits of the server, and never overwrite what another client has written meanwhile. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import type { Session } from "../../../src/cli/session/session.js";
-import { BatchWriter, type Entry, type Existing } from "../../../src/cli/transfer/guarded-batches.js";
 import type { EtcdClient } from "../../../src/client/index.js";
+import type { ClusterCalls } from "../../../src/explore/reached-cluster.js";
+import { BatchWriter, type Entry, type Existing } from "../../../src/explore/transfer/guarded-batches.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 
 const limits = { maxTxnOps: 4, maxRequestBytes: 10_000 };
@@ -26,7 +26,10 @@ function writer(existing: Existing, before?: () => Promise<unknown>): BatchWrite
     return client.raw.kv.txn(request, options);
   };
   const raw = { ...client.raw, kv: { ...client.raw.kv, txn } };
-  return new BatchWriter({ raw, longDeadline: () => ({ timeoutMs: 10_000 }) } as unknown as Session, existing);
+  return new BatchWriter(
+    { client: { raw }, longDeadline: () => ({ timeoutMs: 10_000 }) } as unknown as ClusterCalls,
+    existing,
+  );
 }
 
 const entry = (key: string, value = "new"): Entry => ({ key: Buffer.from(key), value: Buffer.from(value), lease: 0n });

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import type { Permission_Type } from "../../../proto/gen/etcd/auth.js";
 import { isEtcdError } from "../../client/index.js";
-import type { Session } from "../session/session.js";
+import type { ClusterCalls } from "../reached-cluster.js";
 import {
   type PermissionRecord,
   permissionKinds,
@@ -19,19 +19,19 @@ const passwordBytes = 32;
 
 /** Creates roles and users, or makes those of the same name equal. No server tells passwords, so a new user gets a random one. */
 export class AuthMoves {
-  private readonly session: Session;
+  private readonly cluster: ClusterCalls;
   private readonly existing: Existing;
   private readonly mode: "look" | "write";
 
-  constructor(session: Session, { existing, mode }: { existing: Existing; mode: "look" | "write" }) {
-    this.session = session;
+  constructor(cluster: ClusterCalls, { existing, mode }: { existing: Existing; mode: "look" | "write" }) {
+    this.cluster = cluster;
     this.existing = existing;
     this.mode = mode;
   }
 
   async role({ name, permissions }: RoleRecord): Promise<WriteOutcome> {
-    const { auth } = this.session.raw;
-    const there = await found(auth.roleGet({ role: name }, this.session.longDeadline()), "RoleNotFound");
+    const { auth } = this.cluster.client.raw;
+    const there = await found(auth.roleGet({ role: name }, this.cluster.longDeadline()), "RoleNotFound");
     const wanted = name === rootRole ? [] : permissions;
     const granted = name === rootRole ? [] : (there?.perm ?? []).map(permissionRecord);
     const outcome = this.outcomeOf(
@@ -39,33 +39,33 @@ export class AuthMoves {
       sameSet(wanted.map(permissionText), granted.map(permissionText)),
     );
     if (this.mode === "look") return outcome;
-    if (outcome === "written") await auth.roleAdd({ name }, this.session.longDeadline());
+    if (outcome === "written") await auth.roleAdd({ name }, this.cluster.longDeadline());
     if (outcome !== "written" && outcome !== "replaced") return outcome;
     for (const { key, rangeEnd } of missingFrom(wanted, granted, permissionText)) {
-      await auth.roleRevokePermission({ role: name, key, rangeEnd }, this.session.longDeadline());
+      await auth.roleRevokePermission({ role: name, key, rangeEnd }, this.cluster.longDeadline());
     }
     for (const { permission, key, rangeEnd } of missingFrom(granted, wanted, permissionText)) {
       const perm = { permType: permissionKinds.indexOf(permission) as Permission_Type, key, rangeEnd };
-      await auth.roleGrantPermission({ name, perm }, this.session.longDeadline());
+      await auth.roleGrantPermission({ name, perm }, this.cluster.longDeadline());
     }
     return outcome;
   }
 
   /** A user keeps the password that it has at the destination. */
   async user({ name, roles }: UserRecord): Promise<WriteOutcome> {
-    const { auth } = this.session.raw;
-    const there = await found(auth.userGet({ name }, this.session.longDeadline()), "UserNotFound");
+    const { auth } = this.cluster.client.raw;
+    const there = await found(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
     const granted = there?.roles ?? [];
     const outcome = this.outcomeOf(there !== undefined, sameSet(roles, granted));
     if (this.mode === "look") return outcome;
     const password = randomBytes(passwordBytes).toString("base64url");
-    if (outcome === "written") await auth.userAdd({ name, password }, this.session.longDeadline());
+    if (outcome === "written") await auth.userAdd({ name, password }, this.cluster.longDeadline());
     if (outcome !== "written" && outcome !== "replaced") return outcome;
     for (const role of missingFrom(roles, granted, String)) {
-      await auth.userRevokeRole({ name, role }, this.session.longDeadline());
+      await auth.userRevokeRole({ name, role }, this.cluster.longDeadline());
     }
     for (const role of missingFrom(granted, roles, String)) {
-      await auth.userGrantRole({ user: name, role }, this.session.longDeadline());
+      await auth.userGrantRole({ user: name, role }, this.cluster.longDeadline());
     }
     return outcome;
   }

@@ -1,8 +1,8 @@
 /** Exports and handwritten lines as editors save them: which changes are harmless, and how cut and edited files are found out. */
 import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
-import type { ContentRecord } from "../../../src/cli/transfer/export-file.js";
-import { contentOf, type Findings, type ReadOptions } from "../../../src/cli/transfer/export-file.js";
+import type { ContentRecord } from "../../../src/explore/transfer/export-file.js";
+import { contentOf, type Findings, type ReadOptions } from "../../../src/explore/transfer/export-file.js";
 
 /** Written by the first release with this format, and never to be written anew: such files must stay readable. */
 const released = readFileSync(new URL("released-export.jsonl", import.meta.url), "utf8");

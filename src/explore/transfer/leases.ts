@@ -1,7 +1,7 @@
 /** Brings leases to a cluster, under the ids that they had. */
 import { createHash } from "node:crypto";
 import { isEtcdError, type Lease } from "../../client/index.js";
-import type { Session } from "../session/session.js";
+import type { ClusterCalls } from "../reached-cluster.js";
 import type { LeaseRecord } from "./export-file.js";
 
 /**
@@ -32,13 +32,13 @@ interface LeaseMoveOptions {
  * time has it, which an earlier import has left.
  */
 export class LeaseMoves implements Disposable {
-  private readonly session: Session;
+  private readonly cluster: ClusterCalls;
   private readonly options: LeaseMoveOptions;
   private readonly moves = new Map<bigint, LeaseMove>();
   private readonly held: Lease[] = [];
 
-  constructor(session: Session, options: LeaseMoveOptions) {
-    this.session = session;
+  constructor(cluster: ClusterCalls, options: LeaseMoveOptions) {
+    this.cluster = cluster;
     this.options = options;
   }
 
@@ -86,7 +86,7 @@ export class LeaseMoves implements Disposable {
     for (let attempt = 0; ; attempt++) {
       const id = attempt === 0 ? source : otherId(source, attempt);
       if (this.options.mode === "write" && (await this.grant(id, ttl))) return id;
-      const there = await this.session.client.leases.timeToLive(id, this.session.longDeadline());
+      const there = await this.cluster.client.leases.timeToLive(id, this.cluster.longDeadline());
       if (this.options.mode === "look" && there === undefined) return id;
       if (there?.grantedTtl === ttl) {
         if (this.options.mode === "write") await this.hold(id, ttl);
@@ -97,11 +97,11 @@ export class LeaseMoves implements Disposable {
 
   /** False if another lease has the id. */
   private async grant(id: bigint, ttl: number): Promise<boolean> {
-    const { client, raw } = this.session;
-    const options = this.session.longDeadline();
+    const { client } = this.cluster;
+    const options = this.cluster.longDeadline();
     try {
       if (ttl <= renewedSecondsMax) this.held.push(await client.leases.grant(ttl, { ...options, id }));
-      else await raw.lease.leaseGrant({ ID: id, TTL: BigInt(ttl) }, options);
+      else await client.raw.lease.leaseGrant({ ID: id, TTL: BigInt(ttl) }, options);
       return true;
     } catch (error) {
       if (isEtcdError(error, "LeaseExist")) return false;
@@ -111,7 +111,7 @@ export class LeaseMoves implements Disposable {
 
   private async hold(id: bigint, ttl: number): Promise<void> {
     if (ttl <= renewedSecondsMax)
-      this.held.push(await this.session.client.leases.attach(id, this.session.longDeadline()));
+      this.held.push(await this.cluster.client.leases.attach(id, this.cluster.longDeadline()));
   }
 }
 

@@ -8,7 +8,7 @@ import {
   lineOf,
   type ReadOptions,
   recordOf,
-} from "../../../src/cli/transfer/export-file.js";
+} from "../../../src/explore/transfer/export-file.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 const key: KeyRecord = {

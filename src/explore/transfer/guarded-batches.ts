@@ -2,9 +2,9 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { isTooMuch } from "../../explore/keys/revert.js";
-import type { Session } from "../session/session.js";
+import { ExitCode, Failure } from "../failure.js";
+import { isTooMuch } from "../keys/revert.js";
+import type { ClusterCalls } from "../reached-cluster.js";
 
 /** A key as it is to be at the destination. */
 export interface Entry {
@@ -35,11 +35,11 @@ const roundsMax = 100;
  * lost, and a batch that is sent again changes nothing.
  */
 export class BatchWriter {
-  private readonly session: Session;
+  private readonly cluster: ClusterCalls;
   private readonly existing: Existing;
 
-  constructor(session: Session, existing: Existing) {
-    this.session = session;
+  constructor(cluster: ClusterCalls, existing: Existing) {
+    this.cluster = cluster;
     this.existing = existing;
   }
 
@@ -81,8 +81,8 @@ export class BatchWriter {
         failure: entries.map(get),
       };
       // When an answer is lost, the client finds out from the first key's history whether the write took place.
-      const options = { ...this.session.longDeadline(), retry: "idempotent" } as const;
-      const response = await this.session.raw.kv.txn(request, options);
+      const options = { ...this.cluster.longDeadline(), retry: "idempotent" } as const;
+      const response = await this.cluster.client.raw.kv.txn(request, options);
       if (response.succeeded) return outcomes;
       seen = keysIn(response);
     }
@@ -99,12 +99,13 @@ export class BatchWriter {
   private async writeAlone(entry: Entry): Promise<WriteOutcome> {
     const [seen] = await this.read([entry]);
     const outcome = outcomeOf(entry, seen, this.existing);
-    if (isWrite(outcome)) await this.session.raw.kv.put(entry, { ...this.session.longDeadline(), retry: "idempotent" });
+    if (isWrite(outcome))
+      await this.cluster.client.raw.kv.put(entry, { ...this.cluster.longDeadline(), retry: "idempotent" });
     return outcome;
   }
 
   private async read(entries: readonly Entry[]): Promise<readonly (KeyValue | undefined)[]> {
-    return keysIn(await this.session.raw.kv.txn({ success: entries.map(get) }, this.session.longDeadline()));
+    return keysIn(await this.cluster.client.raw.kv.txn({ success: entries.map(get) }, this.cluster.longDeadline()));
   }
 }
 

@@ -7,11 +7,10 @@ import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import { goQuote, InputError, parseInteger } from "../../base/go.js";
-import { leaseId } from "../../base/shown-numbers.js";
+import { counted, leaseId } from "../../base/shown-numbers.js";
 import { utf8Chunks } from "../../base/text.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { bytesMember } from "../../explore/values/report-json.js";
-import { counted } from "../output/results.js";
+import { ExitCode, Failure } from "../failure.js";
+import { bytesMember } from "../values/report-json.js";
 import { type Item, ItemReader, isDocument, keyOf } from "./json-documents.js";
 
 /**

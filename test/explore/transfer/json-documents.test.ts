@@ -1,7 +1,7 @@
 /** Keys in what etcdctl and the gateway print, read as an import reads them. */
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
-import { contentOf } from "../../../src/cli/transfer/export-file.js";
+import { contentOf } from "../../../src/explore/transfer/export-file.js";
 
 interface Pair {
   readonly key: string;

@@ -1,0 +1,197 @@
+/** Writes the records of an export into a cluster, or finds out what would become of them. */
+import { goQuote } from "../../base/go.js";
+import { ExitCode, Failure } from "../failure.js";
+import type { ClusterCalls } from "../reached-cluster.js";
+import { type ContentRecord, type KeyRecord, type Numbered, notAnExport } from "./export-file.js";
+import { BatchWriter, type Entry, type Existing, type WriteOutcome } from "./guarded-batches.js";
+import { LeaseMoves, type LeaseTime } from "./leases.js";
+import { type KeyMove, movedKey } from "./moved-keys.js";
+import { AuthMoves } from "./users-and-roles.js";
+
+export interface ImportPlan {
+  readonly move: KeyMove;
+  readonly existing: Existing;
+  readonly leaseTime: LeaseTime;
+  readonly withAuth: boolean;
+  /** Operations in one transaction. */
+  readonly opsMax: number;
+  /** "look" writes nothing, and counts what would become of the keys. */
+  readonly mode: "look" | "write";
+}
+
+/** What became of the keys, or would become of them. */
+export interface ImportCounts extends Record<WriteOutcome, number> {
+  /** Keys that were left out because their leases had ended. */
+  expired: number;
+  /** Users and roles that are as in the export. */
+  auth: number;
+}
+
+/** Half a MiB less than a server takes in one request by default. */
+const batchBytesMax = 1024 * 1024;
+/** A key stands three times in a transaction: in its guard, in its put, and in the read for when the guard fails. */
+const keyTimes = 3;
+/** What an entry takes in a transaction beside its key and value. */
+const entryBytes = 64;
+const batchesAtOnce = 4;
+
+/** An entry whose lease may not be granted yet. */
+type Waiting = Omit<Entry, "lease"> & { readonly lease: bigint | Promise<bigint> };
+
+/** Writes records in batches, of which a few are under way at a time. */
+export class Import implements Disposable {
+  readonly counts: ImportCounts = {
+    written: 0,
+    unchanged: 0,
+    replaced: 0,
+    kept: 0,
+    conflict: 0,
+    expired: 0,
+    auth: 0,
+  };
+  /** The first key, role or user that is at the destination and differs. */
+  firstConflict = "";
+  private readonly plan: ImportPlan;
+  private readonly writer: BatchWriter;
+  private readonly leases: LeaseMoves;
+  private readonly auth: AuthMoves;
+  private batch: Waiting[] = [];
+  private batchBytes = 0;
+  private readonly underWay = new Set<Promise<void>>();
+  /** The keys of the batch and of all that are under way. */
+  private readonly unsettled = new Set<string>();
+  private failure: { readonly error: unknown } | undefined;
+
+  constructor(cluster: ClusterCalls, plan: ImportPlan) {
+    this.plan = plan;
+    this.writer = new BatchWriter(cluster, plan.existing);
+    this.leases = new LeaseMoves(cluster, { time: plan.leaseTime, mode: plan.mode });
+    this.auth = new AuthMoves(cluster, plan);
+  }
+
+  /** Leases that were granted at the destination, or found there. */
+  get leaseCount(): number {
+    return this.leases.count;
+  }
+
+  /** How many keys have an outcome. */
+  get done(): number {
+    const { written, unchanged, replaced, kept, conflict, expired } = this.counts;
+    return written + unchanged + replaced + kept + conflict + expired;
+  }
+
+  /** Resolves when there is room for more. Rejects with the first failure, after which no batch begins. */
+  async take(records: readonly Numbered<ContentRecord>[]): Promise<void> {
+    for (const { record, line } of records) {
+      switch (record.kind) {
+        case "key":
+          await this.takeKey(record, line);
+          break;
+        case "lease":
+          this.leases.add(record);
+          break;
+        case "role":
+          if (this.plan.withAuth) this.takeAuth(`role ${goQuote(record.name)}`, await this.auth.role(record));
+          break;
+        case "user":
+          if (this.plan.withAuth) this.takeAuth(`user ${goQuote(record.name)}`, await this.auth.user(record));
+          break;
+      }
+    }
+  }
+
+  /** Writes what is left. Resolves when every request has its answer, rejects with the first failure. */
+  async finish(): Promise<void> {
+    await this.drain();
+    const isWhole = this.plan.move.prefix.length === 0;
+    if (isWhole && this.plan.mode === "write") await this.leases.addIdle();
+  }
+
+  private async drain(): Promise<void> {
+    await this.dispatch();
+    await this.drained();
+  }
+
+  /** Resolves when no batch is under way. Rejects with the first failure. */
+  async drained(): Promise<void> {
+    await Promise.all(this.underWay);
+    this.throwFailure();
+  }
+
+  [Symbol.dispose](): void {
+    this.leases[Symbol.dispose]();
+  }
+
+  private async takeKey(record: KeyRecord, line: number): Promise<void> {
+    const key = movedKey(this.plan.move, record.key);
+    if (key === undefined) return;
+    if (key.length === 0) throw refusal(line, "has a key of which nothing is left without its prefix");
+    const lease = this.leases.idOf(record.lease);
+    if (lease === "unknown") {
+      throw refusal(line, "is attached to a lease that no line before it tells of (--no-leases leaves leases out)");
+    }
+    if (lease === "gone") {
+      this.counts.expired++;
+      return;
+    }
+    const name = Buffer.from(key).toString("latin1");
+    if (this.unsettled.has(name)) await this.drain(); // the second of two lines for one key meets the first one's value
+    this.unsettled.add(name);
+    const { value } = record;
+    const sizeBytes = key.length * keyTimes + value.length + entryBytes;
+    if (this.batch.length >= this.plan.opsMax || this.batchBytes + sizeBytes > batchBytesMax) await this.dispatch();
+    this.batch.push({ key, value, lease });
+    this.batchBytes += sizeBytes;
+  }
+
+  private takeAuth(what: string, outcome: WriteOutcome): void {
+    if (outcome === "conflict") this.conflict(what);
+    else if (outcome !== "kept") this.counts.auth++;
+  }
+
+  /** Sends the batch off, and waits while too many are under way. */
+  private async dispatch(): Promise<void> {
+    const entries = this.batch;
+    [this.batch, this.batchBytes] = [[], 0];
+    this.throwFailure();
+    if (entries.length === 0) return;
+    const work = this.settle(entries).finally(() => this.underWay.delete(work));
+    this.underWay.add(work);
+    if (this.underWay.size >= batchesAtOnce) await Promise.race(this.underWay);
+  }
+
+  /** Never rejects: a failure is kept for the next `take` or `finish`. */
+  private async settle(waiting: readonly Waiting[]): Promise<void> {
+    try {
+      const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
+      const outcomes = await (this.plan.mode === "look" ? this.writer.look(entries) : this.writer.write(entries));
+      for (const [index, outcome] of outcomes.entries()) {
+        if (outcome === "conflict") this.conflict(`key ${goQuote(entries[index]?.key ?? "")}`);
+        else if (outcome !== undefined) this.counts[outcome]++;
+      }
+    } catch (error) {
+      this.failure ??= { error };
+    }
+    for (const { key } of waiting) this.unsettled.delete(Buffer.from(key).toString("latin1"));
+  }
+
+  private conflict(what: string): void {
+    this.counts.conflict++;
+    if (this.firstConflict === "") this.firstConflict = what;
+    if (this.plan.mode === "write") this.failure ??= { error: conflictFailure(this) };
+  }
+
+  private throwFailure(): void {
+    if (this.failure !== undefined) throw this.failure.error;
+  }
+}
+
+/** The failure of `--existing=refuse`. */
+export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstConflict" | "counts">): Failure {
+  const others = counts.conflict > 1 ? `, and ${counts.conflict - 1} more do` : "";
+  return new Failure(ExitCode.Error, `${firstConflict} is at the destination already and differs${others}`);
+}
+
+function refusal(line: number, problem: string): Failure {
+  return notAnExport(`line ${line} ${problem}`);
+}
