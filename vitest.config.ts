@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { byTurns } from "./test/support/part.js";
@@ -49,8 +50,8 @@ const inTurns = [
     "interop/http2-clients",
     "docs/samples",
     "cli/differential",
-    "cli/paging",
-    "cli/doctor/doctor",
+    "cli/commands/get-large-ranges",
+    "cli/commands/doctor",
     "cli/utl/restore",
     "client/scenarios/security",
   ],
@@ -60,11 +61,11 @@ const inTurns = [
     "interop/interop",
     "interop/python",
     "package/old-node",
-    "cli/terminal-session",
-    "cli/tls",
-    "cli/man",
+    "cli/terminal/safety",
+    "cli/session/tls",
+    "cli/commands/man",
     "console/many-keys",
-    "cli/top/top",
+    "cli/commands/top",
     "server/workers/threads",
     "certificates/trust",
     "conformance/limits",
@@ -76,10 +77,10 @@ const inTurns = [
     "examples/recipes",
     "client/cluster",
     "cli/differential-admin",
-    "cli/terminal-signals",
-    "cli/looking/terminal",
-    "cli/mirror",
-    "cli/text-input",
+    "cli/terminal/signals",
+    "cli/output/person-or-pipe",
+    "cli/commands/make-mirror",
+    "cli/terminal/stdin",
     "cli/utl/etcd-files",
     "conformance/watch-history",
     "server/attacks/memory",
@@ -88,13 +89,16 @@ const inTurns = [
     "cluster/leader-loss",
     "docs/transcript-etcd",
     "client/scenarios/routing",
-    "cli/login",
-    "cli/changing-on-terminal",
-    "cli/completion-shells",
+    "cli/session/login",
+    "cli/terminal/questions",
+    "cli/completion/shell-scripts",
     "conformance/auth-jwt-table",
     "conformance/maintenance",
   ],
 ];
+// A file that has moved would be run every time, and nobody would know why CI takes longer.
+const moved = inTurns.flat().filter((name) => !existsSync(new URL(`test/${name}.test.ts`, import.meta.url)));
+if (moved.length > 0) throw new Error(`vitest.config.ts names tests that are not there: ${moved.join(", ")}`);
 const atRest = inTurns
   .filter((turn) => !byTurns(inTurns).includes(turn))
   .flatMap((turn) => turn.map((name) => `test/${name}.test.ts`));
