@@ -39,6 +39,7 @@ const longest = [
   "test/docs/moving.test.ts",
   "test/soak/soak.test.ts",
   "test/sim/sim.test.ts",
+  "test/console/tasks.test.ts",
 ];
 
 /** They take long and seldom find anything new. Where LITECD_PART asks for a part of the long tests, they take turns; otherwise all are run. */
@@ -53,6 +54,7 @@ const inTurns = [
     "cli/commands/get-large-ranges",
     "cli/commands/doctor",
     "cli/utl/restore",
+    "console/editing",
     "client/scenarios/security",
   ],
   [
@@ -65,6 +67,7 @@ const inTurns = [
     "cli/session/tls",
     "cli/commands/man",
     "console/many-keys",
+    "console/many-at-once",
     "cli/commands/top",
     "server/workers/threads",
     "certificates/trust",
@@ -82,6 +85,7 @@ const inTurns = [
     "cli/commands/make-mirror",
     "cli/terminal/stdin",
     "cli/utl/etcd-files",
+    "console/page",
     "conformance/watch-history",
     "server/attacks/memory",
   ],
@@ -93,6 +97,7 @@ const inTurns = [
     "cli/terminal/questions",
     "cli/completion/shell-scripts",
     "conformance/auth-jwt-table",
+    "console/reaching",
     "conformance/maintenance",
   ],
 ];

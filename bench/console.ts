@@ -1,6 +1,9 @@
-/** `litectl console` in a browser: how soon a cluster of 100 000 keys is seen, and how smoothly a level of 50 000 scrolls. */
+/**
+ * `litectl console` in a browser: how soon a cluster of 100 000 keys is seen, how smoothly a level of 50 000 scrolls, and how soon a key
+ * among 200 000 is selected.
+ */
 import type { Browser, Page } from "playwright-core";
-import { fill, levelKeys, startBrowser, startConsole } from "../test/console/console.js";
+import { fill, levelKeys, putAll, startBrowser, startConsole } from "../test/console/console.js";
 import { Member, type Program } from "../test/support/member.js";
 import { percentile, type Row } from "./report.js";
 
@@ -14,6 +17,7 @@ interface Figures {
   readonly levelMs: readonly number[];
   /** Between two pictures, while it scrolls. */
   readonly frameMs: readonly number[];
+  readonly siblingMs: readonly number[];
 }
 
 export async function consoleRows(
@@ -31,6 +35,7 @@ export async function consoleRows(
       row("100 000 keys: the page opened, until it shows them", "firstViewMs"),
       row("a level of 50 000 keys opened, until all are there", "levelMs"),
       row("time between two pictures while it scrolls, 99th percentile", "frameMs"),
+      row("a key among 200 000 siblings, until it is selected in the tree", "siblingMs"),
     ];
   } finally {
     await browser.close();
@@ -38,6 +43,7 @@ export async function consoleRows(
 }
 
 async function measure(browser: Browser, program: Program): Promise<Figures> {
+  const siblingMs = await amongSiblings(browser, program);
   await using member = await Member.create(program);
   await member.start();
   await fill(member.endpoint);
@@ -59,12 +65,40 @@ async function measure(browser: Browser, program: Program): Promise<Figures> {
     frameMs.push(percentile(await page.evaluate<number[]>(scrolling), 99));
     await page.close();
   }
-  return { firstViewMs, levelMs, frameMs };
+  return { firstViewMs, levelMs, frameMs, siblingMs };
+}
+
+const siblings = 200_000;
+const siblingOf = (at: number): string => `all/${String(at).padStart(6, "0")}`;
+
+/** From the first view, as after a click on a link; the keys are spread over the level, up to its last one. */
+async function amongSiblings(browser: Browser, program: Program): Promise<number[]> {
+  await using member = await Member.create(program);
+  await member.start();
+  await putAll(
+    member.endpoint,
+    Array.from({ length: siblings }, (_, at) => siblingOf(at)),
+  );
+  await using running = await startConsole(member.endpoint);
+  const samples: number[] = [];
+  for (let view = 1; view <= views; view++) {
+    const page = await browser.newPage({ bypassCSP: true });
+    await open(page, running.address);
+    const key = siblingOf((view * siblings) / views - 1);
+    samples.push(
+      await timed(async () => {
+        await page.evaluate(`location.hash = "#/keys/${key}"`);
+        await page.waitForFunction(`document.querySelector("[role=treeitem][aria-selected=true]")`);
+      }),
+    );
+    await page.close();
+  }
+  return samples;
 }
 
 async function open(page: Page, address: string): Promise<void> {
   await page.goto(address);
-  await page.getByRole("treeitem").first().waitFor();
+  await page.getByRole("treeitem", { name: "all/" }).waitFor();
 }
 
 /** Runs in the page: scrolls through the whole list, and resolves with the milliseconds between pictures. */

@@ -52,7 +52,7 @@ const resolverApart = {
   },
 };
 
-const page = { platform: "browser", target: "es2022", minify: true };
+const page = { platform: "browser", target: "es2022", minify: true, loader: { ".woff2": "file" } };
 
 const exported = {
   index: "src/client/index.ts",

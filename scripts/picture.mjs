@@ -5,16 +5,22 @@
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
 const bin = (name) => fileURLToPath(new URL(`../bin/${name}.js`, import.meta.url));
 const picture = fileURLToPath(new URL("../docs/console.png", import.meta.url));
 const children = [];
+// Contexts and favourites of whoever takes the picture stay out of it.
+const home = await mkdtemp(join(tmpdir(), "litecd-picture-"));
+Object.assign(process.env, { XDG_CONFIG_HOME: home, XDG_STATE_HOME: home });
 const waitMsMax = 20_000;
 
 const before = [
-  `put shop/config/database '{"host":"db1.internal","port":5432,"pool":{"min":2,"max":20}}'`,
+  `put shop/config/database '{"host":"db1.internal","port":5432,"replicas":7,"tls":true}'`,
   `put shop/config/currency EUR`,
   `put shop/config/limits '{"items":50}'`,
   `put shop/deployed 2.14.0`,
@@ -26,7 +32,7 @@ const before = [
   `put users/grace '{"name":"Grace"}'`,
 ];
 const change = `
-put shop/config/database '{"host":"db2.internal","port":5432,"pool":{"min":2,"max":40}}'
+put shop/config/database '{"host":"db1.internal","port":5432,"replicas":99,"tls":true}'
 put shop/deployed 2.15.0
 
 `;
@@ -36,26 +42,29 @@ try {
   const litectl = (args, input) => ended("litectl", ["--endpoints", endpoints, ...args], input);
   await litectl(["shell"], `${before.join("\n")}\n`);
   await litectl(["txn"], change);
-  const { address } = (
-    await started("litectl", ["--endpoints", endpoints, "console", "--no-open", "--write"], /(?<address>http\S+)\n/)
-  ).groups;
+  await ended("litectl", ["context", "add", "shop", "--endpoints", endpoints]);
+  await ended("litectl", ["context", "add", "staging", "--endpoints", endpoints]);
+  const flags = ["--context", "shop", "--no-open", "--write", "--link-port", "0"];
+  const { address } = (await started("litectl", ["console", ...flags], /(?<address>http\S+)\n/)).groups;
   await take(address);
   console.log(picture);
 } finally {
   for (const child of children) child.kill("SIGINT");
   await Promise.all(children.map((child) => child.exitCode ?? once(child, "close")));
+  await rm(home, { recursive: true });
 }
 
 async function take(address) {
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"] });
   try {
-    const page = await browser.newPage({ viewport: { width: 1180, height: 720 } });
+    const page = await browser.newPage({ viewport: { width: 1180, height: 740 } });
     page.setDefaultTimeout(waitMsMax);
     await page.goto(address);
     await page.getByRole("treeitem", { name: "shop/" }).click();
     await page.getByRole("treeitem", { name: "config/" }).click();
     await page.getByRole("treeitem", { name: "database" }).click();
-    await page.getByRole("button", { name: /^changed/ }).click();
+    await page.getByRole("button", { name: "Favourite" }).click();
+    await page.getByRole("button", { name: /replicas 7/ }).click();
     await page.getByRole("link", { name: "shop/deployed" }).waitFor();
     await page.getByText("All is well").waitFor();
     await page.mouse.move(0, 0);

@@ -127,7 +127,8 @@ async function make(system) {
   if (!system.startsWith("win32")) await symlink("litecd", join(directory, "litectl"));
   const page = await build({
     ...quiet,
-    entryPoints: ["src/console/page/main.tsx"],
+    entryPoints: ["src/console/page/main.tsx", "src/console/page/style.css"],
+    loader: { ".woff2": "file" },
     outdir: code,
     platform: "browser",
     write: false,

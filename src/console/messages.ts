@@ -10,16 +10,22 @@ export interface Questions {
   about: { ask: Nothing; answer: About };
   /** What has changed since the last news, and how the cluster is. Answers at once if there is any, and else within a second. */
   news: { ask: { readonly since: number | undefined; readonly below: string }; answer: News };
-  /** The parts of a level, some thousand at a time. */
-  level: { ask: Span & { readonly revision?: number | undefined }; answer: Level };
+  /** The parts of a level, some thousand at a time; fewer and sooner at its beginning, and if somebody waits for them. */
+  level: { ask: Span & AsOf & { readonly isAwaited?: boolean }; answer: Level };
+  /** How large keys are, and how their values begin. */
+  previews: { ask: AsOf & { readonly keys: readonly string[] }; answer: { readonly previews: readonly Preview[] } };
+  /** Whether the user may write a key or a prefix, or anything below that. */
+  rights: { ask: Part; answer: Rights };
   /** Which revision the store had at a time. */
   at: { ask: { readonly timeMs: number }; answer: Then };
   /** What is another one now than it was at a revision, some at a time. */
   compare: { ask: Span & { readonly revision: number }; answer: Differences };
   /** Bytes of keys and values by the parts of a level. Those of one part may come in several answers, and are to be added. */
-  sizes: { ask: Span & { readonly revision?: number | undefined }; answer: Sizes };
+  sizes: { ask: Span & AsOf; answer: Sizes };
   /** Keys with a text or a pattern in their names, or with a text in their values. */
   search: { ask: SearchFor; answer: Findings };
+  /** Keys with all of some words, in any order and any case. */
+  find: { ask: FindWords; answer: Findings };
   /** One key as it is now, or was at a revision. */
   key: { ask: { readonly key: string; readonly revision?: number }; answer: KeyAnswer };
   /** What became of a key, newest first. */
@@ -30,24 +36,52 @@ export interface Questions {
   cluster: { ask: { readonly since: number }; answer: ClusterAnswer };
   /** Leases with their keys, and who holds and waits for locks and elections. */
   leases: { ask: Nothing; answer: LeasesAnswer };
+  /** One lease with all of its keys; undefined if it has ended. */
+  lease: { ask: { readonly id: string }; answer: { readonly lease: LeaseView | undefined } };
   /** Users and roles. */
   access: { ask: Nothing; answer: Access };
   /** An address for one download of a snapshot. */
-  snapshot: { ask: Nothing; answer: { readonly path: string } };
+  snapshot: { ask: Nothing; answer: Download };
+  /** The same for the bytes of a value. */
+  download: { ask: AsOf & { readonly key: string }; answer: Download };
+  /** The same for keys as `litectl export` writes them. */
+  export: { ask: AsOf & Chosen; answer: Download };
+  /** What the user has marked in this cluster, after a change of that. */
+  favourites: { ask: { readonly add?: Part; readonly remove?: Part }; answer: Chosen };
   /** Writes a key, unless it has another revision than the page knows. Only with --write, as the others below. */
   put: { ask: Put; answer: PutAnswer };
   /** How many keys a delete would take. */
-  count: { ask: { readonly prefix: string }; answer: { readonly keys: number; readonly revision: number } };
-  /** Deletes a key or all keys below a prefix, unless one of them has changed since a revision. */
+  count: { ask: { readonly prefix: string } | Chosen; answer: Count };
+  /** Deletes a key, all keys below a prefix, or several of both, unless one of them has changed since a revision. */
   delete: { ask: Delete; answer: DeleteAnswer };
   /** Gives all keys below a prefix the values that they had at a revision. */
   revert: { ask: Revert; answer: RevertAnswer };
+  /** Takes back what was written or deleted, but for keys that have changed again. */
+  undo: { ask: { readonly steps: readonly Step[] }; answer: RevertAnswer };
+  /** Gives a key, or all keys below a prefix, another name or a second one. */
+  relocate: { ask: Relocate; answer: Arrivals };
+  /** Writes the keys of a file that `litectl import` takes, as far as they begin with a prefix. */
+  import: { ask: Import; answer: Arrivals & { readonly leftOut: number; readonly remark: string } };
 }
 export type Question = keyof Questions;
 export type Asked<Q extends Question> = Questions[Q]["ask"];
 export type Answer<Q extends Question> = Questions[Q]["answer"];
 
 type Nothing = Readonly<Record<string, never>>;
+
+interface AsOf {
+  /** The keys as they were then; as they are now if absent. */
+  readonly revision?: number | undefined;
+}
+
+/** Keys and prefixes, none of which is below another. */
+export interface Chosen {
+  readonly parts: readonly Part[];
+}
+
+interface Download {
+  readonly path: string;
+}
 
 export interface About {
   /** A context's name, or the first endpoint. */
@@ -58,6 +92,25 @@ export interface About {
   readonly separator: string;
   /** What the user may read, if that is not everything. */
   readonly limits: readonly string[] | undefined;
+  /** The context that is looked at; undefined if the cluster was named by its address. */
+  readonly context: string | undefined;
+  /** Where else one can look. What the console was started for comes first. */
+  readonly clusters: readonly { readonly place: string; readonly context: string | undefined }[];
+  /** Why nothing can be written; empty if something can. */
+  readonly whyReadOnly: string;
+  /** What links for other people begin with; undefined for the address of the page. */
+  readonly linkBase: string | undefined;
+}
+
+export interface Preview {
+  readonly key: string;
+  /** Of the key and its value. */
+  readonly bytes: number;
+  readonly value: string;
+}
+
+export interface Rights {
+  readonly writes: "all" | "some" | "none";
 }
 
 /** When a change was made and through whom, as far as the server knows. */
@@ -98,6 +151,8 @@ export interface News {
 export interface Health {
   /** What is wrong, in words; none if all is well. */
   readonly problems: readonly string[];
+  /** The same with consequence and remedy, the worst first. */
+  readonly troubles: readonly Trouble[];
   readonly members: number;
   /** Empty if nobody leads. */
   readonly leader: string;
@@ -105,6 +160,16 @@ export interface Health {
   /** Of the largest member. */
   readonly sizeBytes: number | undefined;
   readonly quotaBytes: number | undefined;
+}
+
+export interface Trouble {
+  /** "critical" if clients fail now. */
+  readonly level: "critical" | "warning";
+  /** What is wrong, and what follows from it. */
+  readonly what: string;
+  readonly remedy: string;
+  /** For a shell, in their order. */
+  readonly commands: readonly string[];
 }
 
 /** A part of a level, from a place on. */
@@ -130,13 +195,17 @@ export interface Sizes {
   readonly next: string | undefined;
 }
 
-export interface SearchFor {
+interface SearchFor extends AsOf {
   /** With * or ? a pattern for the whole name, as `litectl find` takes it. */
   readonly text: string;
   readonly isInValues: boolean;
   readonly from?: string | undefined;
-  /** The keys as they were then; as they are now if absent. */
-  readonly revision?: number | undefined;
+}
+interface FindWords extends AsOf {
+  readonly words: readonly string[];
+  /** "names" reads no values. "values" finds the others: those that have at least one of the words in their value alone. */
+  readonly among: "names" | "values";
+  readonly from?: string | undefined;
 }
 export interface Findings {
   readonly found: readonly { readonly key: string; readonly value: string }[];
@@ -169,6 +238,8 @@ export interface KeyAnswer {
   /** undefined if it is not there. */
   readonly kv: KeyView | undefined;
   readonly revision: number;
+  /** Whether the user may write it. */
+  readonly canWrite: boolean;
 }
 
 export interface History {
@@ -188,13 +259,24 @@ export interface History {
 export interface Change {
   /** Lines of a difference to what the key was before, each with its mark; undefined if that is not known any more. */
   readonly difference: readonly string[] | undefined;
+  /** undefined if the key was not there, or if that is not known any more. */
+  readonly before: ShownValue | undefined;
   /** The value after the change; undefined if it was deleted. */
   readonly value: ShownValue | undefined;
   /** What else the revision changed. */
   readonly others: readonly Pick<KeyEvent, "kind" | "key">[];
 }
 
-export interface MemberView {
+/** What a member has to do, and how long it takes. What is undefined is not known. */
+export interface Load {
+  readonly callsPerSecond: number | undefined;
+  /** What a read takes that needs a quorum. */
+  readonly readMs: number | undefined;
+  /** What the disk takes for a write. */
+  readonly fsyncMs: number | undefined;
+}
+
+export interface MemberView extends Load {
   readonly id: string;
   readonly name: string;
   readonly role: string;
@@ -216,6 +298,8 @@ export interface Moment {
   /** What a read took that needs a quorum, at the slowest member. */
   readonly readMs: number | undefined;
   readonly sizeBytes: number | undefined;
+  /** By their ids. */
+  readonly members: Readonly<Record<string, Load>>;
 }
 export interface ClusterAnswer {
   readonly members: readonly MemberView[];
@@ -227,7 +311,7 @@ export interface LeaseView {
   readonly id: string;
   readonly ttl: number;
   readonly grantedTtl: number;
-  /** The first ones. */
+  /** In a list of leases, the first ones. */
   readonly keys: readonly string[];
   readonly keyCount: number;
 }
@@ -275,11 +359,51 @@ export type PutAnswer =
   /** The value is not what it has to be. */
   | { readonly kind: "malformed"; readonly problem: string };
 
-export type Delete = { readonly revision: number } & ({ readonly key: string } | { readonly prefix: string });
+export interface Count {
+  readonly keys: number;
+  readonly revision: number;
+  /** The first names. */
+  readonly first: readonly string[];
+}
+
+export type Delete = { readonly revision: number } & ({ readonly key: string } | { readonly prefix: string } | Chosen);
 export type DeleteAnswer =
-  | { readonly kind: "done"; readonly keys: number }
-  /** Something was written since that revision. */
-  | { readonly kind: "conflict" };
+  | { readonly kind: "done"; readonly keys: number; readonly steps: readonly Step[] }
+  /** Something was written since that revision. Of more parts than one transaction takes, some may be deleted by then. */
+  | { readonly kind: "conflict"; readonly keys: number; readonly steps: readonly Step[] };
+
+/** One transaction, and where it has changed keys. */
+export interface Step extends Chosen {
+  readonly revision: number;
+}
+
+interface Relocate {
+  readonly kind: "copy" | "move";
+  readonly from: Part;
+  readonly to: string;
+  /** Without it, nothing is written if a key is at the destination and differs. */
+  readonly overwrites: boolean;
+}
+
+interface Import {
+  readonly prefix: string;
+  /** The file, in base64. */
+  readonly content: string;
+  /** What becomes of keys that are there and differ; "look" writes nothing, and counts them as conflicts. */
+  readonly existing: "look" | "skip" | "overwrite";
+  readonly withLeases: boolean;
+}
+
+/** What has become of keys that travel. */
+export interface Arrivals {
+  readonly written: number;
+  readonly replaced: number;
+  readonly unchanged: number;
+  /** Keys that are at the destination, differ, and were left as they are. */
+  readonly conflicts: number;
+  /** The first of these, if it is known. */
+  readonly firstConflict: string | undefined;
+}
 
 export interface Then {
   /** undefined if it is not known. */

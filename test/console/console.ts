@@ -2,9 +2,12 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { accessSync, constants } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { type Browser, chromium } from "playwright-core";
-import { createClient, op } from "../../src/client/index.js";
+import { forEach } from "../../src/base/concurrently.js";
+import { createClient, op, type PutOptions } from "../../src/client/index.js";
 import { litectl } from "../support/member.js";
 
 export interface RunningConsole extends AsyncDisposable {
@@ -15,23 +18,37 @@ export interface RunningConsole extends AsyncDisposable {
   readonly secret: string;
 }
 
-/** Rejects with what it prints if it ends instead. */
-export async function startConsole(endpoint: string, flags: readonly string[] = []): Promise<RunningConsole> {
-  const args = [...litectl.args, "--endpoints", endpoint, "console", "--no-open", ...flags];
-  const child = spawn(litectl.command, args, { stdio: ["ignore", "pipe", "pipe"] });
-  const closed = once(child, "close");
+/** Rejects with what it prints if it ends instead. Without an endpoint it goes by the contexts in the folder that is `given`. */
+export async function startConsole(
+  endpoint: string,
+  flags: readonly string[] = [],
+  given?: string,
+): Promise<RunningConsole> {
+  const args = [
+    ...litectl.args,
+    ...(endpoint === "" ? [] : ["--endpoints", endpoint]),
+    "console",
+    "--no-open",
+    "--link-port=0",
+    ...flags,
+  ];
+  // Contexts and favourites of whoever runs the tests stay out of it.
+  const home = given ?? (await mkdtemp(join(tmpdir(), "litecd-console-")));
+  const env = { ...process.env, XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
+  const child = spawn(litectl.command, args, { env, stdio: ["ignore", "pipe", "pipe"] });
+  const closed = once(child, "close").then(async () => given ?? (await rm(home, { recursive: true })));
   let output = "";
   const address = await new Promise<string>((resolve, reject) => {
     const read = (chunk: Buffer): void => {
       output += chunk.toString();
-      const found = /^http:\S+(?=\n)/m.exec(output)?.[0];
+      const found = /^https?:\S+(?=\n)/m.exec(output)?.[0];
       if (found !== undefined) resolve(found);
     };
     child.stdout.on("data", read);
     child.stderr.on("data", read);
     child.once("close", () => reject(new Error(output)));
   });
-  const [origin = "", secret = ""] = address.split("/#");
+  const [, origin = "", secret = ""] = /^(.*?)\/(?:\?.*)?#([\w-]+)/.exec(address) ?? [];
   return {
     address,
     origin,
@@ -68,17 +85,24 @@ export function startBrowser(): Promise<Browser> {
 export const levelKeys = 50_000;
 const folders = 500;
 const keysInFolder = 100;
-const perTransaction = 100;
+const perTransaction = 125;
 
 /** 100 000 keys: half of them in one level, `all/`, and the others in 500 more. */
 export async function fill(endpoint: string): Promise<void> {
-  await using client = createClient({ endpoints: endpoint });
   const inLevel = Array.from({ length: levelKeys }, (_, at) => `all/${String(at).padStart(6, "0")}`);
   const inFolders = Array.from({ length: folders * keysInFolder }, (_, at) => {
     return `folder-${String(Math.floor(at / keysInFolder)).padStart(3, "0")}/${at % keysInFolder}`;
   });
-  const keys = [...inLevel, ...inFolders];
-  for (let at = 0; at < keys.length; at += perTransaction) {
-    await client.txn({ then: keys.slice(at, at + perTransaction).map((key) => op.put(key, `the value of ${key}`)) });
-  }
+  await putAll(endpoint, [...inLevel, ...inFolders]);
+}
+
+/** Each gets "the value of" its name. */
+export async function putAll(endpoint: string, keys: readonly string[], options: PutOptions = {}): Promise<void> {
+  await using client = createClient({ endpoints: endpoint });
+  const starts = Array.from({ length: Math.ceil(keys.length / perTransaction) }, (_, at) => at * perTransaction);
+  await forEach(starts, (at) => {
+    return client.txn({
+      then: keys.slice(at, at + perTransaction).map((key) => op.put(key, `the value of ${key}`, options)),
+    });
+  });
 }

@@ -175,6 +175,30 @@ it("who may read nothing is told of no news", async () => {
   expect(await feed.since({ since: later, below: "" })).toMatchObject({ until: later, events: [] });
 });
 
+it.each([
+  ["a minute is fetched", 2, { isWhole: true, events: [{ key: "slept" }] }],
+  ["an hour is said to be missing", 60, { isWhole: false, events: [] }],
+])("what was written while nobody asked for %s", async (_what, minutes, told) => {
+  await using feed = new Feed(client, [{ start: "s", end: "t" }]);
+  const heard = async (): Promise<number> => {
+    await client.put("seen", "");
+    return (await feed.since({ since: 0, below: "" })).events.length;
+  };
+  await expect.poll(heard).toBeGreaterThan(0);
+  const { header } = await client.put("seen", "last");
+  await expect
+    .poll(async () => (await feed.since({ since: 0, below: "" })).events.at(-1)?.revision)
+    .toBe(Number(header.revision));
+  const { until } = await feed.since({ since: undefined, below: "" });
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  feed.start();
+  vi.advanceTimersByTime(60_000);
+  vi.useRealTimers();
+  await client.put("slept", "");
+  using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now() + minutes * 60_000);
+  expect(await feed.since({ since: until, below: "" })).toMatchObject(told);
+});
+
 it("a cluster that is gone is told as such, and one that comes back with other data is heard again", async () => {
   await using one = await Member.create(residentLitecd);
   await one.start();
@@ -226,7 +250,7 @@ describe("writing", () => {
   const put = { key: "app/name", value: "store", ifRevision: 0 };
 
   it("is not there unless it was asked for", async () => {
-    for (const question of ["put", "count", "delete"]) {
+    for (const question of ["put", "count", "delete", "revert", "undo", "relocate", "import"]) {
       expect((await ask(looking, question, { ...put, revision: 99 })).status).toBe(404);
     }
     expect((await client.get("app/name"))?.value).toBe("shop");
@@ -267,10 +291,13 @@ describe("writing", () => {
     expect(counted["keys"]).toBe(2);
     await client.put("old/3", "");
     const revision = counted["revision"];
-    expect((await ask(writing, "delete", { prefix: "old/", revision })).answer).toEqual({ kind: "conflict" });
+    expect((await ask(writing, "delete", { prefix: "old/", revision })).answer).toMatchObject({
+      kind: "conflict",
+      keys: 0,
+    });
     const again = (await ask(writing, "count", { prefix: "old/" })).answer;
     const { answer } = await ask(writing, "delete", { prefix: "old/", revision: again["revision"] });
-    expect(answer).toEqual({ kind: "done", keys: 3 });
+    expect(answer).toMatchObject({ kind: "done", keys: 3 });
   });
 });
 
@@ -314,6 +341,14 @@ it("a port that is in use is told with the flag that helps", async () => {
   );
 });
 
+it.each([
+  [["--url", "tools.example.com"], "--url is an address such as"],
+  [["--url", "https://tools.example.com/etcd/"], "--url needs the --port that the proxy leads to"],
+  [["app/name"], "console takes no argument but a link to a key"],
+])("%j is refused with what was expected", async (flags, text) => {
+  await expect(startConsole(member.endpoint, flags)).rejects.toThrow(text);
+});
+
 it("a browser is told the address in a file of its user alone, which then goes", async () => {
   const folder = await mkdtemp(join(tmpdir(), "litecd-browser-"));
   try {
@@ -321,7 +356,7 @@ it("a browser is told the address in a file of its user alone, which then goes",
     const opener = `#!/bin/sh\n{ stat -c %a "$1"; cat "$1"; echo "$1"; } > '${seen}'\nkill -INT $PPID\n`;
     await writeFile(join(folder, "xdg-open"), opener, { mode: 0o755 });
     const env = { PATH: `${folder}:${process.env["PATH"]}`, DISPLAY: ":0", HOME: folder };
-    const argv = [litectl.command, ...litectl.args, "--endpoints", member.endpoint, "console"];
+    const argv = [litectl.command, ...litectl.args, "--endpoints", member.endpoint, "console", "--link-port=0"];
     const { output, exitCode } = await onTerminal(argv, { env });
     const [mode, page = "", file = ""] = (await readFile(seen, "utf8")).split("\n");
     expect([exitCode, mode]).toEqual([0, "600"]);

@@ -15,11 +15,20 @@ it.skipIf(!hasBrowser)(
     await using running = await startConsole(member.endpoint);
     const browser = await startBrowser();
     try {
+      const linked = await browser.newPage();
+      // What precedes the key never arrives, and it is selected all the same, among its neighbours.
+      await linked.route("**/level", async (route) => {
+        if (route.request().postDataJSON().isAwaited === true) await route.continue();
+      });
+      await linked.goto(`${running.address}/keys/all/040000`);
+      await linked.getByRole("treeitem", { name: "040000", selected: true }).waitFor();
+      await linked.getByRole("treeitem", { name: "040001" }).waitFor();
+      await linked.close();
       const page = await browser.newPage();
       await page.goto(running.address);
       await page.getByRole("treeitem", { name: "all/" }).click();
       await page.getByRole("treeitem", { name: "000000" }).waitFor();
-      await page.getByText("100,000 keys").waitFor();
+      await page.getByRole("button", { name: "All keys 100,000 keys" }).waitFor();
       await page.getByRole("tree").focus();
       const last = page.getByRole("treeitem", { name: "folder-499/", selected: true });
       const atEnd = async (): Promise<number> => {

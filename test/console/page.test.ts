@@ -1,214 +1,185 @@
-/** The console in a browser, as somebody uses it who has never seen the cluster. */
-import type { Browser, Page } from "playwright-core";
-import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
-import { bytes, createClient, type EtcdClient, op } from "../../src/client/index.js";
-import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
+/** The page tells the truth all the time, stands still where it is used, and shows any key on any screen. */
+import { EventEmitter, once } from "node:events";
+import type { Locator } from "playwright-core";
+import { describe, expect, it } from "vitest";
+import { bytes } from "../../src/client/index.js";
+import { residentLitecd } from "../support/member.js";
 import { byTurns } from "../support/part.js";
-import { realEtcdDirectory } from "../support/real-etcd.js";
-import { browserFile, type RunningConsole, startBrowser, startConsole } from "./console.js";
+import { startConsole } from "./console.js";
+import { hasBrowser, Stage, servers } from "./stage.js";
 
-const hasBrowser = browserFile !== undefined || process.env["CI"] === "true";
-const etcd = realEtcdDirectory === undefined ? [] : [etcdIn(realEtcdDirectory)];
-const servers: readonly Program[] = byTurns([residentLitecd, ...etcd]);
+const topOf = async (target: Locator): Promise<number | undefined> => (await target.boundingBox())?.y;
 
-describe.skipIf(!hasBrowser)("the console in chromium", () => {
-  let browser: Browser;
-  beforeAll(async () => {
-    browser = await startBrowser();
-  });
-  afterAll(() => browser?.close());
+const stays = async (line: Locator, grow: () => Promise<unknown>, sign: Locator): Promise<void> => {
+  await line.hover();
+  const top = await topOf(line);
+  await grow();
+  await sign.waitFor({ state: "attached" });
+  expect(await topOf(line)).toBe(top);
+};
 
-  describe.each(servers)("of $name", (program) => {
-    let member: Member;
-    let client: EtcdClient;
-    let running: RunningConsole;
-    let page: Page;
-    /** What the page has complained about, and every address that it has asked for. */
-    const complaints: string[] = [];
-    const asked = new Set<string>();
+describe.skipIf(!hasBrowser).each(byTurns(servers))("the page of $name", { timeout: 40_000 }, (program) => {
+  const stage = new Stage(program);
 
-    async function open(size = { width: 1280, height: 800 }): Promise<void> {
-      page = await browser.newPage({ viewport: size });
-      page.setDefaultTimeout(8_000);
-      page.on("console", (message) => void complaints.push(message.text()));
-      page.on("pageerror", (error) => void complaints.push(error.message));
-      page.on("request", (request) => asked.add(new URL(request.url()).origin));
-      await page.goto(running.address);
-      await page.getByRole("treeitem").first().waitFor();
-    }
-
-    beforeAll(async () => {
-      member = await Member.create(program);
-      await member.start();
-      client = createClient({ endpoints: member.endpoint });
-      await client.put("shop/database", '{"host":"db1","port":5432}');
-      await client.put("shop/motto", "we sell things");
-      await client.txn({
-        then: [op.put("shop/database", '{"host":"db9","port":5432}'), op.put("shop/deployed", "by the night job")],
-      });
-      running = await startConsole(member.endpoint, ["--write"]);
-    });
-    afterEach(() => page?.close());
-    afterAll(async () => {
-      await running?.[Symbol.asyncDispose]();
-      await client.close();
-      await member.dispose();
-    });
-
-    it("finds a wrong value, says what changed with it, and puts it right", async () => {
-      await open();
-      await page.getByRole("searchbox").fill("db9");
-      await page.getByLabel("in values").check();
-      await page.getByRole("option", { name: "shop/database" }).click();
-      await page.getByRole("button", { name: /host "db1" → "db9" at revision 4/ }).click();
-      const history = page.getByRole("region", { name: "History" });
-      await history.getByText('+  "host": "db9"').waitFor();
-      await history.getByRole("link", { name: "shop/deployed (created)" }).waitFor();
-      await page.getByRole("button", { name: /created at revision 2/ }).click();
-      await page.getByRole("button", { name: "Bring this value back" }).click();
-      await page.getByRole("button", { name: "Compare" }).click();
-      await page.getByRole("button", { name: "Save" }).click();
-      await page.getByRole("button", { name: /host "db9" → "db1" at revision 5/ }).waitFor();
-      await page.getByRole("textbox", { name: "Value", exact: true }).getByText('"db1"').waitFor();
-      expect((await client.get("shop/database"))?.value).toBe('{"host":"db1","port":5432}');
-      await page.getByRole("link", { name: "Changes" }).click();
-      await page.getByRole("row", { name: /changed shop\/database 5/ }).waitFor();
-      const note = page.getByText("it is when the console saw it");
-      expect(await note.count()).toBe(program === residentLitecd ? 0 : 1);
-      expect([complaints, [...asked]]).toEqual([[], [running.origin]]);
-    });
-
-    it.runIf(program === residentLitecd)(
-      "looks at the minute before, compares it, and brings all of it back",
-      async () => {
-        await client.put("stock/apples", "7");
-        await client.put("stock/pears", "3");
-        const second = Math.floor(Date.now() / 1000);
-        await expect.poll(() => Math.floor(Date.now() / 1000), { interval: 20 }).toBeGreaterThan(second);
-        await client.put("stock/apples", "99");
-        await client.delete("stock/pears");
-        await open();
-        await page.getByRole("searchbox").fill("apples");
-        await page.getByRole("option", { name: "stock/apples" }).click();
-        await page.getByRole("button", { name: /\d\d:\d\d:\d\d · 7 → 99 at revision/ }).waitFor();
-        await page.getByRole("searchbox").fill("");
-        const then = await page.evaluate((ms) => {
-          const time = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
-          return time.toISOString().slice(0, 19);
-        }, second * 1000);
-        await page.getByLabel("A time in the past").fill(then);
-        await page.getByRole("button", { name: "Look back" }).click();
-        await page
-          .getByRole("status")
-          .getByText(/^The keys as at \d\d:\d\d:\d\d, revision/)
-          .waitFor();
-        await page.getByRole("textbox", { name: "Value", exact: true }).getByText("7").waitFor();
-        await page.getByRole("treeitem", { name: /^stock\/, 2 keys/ }).click();
-        const since = page.getByRole("region", { name: "Changed since" });
-        await since.getByRole("row", { name: "changed stock/apples 7 → 99" }).waitFor();
-        await since.getByRole("row", { name: "deleted stock/pears" }).waitFor();
-        await since.getByRole("button", { name: "Bring it back …" }).click();
-        await page.getByRole("dialog").getByRole("button", { name: "Bring it back" }).click();
-        await since.getByText("Everything here is as it was.").waitFor();
-        expect((await client.list({ prefix: "stock/" })).kvs.map(({ value }) => value)).toEqual(["7", "3"]);
-        await page.getByRole("button", { name: "Back to now" }).click();
-        await page.getByRole("heading", { name: "Latest changes" }).waitFor();
-        await client.delete({ prefix: "stock/" });
-      },
+  it("shows names and values as text, whatever they are, and asks nobody else for anything", async () => {
+    const value = '<script>document.title="2"</script>';
+    await stage.put({ '<img src=x onerror="document.title=1">\u0007\u202e/"\'&': value, "b/": "", "b/ c\u00a0 ": "" });
+    await stage.client.as(bytes).put(Uint8Array.of(0x7e, 0xff), Uint8Array.of(0x1f, 0x8b, 8, 0));
+    const page = await stage.open();
+    await page.getByRole("treeitem", { name: '<img src=x onerror="document.title=1">\\x07\\u202e/' }).click();
+    await page.getByRole("treeitem", { name: "\"'&" }).click();
+    await stage.textbox("Value", value).waitFor();
+    await page.getByRole("treeitem", { name: "b/" }).click();
+    await page.getByRole("treeitem", { name: "(empty name)" }).waitFor();
+    await page.getByRole("row", { name: "␣c\\xa0␣" }).waitFor();
+    await page.getByRole("treeitem", { name: "~\\xff" }).click();
+    await page.getByText("binary, 4 B, gzip").waitFor();
+    await page.getByText("1f 8b 08 00").waitFor();
+    expect(await page.title()).toMatch(/^~\\xff – /);
+    const origins = await page.evaluate(
+      "[...new Set(performance.getEntriesByType('resource').map(({ name }) => new URL(name).origin))]",
     );
-
-    it("keeps what somebody else has written meanwhile, and shows it beside one's own", async () => {
-      await client.put("shop/sign", "open\r\ndaily");
-      await open();
-      await page.getByRole("searchbox").fill("sign");
-      await page.getByRole("option", { name: "shop/sign" }).click();
-      await page.getByRole("button", { name: "Edit" }).click();
-      await page.getByRole("textbox", { name: "New value" }).press("Control+Home");
-      await page.keyboard.type("not ");
-      await client.put("shop/sign", "closed for good");
-      await page.getByRole("button", { name: "Compare" }).click();
-      await page.getByRole("button", { name: "Save" }).click();
-      await page.getByRole("alert").getByText("Somebody else has changed the key").waitFor();
-      await page.getByRole("textbox", { name: "As it is stored" }).getByText("closed for good").waitFor();
-      await page.getByRole("textbox", { name: "New value" }).getByText("not open").waitFor();
-      await page.getByRole("button", { name: "Save" }).click();
-      await expect.poll(async () => (await client.get("shop/sign"))?.value).toBe("not open\r\ndaily");
-    });
-
-    it("leads the keyboard to where one goes on, and keeps what is typed while one looks elsewhere", async () => {
-      await client.put("shop/hours", "9 to 5");
-      await open();
-      const focused = page.locator(":focus");
-      const press = (role: "button" | "textbox", name: string, key: string): Promise<void> =>
-        page.getByRole(role, { name, exact: true }).and(focused).press(key);
-      await page.keyboard.press("/");
-      await page.keyboard.type("hours");
-      await page.getByRole("option", { name: "shop/hours" }).waitFor();
-      await page.keyboard.press("Enter");
-      await page.getByRole("button", { name: "Edit" }).press("Enter");
-      await press("textbox", "New value", "End");
-      await page.keyboard.type(", and at night");
-      await page.getByRole("link", { name: "Cluster" }).click();
-      await page.getByRole("heading", { name: "Cluster" }).waitFor();
-      await page.getByRole("link", { name: "Keys", exact: true }).click();
-      await page.getByRole("button", { name: "Compare" }).press("Enter");
-      await press("button", "Save", "Enter");
-      await press("button", "Edit", "Tab");
-      expect((await client.get("shop/hours"))?.value).toBe("9 to 5, and at night");
-      await press("button", "Delete …", "Enter");
-      await press("button", "Keep", "Tab");
-      await press("button", "Delete", "Enter");
-      await press("button", "Create it", "Enter");
-      await press("textbox", "New value", "End");
-    });
-
-    it("shows names and values as text, whatever they are", async () => {
-      const key = '<img src=x onerror="document.title=1">\u0007\u202e/"\'&';
-      const value = '<script>document.title="2"</script>';
-      await client.put(key, value);
-      await client.as(bytes).put(Uint8Array.of(0x7e, 0xff), Uint8Array.of(0x1f, 0x8b, 8, 0));
-      await open();
-      await page.getByRole("treeitem", { name: '<img src=x onerror="document.title=1">\\x07\\u202e/' }).click();
-      await page.getByRole("treeitem", { name: "\"'&" }).click();
-      await page.getByRole("textbox", { name: "Value" }).getByText(value).waitFor();
-      await page.getByRole("treeitem", { name: "~\\xff" }).click();
-      await page.getByText("binary, 4 B, gzip").waitFor();
-      await page.getByText("1f 8b 08 00").waitFor();
-      expect(await page.title()).toMatch(/^Keys/);
-      expect(complaints).toEqual([]);
-    });
-
-    it("is used with the keyboard alone, on a small screen, and follows what others do", async () => {
-      await open({ width: 360, height: 640 });
-      await page.getByRole("treeitem", { name: "~" }).waitFor();
-      await page.getByRole("tree").focus();
-      const chosen = page.getByRole("treeitem", { selected: true });
-      for (const [key, name] of [
-        ["End", "~"],
-        ["ArrowUp", "shop/"],
-      ]) {
-        await page.keyboard.press(key ?? "");
-        await chosen.filter({ hasText: name ?? "" }).waitFor();
-      }
-      await page.keyboard.press("ArrowRight");
-      await page.getByRole("treeitem", { name: "database" }).waitFor();
-      for (const [key, name] of [
-        ["ArrowRight", "database"],
-        ["ArrowDown", "deployed"],
-        ["ArrowDown", "motto"],
-      ]) {
-        await page.keyboard.press(key ?? "");
-        await chosen.filter({ hasText: name ?? "" }).waitFor();
-      }
-      await page.getByRole("textbox", { name: "Value" }).getByText("we sell things").waitFor();
-      await client.put("shop/motto", "we sell everything");
-      await page.getByRole("textbox", { name: "Value" }).getByText("we sell everything").waitFor();
-      await client.put("shop/new", "");
-      await page.getByRole("treeitem", { name: "new" }).waitFor();
-      await client.delete({ prefix: "shop/" });
-      await page.getByText("This key is not there.").waitFor();
-      expect(await page.getByRole("treeitem").filter({ hasText: "shop/" }).count()).toBe(0);
-      expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(360);
-    });
+    expect(origins).toEqual([stage.running.origin]);
   });
+
+  it("compares any two entries of a history", async () => {
+    const revisions: bigint[] = [];
+    for (const replicas of [50, 7, 20])
+      revisions.push((await stage.client.put("web", `{"replicas":${replicas}}`)).header.revision);
+    const page = await stage.open("/keys/web");
+    for (const at of [2, 0]) await page.getByLabel(`Compare r${revisions[at]}`).check();
+    await stage.textbox(`r${revisions[0]}`, "50").waitFor();
+    expect(await page.locator(".cm-changedText").allInnerTexts()).toEqual(["50", "20"]);
+    expect(await page.getByRole("region", { name: "History" }).innerText()).not.toContain("@@");
+  });
+
+  it("shows the history no sooner than the value above it", async () => {
+    await stage.put({ long: "line\n".repeat(20) });
+    const page = await stage.open("/cluster/");
+    const gate = new EventEmitter();
+    const opened = once(gate, "open");
+    await page.route("**/editor-*.js", (route) => opened.then(() => route.continue()));
+    await page.reload();
+    await Promise.all([page.waitForResponse("**/key"), stage.go("/keys/long")]);
+    await page.getByRole("treeitem", { name: "long", selected: true }).waitFor();
+    expect(await page.getByRole("region", { name: "History" }).count()).toBe(0);
+    gate.emit("open");
+    const entry = stage.button(/created/);
+    const top = await topOf(entry);
+    await stage.textbox("Value", "line").waitFor();
+    await page.getByText("All is well").waitFor();
+    expect(await topOf(entry)).toBe(top);
+  });
+
+  it("keeps the line under the pointer where it is while lists grow", async () => {
+    await stage.put({ "a/x": "1", "a/y": "1", "a/z": "1" });
+    const page = await stage.open("/keys/a/x");
+    const [inTree, inHistory] = [page.getByRole("treeitem", { name: /^y/ }), stage.button(/created/).first()];
+    await stays(inTree, () => stage.put({ "a/b": "1" }), page.getByRole("treeitem", { name: /^b/ }));
+    await stays(inHistory, () => stage.put({ "a/x": "2" }), page.getByText("1 newer"));
+    await stage.go("/below/a/");
+    await stays(
+      page.getByRole("row", { name: "Select y" }),
+      () => stage.put({ "a/c": "1" }),
+      page.getByRole("row", { name: "Select c" }),
+    );
+    await stage.go("/changes/");
+    await stays(page.getByRole("row", { name: "a/c" }), () => stage.put({ "a/d": "1" }), page.getByText("1 newer"));
+    await page.mouse.move(0, 0);
+    await page.getByRole("row", { name: "created a/d" }).waitFor();
+  });
+
+  it("says where changes are missing", async () => {
+    const page = await stage.open("/changes/");
+    await stage.put({ first: "" });
+    await page.getByRole("row", { name: "created first" }).waitFor();
+    expect(await page.getByText("may be missing").count()).toBe(0);
+    await page.route("**/news", async (route) => {
+      await route.fulfill({ json: { ...(await (await route.fetch()).json()), isWhole: false } });
+    });
+    await page.getByText("Changes may be missing here").waitFor();
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+  });
+
+  it("shows by itself what could not be read during an outage", async () => {
+    await stage.put({ "a/x": "the value" });
+    await using running = await startConsole(stage.member.endpoint, ["--command-timeout=1s"]);
+    const page = await stage.open("", { address: running.address });
+    await page.getByText("All is well").waitFor();
+    await stage.member.stop();
+    try {
+      await stage.go("/keys/a/x");
+      await page.getByRole("banner").getByText("No member answers: nothing can be read or written").waitFor();
+      await page.getByRole("article").getByText("the cluster did not answer in time").waitFor();
+    } finally {
+      await stage.member.start();
+    }
+    await stage.textbox("Value", "the value").waitFor();
+    await page.getByRole("treeitem", { name: /^x/, selected: true }).waitFor();
+    await expect.poll(() => page.getByRole("alert").count()).toBe(0);
+  });
+
+  it("is either the tree or the key at 390 pixels, at any depth, and follows what others do", async () => {
+    const deep = `${"level/".repeat(30)}the-deepest`;
+    await stage.put({ [deep]: "far down", "shop/motto": "we sell things" });
+    const page = await stage.open("", { viewport: { width: 390, height: 700 } });
+    const [tree, panel] = [page.getByRole("tree"), page.getByRole("article")];
+    await page.getByRole("treeitem", { name: "shop/" }).click();
+    await page.getByRole("treeitem", { name: "motto" }).waitFor();
+    expect(await panel.isVisible()).toBe(false);
+    await stage.audit();
+    await page.getByRole("treeitem", { name: "motto" }).click();
+    await stage.textbox("Value", "we sell things").waitFor();
+    expect(await tree.isVisible()).toBe(false);
+    await stage.put({ "shop/motto": "we sell everything" });
+    await stage.textbox("Value", "we sell everything").waitFor();
+    await stage.button(/things → we sell everything/).click();
+    await page.locator(".cm-deletedChunk").getByText("things").waitFor();
+    await stage.audit();
+    await stage.go(`/keys/${deep}`);
+    await stage.textbox("Value", "far down").waitFor();
+    await stage.button("Back to the tree").click();
+    const name = page.getByRole("treeitem", { selected: true }).getByText("the-deepest");
+    expect(await name.evaluate((element) => element.scrollWidth <= element.clientWidth)).toBe(true);
+    expect(await topOf(name)).toBeLessThan(700);
+    await page.keyboard.press("ArrowLeft");
+    await stage.button(/^List /).click();
+    await page.getByRole("row", { name: "the-deepest" }).waitFor();
+    for (const view of ["changes", "cluster", "leases", "access"]) {
+      await stage.go(`/${view}/`);
+      const main = page.locator("main.page", { hasText: new RegExp(`^${view}`, "i") });
+      expect(await main.evaluate((element) => element.scrollWidth), view).toBe(390);
+    }
+  });
+
+  it.runIf(program === residentLitecd)(
+    "looks at the minute before, compares it, and brings all of it back",
+    async () => {
+      await stage.put({ "stock/apples": "7", "stock/pears": "3" });
+      const second = Math.floor(Date.now() / 1000);
+      await expect.poll(() => Math.floor(Date.now() / 1000), { interval: 20 }).toBeGreaterThan(second);
+      await stage.put({ "stock/apples": "99" });
+      await stage.client.delete("stock/pears");
+      const page = await stage.open("/keys/stock/apples", { timezoneId: "UTC" });
+      await stage.button("The keys as they were").click();
+      // A field leaves out seconds that are zero.
+      await page
+        .getByLabel("A time in the past")
+        .fill(new Date(second * 1000).toISOString().slice(0, 19).replace(/:00$/, ""));
+      await stage.button("Look back").click();
+      await page.getByText(/^The keys as at .*\d\d:\d\d:\d\d, revision/).waitFor();
+      await stage.textbox("Value", "7").waitFor();
+      expect(await stage.button("Edit").count()).toBe(0);
+      await page.getByRole("treeitem", { name: /^stock\/ 2 keys/ }).click();
+      await page.getByRole("row", { name: "changed stock/apples 7 → 99" }).waitFor();
+      await page.getByRole("row", { name: "deleted stock/pears" }).waitFor();
+      await stage.audit();
+      await stage.button("Bring it back …").click();
+      await stage.button("Bring it back").click();
+      await page.getByText("Everything here is as it was.").waitFor();
+      expect((await stage.client.list({ prefix: "stock/" })).kvs.map(({ value }) => value)).toEqual(["7", "3"]);
+      await stage.button("Back to now").click();
+      await stage.button("Latest changes").waitFor();
+    },
+  );
 });

@@ -33,7 +33,6 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
       { kind: "read", range: "motto" },
     ]);
     for (const name of ["root", "ada"]) await users.add(name, { password: "secret" });
-    await roles.add("root");
     await users.grant("root", "root");
     await users.grant("ada", "visitor");
     await client.auth.enable();
@@ -84,6 +83,35 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     await using named = await startConsole(`https://${member.endpoint}`, flags);
     expect(await ask("about", {}, named)).toMatchObject({ user: "ada", limits: ["below app/", "motto", "below zoo/"] });
     expect(await ask("access", {}, named)).toMatchObject({ users: [{ name: "ada", roles: ["visitor"] }] });
+  });
+
+  it("is told where it may write, and exports what it may read", async () => {
+    const flags = shownBy(await house.issue());
+    await using writing = await startConsole(`https://${member.endpoint}`, [...flags, "--user=ada:secret", "--write"]);
+    const writes = async (name: string) => (await ask("rights", { kind: "prefix", name }, writing))["writes"];
+    expect([await writes("app/"), await writes(""), await writes("zoo/")]).toEqual(["none", "some", "all"]);
+    expect(await ask("key", { key: "motto" }, writing)).toMatchObject({ canWrite: false });
+    expect(await ask("key", { key: "zoo/new" }, writing)).toMatchObject({ canWrite: true });
+    expect(await ask("key", { key: "zoo/new" })).toMatchObject({ canWrite: false });
+    const { path } = await ask("export", { parts: [{ kind: "prefix", name: "" }] });
+    const lines = await (await fetch(running.origin + String(path))).text();
+    expect([...lines.matchAll(/"key":"(.*?)"/g)].map(([, key]) => key)).toEqual([
+      "app/a",
+      "app/b/c",
+      "motto",
+      "zoo/lion",
+    ]);
+  });
+
+  it("is another one than root, who may do everything without a role that anybody has added", async () => {
+    const flags = shownBy(await house.issue());
+    await using root = await startConsole(`https://${member.endpoint}`, [...flags, "--user=root:secret", "--write"]);
+    expect((await ask("access", {}, root))["users"]).toContainEqual({
+      name: "root",
+      roles: ["root"],
+      rights: ["do everything"],
+    });
+    expect(await ask("rights", { kind: "prefix", name: "" }, root)).toEqual({ writes: "all" });
   });
 
   it("hears of changes there", async () => {

@@ -128,7 +128,7 @@ describe.skipIf(missing !== undefined)("the single file, in a root folder with a
     expect(await inBare("/bin/litectl", "completion", "bash")).toContain("complete");
     const server = await start(["--dev", "1"], /litectl console/);
     const [endpoints = ""] = /(?<=ETCDCTL_ENDPOINTS=)\S+/.exec(server.output()) ?? [];
-    const words = [bare, "/bin/litectl", "console", "--no-open", `--endpoints=${endpoints}`];
+    const words = [bare, "/bin/litectl", "console", "--no-open", "--link-port=0", `--endpoints=${endpoints}`];
     const console = spawn("chroot", words, { env, stdio: ["ignore", "pipe", "pipe"] });
     running.add(console);
     const [line] = (await once(console.stdout, "data")) as [Buffer];

@@ -75,7 +75,16 @@ export const rooms: readonly Room[] = [
   // The page runs in a browser, and knows of its host only what it is told.
   { prefix: "src/console/messages.ts", mayImport: [base] },
   { prefix: "src/console/host/", mayImport: [...below, "src/console/messages.ts"] },
-  { prefix: "src/console/page/", mayImport: ["src/base/key-parts.ts", "src/console/messages.ts"] },
+  {
+    prefix: "src/console/page/",
+    // It edits and merges as litectl does.
+    mayImport: [
+      "src/base/key-parts.ts",
+      "src/console/messages.ts",
+      "src/explore/values/merge.ts",
+      "src/explore/values/one-line-json.ts",
+    ],
+  },
 
   { prefix: runtime, mayImport: [base] },
   { prefix: "src/server/raft/", mayImport: [base] },
@@ -178,7 +187,6 @@ const pagePackages = [
   "@lezer/highlight",
   "codemirror",
   "preact",
-  "uplot",
 ];
 
 /** Where each package may be named. A package that is not in the table may be named nowhere. */

@@ -118,6 +118,15 @@ export async function openToChange(
   }
 }
 
+/** A session with the cluster of another context, which the caller closes. Throws Failure. */
+export async function openContext(beside: Session, name: string): Promise<Session> {
+  const { Session: SessionClass } = await import("../session/session.js");
+  return SessionClass.open({
+    ...(await contextFacts({ "dest-context": name }, beside.values)),
+    printer: beside.printer,
+  });
+}
+
 type DestinationFacts = Omit<SessionFacts, "printer">;
 
 /** What has nothing to do with where a cluster is. */

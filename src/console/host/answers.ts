@@ -1,15 +1,25 @@
-/** Which question has which answer. Those that change the store are there only if the page may write. */
-import { isEverything, rangeText, readableBy, userOf } from "../../explore/keys/readable-keys.js";
+/** Which question about one cluster has which answer. Those that change the store are there only if the page may write. */
+import type { Interval } from "../../base/keys.js";
+import { isEtcdError } from "../../client/index.js";
+import {
+  everything,
+  isEverything,
+  rangeText,
+  readableBy,
+  userOf,
+  writableBy,
+} from "../../explore/keys/readable-keys.js";
 import type { ReachedCluster } from "../../explore/reached-cluster.js";
-import type { Answer, Asked, Question } from "../messages.js";
-import { accessOf } from "./answers/access.js";
+import type { About, Answer, Asked, Question } from "../messages.js";
+import { accessOf, rightsOn } from "./answers/access.js";
 import { Feed } from "./answers/change-feed.js";
 import { Pulse } from "./answers/cluster.js";
+import type { Downloads } from "./answers/downloads.js";
+import { favouritesOf } from "./answers/favourites.js";
 import { changeOf, keyOf, pastOf } from "./answers/key.js";
-import { levelOf, search, sizesOf } from "./answers/keys.js";
-import { leasesOf } from "./answers/leases.js";
+import { find, levelOf, previewsOf, search, sizesOf } from "./answers/keys.js";
+import { leaseOf, leasesOf } from "./answers/leases.js";
 import { differencesOf, revisionThen } from "./answers/past.js";
-import { Downloads } from "./answers/snapshot.js";
 import type { Asking, Scope } from "./question.js";
 
 type Table = { readonly [Q in Question]?: (asking: Asking, asked: Asked<Q>) => Answer<Q> | Promise<Answer<Q>> };
@@ -17,52 +27,47 @@ type Table = { readonly [Q in Question]?: (asking: Asking, asked: Asked<Q>) => A
 export interface Answers extends AsyncDisposable {
   /** Resolves with undefined if there is no such question. Rejects with what a call throws. */
   answer(question: string, asked: unknown, signal: AbortSignal): Promise<object | undefined>;
-  /** The snapshot at an address that was given out before, once. */
-  download(path: string): AsyncIterable<Uint8Array> | undefined;
 }
 
 export interface Outlook {
   readonly cluster: ReachedCluster;
   /** What separates the levels in a key. */
   readonly separator: string;
-  /** Without it there is no way to change anything. */
-  readonly canWrite: boolean;
+  /** Unless it is empty, there is no way to change anything. */
+  readonly whyReadOnly: string;
+  readonly downloads: Downloads;
+  /** What is the same in all clusters of a console. */
+  readonly surroundings: () => Pick<About, "clusters" | "linkBase">;
 }
 
 /** Rejects if the cluster does not answer. */
-export async function answersOf({ cluster, separator, canWrite }: Outlook): Promise<Answers> {
+export async function answersOf(outlook: Outlook): Promise<Answers> {
+  const { cluster, separator, downloads } = outlook;
   const { client } = cluster;
-  const scope: Scope = { cluster, separator, readable: await readableBy(cluster) };
+  const canWrite = outlook.whyReadOnly === "";
+  const writable = canWrite ? writableIn(cluster) : () => Promise.resolve([]);
+  const scope: Scope = { cluster, separator, readable: await readableBy(cluster), writable };
   const feed = new Feed(client, scope.readable);
   const pulse = new Pulse(cluster, () => void feed[Symbol.asyncDispose]()); // the next question begins anew
   // So that the page has something to say of the cluster from its start, and misses no change.
   pulse.start();
   feed.start();
-  const downloads = new Downloads(client);
-  const reading: Table = {
-    about: () => aboutOf(scope, canWrite),
+  const table: Table = {
+    ...reading,
+    ...(canWrite ? await writingTable() : {}),
+    about: () => aboutOf(scope, outlook),
     news: async (_, asked) => ({ ...(await feed.since(asked)), health: pulse.health }),
     cluster: (_, { since }) => pulse.since(since),
-    level: levelOf,
-    sizes: sizesOf,
-    search,
-    key: keyOf,
-    history: pastOf,
-    change: changeOf,
-    at: revisionThen,
-    compare: differencesOf,
-    leases: leasesOf,
-    access: accessOf,
-    snapshot: async ({ options }) => ({ path: await downloads.begin(options) }),
+    snapshot: (asking) => downloads.snapshot(asking),
+    download: (asking, asked) => downloads.value(asking, asked),
+    export: (asking, asked) => downloads.export(asking, asked),
   };
-  const table = canWrite ? { ...reading, ...(await writingTable()) } : reading;
   return {
     answer: async (question, asked, signal) => {
       const give = Object.hasOwn(table, question) ? table[question as Question] : undefined;
       const asking = { scope, client, options: { ...cluster.deadline(), signal } };
       return await give?.(asking, asked as never);
     },
-    download: (path) => downloads.take(path),
     [Symbol.asyncDispose]: async () => {
       pulse[Symbol.dispose]();
       await feed[Symbol.asyncDispose]();
@@ -70,17 +75,66 @@ export async function answersOf({ cluster, separator, canWrite }: Outlook): Prom
   };
 }
 
+const reading: Table = {
+  level: levelOf,
+  sizes: sizesOf,
+  previews: previewsOf,
+  rights: rightsOn,
+  search,
+  find,
+  key: keyOf,
+  history: pastOf,
+  change: changeOf,
+  at: revisionThen,
+  compare: differencesOf,
+  leases: leasesOf,
+  lease: leaseOf,
+  access: accessOf,
+  favourites: favouritesOf,
+};
+
 async function writingTable(): Promise<Table> {
-  const { put, count, remove, revert } = await import("./answers/writing.js");
-  return { put, count, delete: remove, revert };
+  const { put, count, remove, revert, undo } = await import("./answers/writing.js");
+  const { relocate, importFile } = await import("./answers/transfer.js");
+  return { put, count, delete: remove, revert, undo, relocate, import: importFile };
 }
 
-function aboutOf({ cluster, separator, readable }: Scope, canWrite: boolean): Answer<"about"> {
+/** Rights are asked for again after so long; to ask is a write to the log of some servers. */
+const rightsAgeMsMax = 30_000;
+const rightsWaitMsMax = 2_000;
+
+/** Where the server does not tell, the page offers everything, and the server says what it refuses. */
+function writableIn(cluster: ReachedCluster): Scope["writable"] {
+  let known: { readonly untilMs: number; readonly intervals: Promise<readonly Interval[]> } | undefined;
+  return () => {
+    if (known === undefined || performance.now() > known.untilMs) {
+      const intervals = writableBy(cluster, { timeoutMs: rightsWaitMsMax }).catch((error: unknown) => {
+        if (!isEtcdError(error)) throw error;
+        return everything;
+      });
+      known = { untilMs: performance.now() + rightsAgeMsMax, intervals };
+    }
+    return known.intervals;
+  };
+}
+
+async function aboutOf({ cluster, separator, readable, writable }: Scope, outlook: Outlook): Promise<About> {
   const isAll = isEverything(readable);
-  // Many have a certificate with a name where nobody has to log in.
-  const user = isAll ? cluster.user : userOf(cluster);
-  const [first = "", ...others] = cluster.endpoints;
-  const endpoints = first.replace(/^\w+:\/\//, "") + (others.length === 0 ? "" : ` and ${others.length} more`);
-  const place = cluster.name ?? endpoints;
-  return { place, user, canWrite, separator, limits: isAll ? undefined : readable.map(rangeText) };
+  const canWrite = (await writable()).length > 0;
+  return {
+    place: placeOf(cluster),
+    context: cluster.name,
+    // Many have a certificate with a name where nobody has to log in.
+    user: isAll ? cluster.user : userOf(cluster),
+    canWrite,
+    whyReadOnly: outlook.whyReadOnly || (canWrite ? "" : "Your roles let you write no key."),
+    separator,
+    limits: isAll ? undefined : readable.map(rangeText),
+    ...outlook.surroundings(),
+  };
+}
+
+/** What the page calls a cluster. */
+export function placeOf({ name, endpoints: [first = "", ...others] }: ReachedCluster): string {
+  return name ?? first.replace(/^\w+:\/\//, "") + (others.length === 0 ? "" : ` and ${others.length} more`);
 }

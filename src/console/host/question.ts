@@ -1,6 +1,16 @@
 /** What every answer of the host needs: the cluster, and which keys the user may read. */
 import { bytesOf, byteText } from "../../base/go.js";
-import { common, type Interval, intervalBelow, isEmpty, type KeyText, keyBytes, keyText } from "../../base/keys.js";
+import type { Part } from "../../base/key-parts.js";
+import {
+  common,
+  type Interval,
+  intervalBelow,
+  isEmpty,
+  type KeyText,
+  keyAfter,
+  keyBytes,
+  keyText,
+} from "../../base/keys.js";
 import type { CallOptions, EtcdClient } from "../../client/index.js";
 import { deadlineText, errorText } from "../../explore/error-text.js";
 import type { ReachedCluster } from "../../explore/reached-cluster.js";
@@ -10,6 +20,8 @@ export interface Scope {
   readonly separator: string;
   /** The intervals that the user may read, in their order. */
   readonly readable: readonly Interval[];
+  /** The same for writing through this console. */
+  readonly writable: () => Promise<readonly Interval[]>;
 }
 
 /** One question of the page: its call options end with it. */
@@ -23,6 +35,13 @@ export interface Asking {
 export function readableBelow({ readable }: Scope, prefix: KeyText, from: KeyText = prefix): readonly Interval[] {
   const wanted = common(intervalBelow(prefix), { start: from, end: undefined });
   return readable.map((interval) => common(interval, wanted)).filter((interval) => !isEmpty(interval));
+}
+
+/** The keys of a part. None is lower than a zero byte, with which rights on all keys begin. */
+export function intervalOfPart({ kind, name }: Part): Interval {
+  const start = asKeyText(name);
+  if (kind === "key") return { start, end: keyAfter(start) };
+  return { ...intervalBelow(start), start: start === "" ? "\0" : start };
 }
 
 /** What a failure is called on the page, whose readers have typed no command. */

@@ -10,27 +10,40 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { extname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
+import { Code } from "../../../proto/status.js";
 import { InputError } from "../../base/go.js";
 import { packageFolder } from "../../base/package-folder.js";
-import type { Answers } from "./answers.js";
+import { isEtcdError } from "../../client/index.js";
+import { deadlineText, errorText } from "../../explore/error-text.js";
+import type { Download } from "./answers/downloads.js";
+import type { Clusters } from "./clusters.js";
 import { wordsOf } from "./question.js";
 
 export interface Console extends AsyncDisposable {
-  /** With the secret behind the #, which browsers do not send. */
-  readonly address: string;
+  /** Where the page is; it ends with a slash. */
+  readonly page: string;
+  /** It stands behind the # of the address, which browsers do not send. */
+  readonly secret: string;
 }
 
-/** Resolves when the page can be opened; port 0 is any that is free. Rejects if the port is taken. */
-export async function serveConsole(answers: Answers, port: number): Promise<Console> {
+export interface Serving {
+  /** 0 is any that is free. */
+  readonly port: number;
+  /** Where a proxy shows the page, with a slash at its end; undefined without one. */
+  readonly url: URL | undefined;
+}
+
+/** Resolves when the page can be opened. Rejects if the port is taken. */
+export async function serveConsole(clusters: Clusters, { port, url }: Serving): Promise<Console> {
   const secret = randomBytes(24).toString("base64url");
   const files = pageFiles();
   const server = createServer((request, response) => {
-    void answer(request, response, { secret, answers, files });
+    void answer(request, response, { secret, clusters, files, url });
   });
   server.listen(port, "127.0.0.1");
   await once(server, "listening");
-  const place = server.address() as AddressInfo;
-  return { address: `http://127.0.0.1:${place.port}/#${secret}`, [Symbol.asyncDispose]: () => closed(server) };
+  const page = url?.href ?? `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+  return { page, secret, [Symbol.asyncDispose]: () => closed(server) };
 }
 
 async function closed(server: Server): Promise<void> {
@@ -46,10 +59,10 @@ interface File {
 }
 
 const types: Readonly<Record<string, string>> = {
-  ".css": "text/css",
-  ".html": "text/html",
-  ".js": "text/javascript",
-  ".svg": "image/svg+xml",
+  ".css": "text/css; charset=utf-8",
+  ".html": "text/html; charset=utf-8",
+  ".js": "text/javascript; charset=utf-8",
+  ".woff2": "font/woff2",
 };
 
 /** The page as the build has made it, by path. */
@@ -58,24 +71,29 @@ function pageFiles(): ReadonlyMap<string, File> {
   const names = readdirSync(folder).filter((name) => types[extname(name)] !== undefined);
   return new Map(
     names.map((name) => {
-      const type = `${types[extname(name)]}; charset=utf-8`;
+      const type = types[extname(name)] ?? "";
       return [name === "index.html" ? "/" : `/${name}`, { type, content: readFileSync(join(folder, name)) }];
     }),
   );
 }
 
 const secretHeader = "x-litectl-secret";
+const contextHeader = "x-litectl-context";
+const behindProxy = "Behind a proxy, start litectl console with --url and the address that the browser shows.";
 
 /** Why the request gets nothing; undefined if it may go on. The files of the page need no secret. */
-function refusal(request: IncomingMessage, secret: string | undefined): string | undefined {
+function refusal(request: IncomingMessage, { secret, url }: Site): string | undefined {
   const { host = "", origin, [secretHeader]: given } = request.headers;
-  // Another name may have been made to point here by a page of its owner.
-  if (!/^(?:localhost|127\.0\.0\.1|\[::1\])(?::\d+)?$/.test(host)) return "this host has no console";
-  if (origin !== undefined && origin !== `http://${host}`) return "another origin gets nothing";
+  // Another name may have been made to point here by a page of its owner. Some proxies tell the name without its port.
+  const isOurs =
+    /^(?:localhost|127\.0\.0\.1|\[::1\])(?::\d+)?$/.test(host) || host === url?.host || host === url?.hostname;
+  if (!isOurs) return `This host has no console. ${behindProxy}`;
+  const isAtHome = origin === undefined || origin === `http://${host}` || origin === url?.origin;
+  if (!isAtHome) return `Another origin gets nothing. ${behindProxy}`;
   const { "sec-fetch-site": site, "sec-fetch-dest": destination } = request.headers;
   const isFollowed = destination === "document" && request.method === "GET";
   if ((site === "cross-site" || site === "same-site") && !isFollowed) return "another site gets nothing";
-  if (secret === undefined || isSame(String(given), secret)) return undefined;
+  if (request.method === "GET" || isSame(String(given), secret)) return undefined;
   return "the secret is missing or wrong: open the address that litectl console has printed";
 }
 
@@ -92,6 +110,7 @@ function protect(response: ServerResponse, nonce: string): void {
     // The editor makes styles when it runs.
     `style-src 'self' 'nonce-${nonce}'`,
     "connect-src 'self'",
+    "font-src 'self'",
     "img-src 'self' data:",
     "base-uri 'none'",
     "form-action 'none'",
@@ -107,44 +126,63 @@ function protect(response: ServerResponse, nonce: string): void {
 
 interface Site {
   readonly secret: string;
-  readonly answers: Answers;
+  readonly clusters: Clusters;
   readonly files: ReadonlyMap<string, File>;
+  readonly url: URL | undefined;
+}
+
+/** Without the query, and without the path of a proxy that has left it there. */
+function pathOf(request: IncomingMessage, { url }: Site): string {
+  const [path = ""] = (request.url ?? "").split("?");
+  return url !== undefined && path.startsWith(url.pathname) ? path.slice(url.pathname.length - 1) : path;
 }
 
 async function answer(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   const nonce = randomBytes(16).toString("base64url");
   protect(response, nonce);
-  const path = request.url ?? "";
-  const isOpen = request.method === "GET";
-  const refused = refusal(request, isOpen ? undefined : site.secret);
+  const path = pathOf(request, site);
+  const refused = refusal(request, site);
   const file = site.files.get(path);
   if (refused !== undefined) return end(response, 403, refused);
-  if (isOpen && path.startsWith("/snapshot/")) return await download(response, site.answers.download(path));
-  if (isOpen && file === undefined) return end(response, 404, "there is no such page");
-  if (!isOpen) return await reply(request, response, site.answers);
-  response.setHeader("content-type", file?.type ?? "");
-  response.end(path === "/" ? String(file?.content).replaceAll("NONCE", nonce) : file?.content);
+  if (request.method !== "GET") return await reply(request, response, site);
+  if (/^\/(?:snapshot|download)\//.test(path)) return await download(response, site.clusters.downloads.take(path));
+  if (file === undefined) return end(response, 404, `There is no such page. ${behindProxy}`);
+  response.setHeader("content-type", file.type);
+  response.end(path === "/" ? String(file.content).replaceAll("NONCE", nonce) : file.content);
 }
 
+/** A person who has opened an address reads the sentence alone. */
 function end(response: ServerResponse, status: number, error: string): void {
+  const isRead = response.req.headers.accept?.includes("text/html") === true;
   response.statusCode = status;
-  response.setHeader("content-type", "application/json");
-  response.end(JSON.stringify({ error }));
+  response.setHeader("content-type", isRead ? "text/plain; charset=utf-8" : "application/json");
+  response.end(isRead ? error : JSON.stringify({ error }));
 }
+
+/** Seconds after which the page asks again for what a cluster has not answered. */
+const retrySeconds = 2;
 
 /** What cannot be answered is told in the words of litectl. */
-async function reply(request: IncomingMessage, response: ServerResponse, answers: Answers): Promise<void> {
+async function reply(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   const abort = new AbortController();
   response.once("close", () => abort.abort());
   try {
-    const answered = await answers.answer(request.url?.slice(1) ?? "", await bodyOf(request), abort.signal);
+    const asked = await bodyOf(request);
+    const answers = await site.clusters.answersFor(String(request.headers[contextHeader] ?? ""));
+    const answered = await answers.answer(pathOf(request, site).slice(1), asked, abort.signal);
     if (answered === undefined) return end(response, 404, "there is no such question");
     response.setHeader("content-type", "application/json");
     response.end(JSON.stringify(answered));
   } catch (error) {
     const isOurs = error instanceof InputError || error instanceof SyntaxError || error instanceof RangeError;
+    if (isPassing(error)) response.setHeader("retry-after", retrySeconds);
     end(response, isOurs ? 400 : 502, wordsOf(error));
   }
+}
+
+/** Whether it is an outage, and no refusal. */
+function isPassing(error: unknown): boolean {
+  return errorText(error) === deadlineText || (isEtcdError(error) && error.grpcStatus === Code.UNAVAILABLE);
 }
 
 /** A value of etcd's largest size, in which every character is escaped. */
@@ -162,11 +200,10 @@ async function bodyOf(request: IncomingMessage): Promise<unknown> {
   return JSON.parse(Buffer.concat(parts).toString());
 }
 
-/** A snapshot that breaks off breaks the connection, so that no browser takes it for a whole one. */
-async function download(response: ServerResponse, snapshot: AsyncIterable<Uint8Array> | undefined): Promise<void> {
-  if (snapshot === undefined) return end(response, 404, "the address of a snapshot is good for one download");
+/** A download that breaks off breaks the connection, so that no browser takes it for a whole one. */
+async function download(response: ServerResponse, file: Download | undefined): Promise<void> {
+  if (file === undefined) return end(response, 404, "this address is good for one download");
   response.setHeader("content-type", "application/octet-stream");
-  const name = `snapshot-${new Date().toISOString().slice(0, 19).replaceAll(":", "-")}.db`;
-  response.setHeader("content-disposition", `attachment; filename="${name}"`);
-  await pipeline(snapshot, response).catch(() => response.destroy());
+  response.setHeader("content-disposition", `attachment; filename="${file.name}"`);
+  await pipeline(file.content, response).catch(() => response.destroy());
 }

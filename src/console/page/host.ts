@@ -1,16 +1,20 @@
 /** Asks the host of the page. The secret comes with the address, behind the #, and is kept for links that are opened in a new tab. */
 import type { Answer, Asked, News, Question } from "../messages.js";
 
-const place = "litectl-secret";
+/** Behind a proxy, several consoles may share an origin. */
+const shelf = `litectl-secret:${location.pathname}`;
+
+/** The context that is looked at; empty for the cluster that the console was started for. */
+export const context = new URLSearchParams(location.search).get("context") ?? "";
 
 /** Takes the secret out of the address, where it would be copied and shown around. */
 function takeSecret(): string {
-  const [, found] = /^#([\w-]{32})$/.exec(location.hash) ?? [];
+  const [, found, place = "/keys/"] = /^#([\w-]{32})(\/.*)?$/.exec(location.hash) ?? [];
   if (found !== undefined) {
-    localStorage.setItem(place, found);
-    history.replaceState(null, "", "#/keys/");
+    localStorage.setItem(shelf, found);
+    history.replaceState(null, "", `#${place}`);
   }
-  return localStorage.getItem(place) ?? "";
+  return localStorage.getItem(shelf) ?? "";
 }
 
 const secret = takeSecret();
@@ -19,29 +23,41 @@ addEventListener("hashchange", () => {
   if (takeSecret() !== secret) location.reload();
 });
 
-/** What the host says in place of an answer. */
+/** What stands in the place of an answer, in words for a person. */
 export class Refusal extends Error {
   override readonly name = "Refusal";
+  /** Whether the same question may well be answered a moment later. */
+  isPassing = false;
 }
 
-export const goneText = "The console has ended, or does not answer: start litectl console again.";
+const goneText = "The console has ended, or does not answer: start litectl console again.";
 
 /** Rejects with a Refusal, or with what fetch throws if nobody is there. */
 export async function ask<Q extends Question>(question: Q, asked: Asked<Q>, signal?: AbortSignal): Promise<Answer<Q>> {
-  const response = await fetch(`/${question}`, {
+  const response = await fetch(`./${question}`, {
     method: "POST",
-    headers: { "x-litectl-secret": secret },
+    headers: { "x-litectl-secret": secret, "x-litectl-context": encodeURIComponent(context) },
     body: JSON.stringify(asked),
     ...(signal === undefined ? {} : { signal }),
   });
   const answer = (await response.json()) as Answer<Q> & { readonly error?: string };
-  if (!response.ok) throw new Refusal(answer.error);
+  if (!response.ok) throw Object.assign(new Refusal(answer.error), { isPassing: response.headers.has("retry-after") });
   return answer;
 }
 
 /** What went wrong, for a person. */
 export function problemOf(error: unknown): string {
   return error instanceof Refusal ? error.message : goneText;
+}
+
+/** Whether it is an outage, of the cluster or on the way to the console. */
+export function isPassing(error: unknown): boolean {
+  return !(error instanceof Refusal) || error.isPassing;
+}
+
+/** Lets the browser fetch what the host has made ready. The page stays, with all that is typed in it. */
+export function download({ path }: { readonly path: string }): void {
+  Object.assign(document.createElement("a"), { href: `.${path}`, download: "" }).click();
 }
 
 const patienceMs = 1_000;

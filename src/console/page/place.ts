@@ -1,6 +1,7 @@
-/** Where the user is: a view, and in the view of keys a key or a prefix. The address has it behind the #. */
+/** Where the user is: a view, and in it a key, a prefix or a lease. The address has it behind the #. */
+import type { Part } from "../../base/key-parts.js";
 
-export const views = ["keys", "changes", "cluster", "leases", "access"] as const;
+const views = ["keys", "changes", "cluster", "leases", "access"] as const;
 
 export interface Place {
   readonly view: (typeof views)[number];
@@ -34,6 +35,26 @@ function nameIn(escaped: string): string {
 
 export function keyPlace(name: string): Place {
   return { view: "keys", kind: "key", name };
+}
+
+export function partPlace({ kind, name }: Part): Place {
+  return name === "" ? keyPlace("") : { view: "keys", kind, name };
+}
+
+export function leasePlace(id: string): Place {
+  return { view: "leases", kind: "key", name: id };
+}
+
+/** The page of a context, or of the cluster that the console was started for. */
+export function pageOf(context: string | undefined, base = location.origin + location.pathname): string {
+  return context === undefined ? base : `${base}?context=${encodeURIComponent(context)}`;
+}
+
+/** What a link to somebody else's console is in this one; undefined for a text that is no such link. */
+export function ownLink(text: string): string | undefined {
+  const [, query = "", hash] =
+    /^https?:\/\/[^\s?#]+(\?context=[\w.-]+)?(#\/(?:keys|below|leases)\/\S*)$/.exec(text.trim()) ?? [];
+  return hash === undefined ? undefined : location.pathname + (query || location.search) + hash;
 }
 
 /** The address changes, and with it what is shown. `replace` leaves no step for the button that goes back. */

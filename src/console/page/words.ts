@@ -2,7 +2,7 @@
 
 // Control characters, bytes that are no text, and what turns the direction of the text around it.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
-const invisible = /[\u0000-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ud800-\udfff]/gu;
+const invisible = /[\u0000-\u001f\u007f-\u00a0\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ud800-\udfff]/gu;
 
 /** A key in which nothing is hidden. */
 export function plain(text: string): string {
@@ -12,6 +12,14 @@ export function plain(text: string): string {
     const byte = code >= 0xdc80 && code <= 0xdcff ? code - 0xdc00 : code;
     return byte < 0x100 ? `\\x${byte.toString(16).padStart(2, "0")}` : `\\u${code.toString(16)}`;
   });
+}
+
+/** A name whose blanks can be seen where they would not be: at its ends, and at those of its levels. */
+export function nameText(name: string, separator: string): string {
+  const levels = name
+    .split(separator)
+    .map((level) => plain(level).replace(/^ +|(?<! ) +$/g, (blanks) => "␣".repeat(blanks.length)));
+  return levels.join(plain(separator));
 }
 
 const units = ["B", "kB", "MB", "GB", "TB"];
@@ -36,16 +44,31 @@ export function counted(count: number, noun: string): string {
   return `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-export function time(ms: number): string {
+/** The two largest units: "23 h 59 min", "45 s". */
+export function duration(seconds: number): string {
+  const whole = Math.max(0, Math.floor(seconds));
+  const parts = [
+    [Math.floor(whole / 86_400), "d"],
+    [Math.floor(whole / 3_600) % 24, "h"],
+    [Math.floor(whole / 60) % 60, "min"],
+    [whole % 60, "s"],
+  ] as const;
+  const first = parts.findIndex(([count]) => count > 0);
+  const told = first === -1 ? parts.slice(-1) : parts.slice(first, first + 2).filter(([count]) => count > 0);
+  return told.map(([count, unit]) => `${number(count)} ${unit}`).join(" ");
+}
+
+function time(ms: number): string {
   return new Date(ms).toTimeString().slice(0, 8);
 }
 
-const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "long" });
+const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
-/** `14:02:11`, with the day if that is not today, and the year if that is another one. */
-export function whenText(ms: number, now = new Date()): string {
-  const day = new Date(ms);
-  if (day.toDateString() === now.toDateString()) return time(ms);
+/** `14:02:11` or `14:02`, with the day if that is not today, and the year if that is another one. */
+export function whenText(ms: number, exactness: "second" | "minute" = "second"): string {
+  const [day, now] = [new Date(ms), new Date()];
+  const clock = time(ms).slice(0, exactness === "second" ? 8 : 5);
+  if (day.toDateString() === now.toDateString()) return clock;
   const year = day.getFullYear() === now.getFullYear() ? "" : ` ${day.getFullYear()}`;
-  return `${days.format(day)}${year} ${time(ms)}`;
+  return `${days.format(day)}${year} ${clock}`;
 }

@@ -1,4 +1,4 @@
-/** Which keys a user may read, where users have rights, and a way to read those as if there were no others. */
+/** Which keys a user may read and write, where users have rights, and a way to read some keys as if there were no others. */
 
 import { forEach } from "../../base/concurrently.js";
 import { byteText } from "../../base/go.js";
@@ -12,7 +12,14 @@ import {
   type KeyText,
   keyBytes,
 } from "../../base/keys.js";
-import { type Codec, type EtcdClient, isEtcdError, type KeyRange, type ScanPage } from "../../client/index.js";
+import {
+  type CallOptions,
+  type Codec,
+  type EtcdClient,
+  isEtcdError,
+  type KeyRange,
+  type ScanPage,
+} from "../../client/index.js";
 import { ownCertificate } from "../members/certificates.js";
 import type { ReachedCluster } from "../reached-cluster.js";
 import { intervalIn, intervalRange, type KeyReader } from "./ranges.js";
@@ -102,10 +109,33 @@ export async function readableBy(cluster: ReachedCluster): Promise<readonly Inte
   } catch (error) {
     if (!isEtcdError(error, "PermissionDenied")) throw error;
   }
+  return await grantedTo(cluster, "read", options);
+}
+
+/** Everything where nobody has to log in; otherwise what the roles of the user allow. Rejects with what a call throws. */
+export async function writableBy(cluster: ReachedCluster, options: CallOptions): Promise<readonly Interval[]> {
+  if (userOf(cluster) === "") return everything;
+  try {
+    if (!(await cluster.client.raw.auth.authStatus({}, options)).enabled) return everything;
+  } catch (error) {
+    // Some servers tell that to root alone, and the oldest ones to nobody.
+    if (!isEtcdError(error, "PermissionDenied") && !isEtcdError(error, "Unsupported")) throw error;
+  }
+  return await grantedTo(cluster, "write", options);
+}
+
+async function grantedTo(
+  cluster: ReachedCluster,
+  deed: keyof typeof uselessFor,
+  options: CallOptions,
+): Promise<readonly Interval[]> {
   const { roles } = await cluster.client.raw.auth.userGet({ name: userOf(cluster) }, options);
+  if (roles.includes("root")) return everything;
   const answers = await forEach(roles, (role) => cluster.client.raw.auth.roleGet({ role }, options));
   const intervals = answers.flatMap(({ perm }) => {
-    return perm.filter(({ permType }) => permType !== writeOnly).map(({ key, rangeEnd }) => intervalOf(key, rangeEnd));
+    return perm
+      .filter(({ permType }) => permType !== uselessFor[deed])
+      .map(({ key, rangeEnd }) => intervalOf(key, rangeEnd));
   });
   return merged(intervals);
 }
@@ -116,8 +146,8 @@ export function userOf(cluster: ReachedCluster): string {
   return cluster.user || (ownCertificate(cluster.web(endpoint))?.subject ?? "");
 }
 
-/** A value of Permission.Type. */
-const writeOnly = 1;
+/** Values of Permission.Type. */
+const uselessFor = { read: 1, write: 0 } as const;
 
 /** The same keys in intervals that do not touch. */
 function merged(intervals: readonly Interval[]): readonly Interval[] {

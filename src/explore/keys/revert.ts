@@ -21,6 +21,8 @@ import { apply, type KeyChange } from "./key-change.js";
 export interface RevertPlan {
   readonly range: KeyRange;
   readonly revision: bigint;
+  /** Only what was changed up to this revision is taken back, and a key that has changed again is a conflict; now if absent. */
+  readonly until?: bigint;
   /** Whether keys go that have come since. */
   readonly deletesNew: boolean;
   /** Nothing is written then. */
@@ -60,9 +62,10 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
 }
 
 /** What has to be done to each key, in their order. */
-async function* changesSince(client: EtcdClient, { range, revision, options }: RevertPlan): AsyncGenerator<KeyChange> {
+async function* changesSince(client: EtcdClient, plan: RevertPlan): AsyncGenerator<KeyChange> {
+  const { range, revision, until = 0n, options } = plan;
   const then = { client, range, options: { ...options, revision } };
-  for await (const found of new Comparison(then, { client, range, options }).run()) {
+  for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
     // The values are good only until the next page is read.
     yield* found.map(({ key, here, there }) => ({
       key,
@@ -91,6 +94,7 @@ async function* atOnce(client: EtcdClient, plan: RevertPlan, changes: readonly K
     });
   if (result === undefined) return yield* oneByOne(client, plan, changes);
   if (!result.succeeded) {
+    if (plan.until !== undefined) return yield* oneByOne(client, plan, changes); // to look again would not help
     const touched = changes.filter(({ before }, at) => result.results[at]?.kvs[0]?.modRevision !== before?.modRevision);
     const names = touched.slice(0, 3).map(({ key }) => goQuote(key));
     const others = touched.length > names.length ? ` and ${touched.length - names.length} more` : "";

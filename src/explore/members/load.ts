@@ -14,6 +14,7 @@ export interface MemberLoad {
   readonly id: bigint;
   /** Empty for a member that has never started. */
   readonly name: string;
+  readonly isLearner: boolean;
   /** "unknown" for one that answers, but not to this user. */
   readonly role: "leader" | "follower" | "learner" | "silent" | "unknown";
   /** Why it is silent or unknown. */
@@ -133,6 +134,7 @@ function loadOf(now: MemberSample, before: MemberSample | undefined): MemberLoad
   return {
     id: member.ID,
     name: member.name,
+    isLearner: member.isLearner,
     role: roleOf(now.surveyed, known),
     problem: status.kind === "unknown" ? status.why : undefined,
     version: known?.version,

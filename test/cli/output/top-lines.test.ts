@@ -20,6 +20,7 @@ const leader: MemberLoad = {
   ...unknownLoad,
   id: 2n ** 63n + 1n,
   name: "m1",
+  isLearner: false,
   role: "leader",
   callsPerSecond: 1_234.5,
   readMs: 0.84,
@@ -28,7 +29,14 @@ const leader: MemberLoad = {
   inUseBytes: 900_000_000n,
   quotaBytes: 8_000_000_000n,
 };
-const silent: MemberLoad = { ...unknownLoad, id: 0xabcn, name: "", role: "silent", problem: "nobody is there" };
+const silent: MemberLoad = {
+  ...unknownLoad,
+  id: 0xabcn,
+  name: "",
+  role: "silent",
+  isLearner: false,
+  problem: "nobody is there",
+};
 
 function measured(change: Partial<Measurement> = {}): Measurement {
   const parts = [

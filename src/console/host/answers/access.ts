@@ -1,10 +1,11 @@
 /** Users and roles, and in words what they may do. */
 import type { Permission } from "../../../../proto/gen/etcd/auth.js";
 import { forEach } from "../../../base/concurrently.js";
-import { intervalOf } from "../../../base/keys.js";
+import type { Part } from "../../../base/key-parts.js";
+import { common, intervalOf, isEmpty } from "../../../base/keys.js";
 import { rangeText, userOf } from "../../../explore/keys/readable-keys.js";
-import type { Access, Grant } from "../../messages.js";
-import { type Asking, wordsOf } from "../question.js";
+import type { Access, Grant, Rights } from "../../messages.js";
+import { type Asking, intervalOfPart, wordsOf } from "../question.js";
 
 /** Who is not root sees itself alone. */
 export async function accessOf(asking: Asking): Promise<Access> {
@@ -23,8 +24,8 @@ export async function accessOf(asking: Asking): Promise<Access> {
   const users = await forEach(names, async (name) => ({ name, ...(await auth.userGet({ name }, options)) }));
   const listed = problem === undefined ? (await auth.roleList({}, options)).roles : users.flatMap(({ roles }) => roles);
   const roles = await forEach([...new Set(listed)], async (role): Promise<Grant> => {
-    const { perm } = await auth.roleGet({ role }, options);
-    return { name: role, roles: [], rights: role === "root" ? [everything] : perm.map(inWords) };
+    const rights = role === root ? [everything] : (await auth.roleGet({ role }, options)).perm.map(inWords);
+    return { name: role, roles: [], rights };
   });
   const rightsOf = (name: string): readonly string[] => roles.find((role) => role.name === name)?.rights ?? [];
   return {
@@ -32,17 +33,26 @@ export async function accessOf(asking: Asking): Promise<Access> {
     users: users.map((user) => ({
       name: user.name,
       roles: user.roles,
-      rights: [...new Set(user.roles.flatMap(rightsOf))],
+      rights: user.roles.includes(root) ? [everything] : [...new Set(user.roles.flatMap(rightsOf))],
     })),
     roles,
     problem,
   };
 }
 
+/** A user can have this role also if nobody has added it. */
+const root = "root";
 const everything = "do everything";
 
 const verbs = ["read", "write", "read and write"];
 
 function inWords({ permType, key, rangeEnd }: Permission): string {
   return `${verbs[permType] ?? "use"} ${rangeText(intervalOf(key, rangeEnd))}`;
+}
+
+export async function rightsOn({ scope }: Asking, part: Part): Promise<Rights> {
+  const wanted = intervalOfPart(part);
+  const granted = (await scope.writable()).map((one) => common(one, wanted)).filter((one) => !isEmpty(one));
+  const isAll = granted.some(({ start, end }) => start === wanted.start && end === wanted.end);
+  return { writes: isAll ? "all" : granted.length > 0 ? "some" : "none" };
 }

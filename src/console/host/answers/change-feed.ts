@@ -15,6 +15,8 @@ const keptMax = 5_000;
 const toldMax = 1_000;
 /** Without a question for so long, nobody looks any more. */
 const idleMsMax = 60_000;
+/** What was missed in a longer pause is not fetched: a busy cluster would send gigabytes, of which the last events are kept. */
+const pauseMsMax = 15 * 60_000;
 /** How long a question waits for events. */
 const waitMsMax = 1_000;
 /** What comes within this time is one answer: a busy cluster would be asked about a hundred times a second. */
@@ -36,6 +38,8 @@ export class Feed implements AsyncDisposable {
   private problem: string | undefined;
   private isOpen = false;
   private watches: readonly Watch<Uint8Array>[] = [];
+  /** Where the watches go on that were ended because nobody looked, and until when that is done. */
+  private paused: { readonly revisions: readonly bigint[]; readonly untilMs: number } | undefined;
   private retryAtMs = 0;
   private idle: NodeJS.Timeout | undefined;
   private wake: (() => void)[] = [];
@@ -86,6 +90,7 @@ export class Feed implements AsyncDisposable {
     clearTimeout(this.idle);
     const open = this.watches;
     this.watches = [];
+    this.paused = undefined;
     this.isOpen = false;
     this.tell();
     await Promise.all(open.map((watch) => watch.close()));
@@ -105,22 +110,32 @@ export class Feed implements AsyncDisposable {
     for (const wake of this.wake.splice(0)) wake();
   }
 
-  /** Watches until nobody has asked for a minute. */
+  /** Watches until nobody has asked for a minute, and goes on from there when somebody does. */
   start(): void {
     clearTimeout(this.idle);
-    this.idle = setTimeout(() => void this[Symbol.asyncDispose](), idleMsMax).unref();
+    this.idle = setTimeout(() => this.pause(), idleMsMax).unref();
     if (this.isOpen || performance.now() < this.retryAtMs) return;
     this.isOpen = true;
-    this.miss();
-    const watches = this.intervals.map((interval) => this.client.as(borrowed).watch(intervalRange(interval)));
+    const { revisions } = this.paused !== undefined && Date.now() < this.paused.untilMs ? this.paused : {};
+    if (revisions === undefined) this.miss();
+    const watches = this.intervals.map((interval, at) => {
+      return this.client.as(borrowed).watch(intervalRange(interval), { from: revisions?.[at] });
+    });
     this.watches = watches;
     for (const watch of watches) void this.read(watch);
     const hear = (): void => {
       this.problem = undefined;
-      this.miss();
+      if (revisions === undefined) this.miss();
     };
     // If one does not start, its reader tells why.
     Promise.all(watches.map(({ started }) => started)).then(hear, () => undefined);
+  }
+
+  private pause(): void {
+    const revisions = this.watches.map(({ resumeRevision }) => resumeRevision);
+    void this[Symbol.asyncDispose]();
+    const areKnown = revisions.length > 0 && !revisions.includes(0n);
+    if (areKnown) this.paused = { revisions, untilMs: Date.now() + pauseMsMax };
   }
 
   /** What happened up to now may not have been heard. */

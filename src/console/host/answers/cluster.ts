@@ -5,20 +5,19 @@ import { hexId } from "../../../base/shown-numbers.js";
 import { type Measurement, Measurer, type MemberLoad } from "../../../explore/members/load.js";
 import { memberName } from "../../../explore/members/member-name.js";
 import type { ReachedCluster } from "../../../explore/reached-cluster.js";
-import type { ClusterAnswer, Health, MemberView, Moment } from "../../messages.js";
+import type { ClusterAnswer, Health, Load, MemberView, Moment } from "../../messages.js";
 import { wordsOf } from "../question.js";
+import { type Alarms, fullShare, shareOf, troublesOf, unreached } from "./troubles.js";
 
 const intervalMs = 2_000;
 /** An hour. */
 const momentsMax = 1_800;
 const idleMsMax = 60_000;
-/** Of the quota: from here on there is reason to worry. */
-const fullShare = 0.8;
 
 export class Pulse implements Disposable {
   private readonly cluster: ReachedCluster;
   private readonly moments: Moment[] = [];
-  private latest: { readonly measurement: Measurement; readonly alarms: readonly string[] } | undefined;
+  private latest: { readonly measurement: Measurement; readonly alarms: Alarms } | undefined;
   private problem: string | undefined;
   private askedAtMs = 0;
   private stop: AbortController | undefined;
@@ -33,15 +32,17 @@ export class Pulse implements Disposable {
 
   get health(): Health | undefined {
     this.start();
-    if (this.latest === undefined) return this.problem === undefined ? undefined : silent(this.problem);
+    if (this.latest === undefined) return this.problem === undefined ? undefined : this.silent(this.problem);
     const { measurement, alarms } = this.latest;
     const { members, revision } = measurement;
+    if (this.problem !== undefined) return { ...this.silent(this.problem), members: members.length };
     const leader = members.find(({ role }) => role === "leader");
     const largest = members.toSorted((one, other) => Number((other.sizeBytes ?? 0n) - (one.sizeBytes ?? 0n)))[0];
     return {
-      problems: this.problem === undefined ? [...problemsOf(members), ...alarms] : [this.problem],
+      problems: [...problemsOf(members), ...alarmTexts(alarms)],
+      troubles: troublesOf(measurement, alarms, this.cluster),
       members: members.length,
-      leader: leader === undefined || this.problem !== undefined ? "" : memberName(leader),
+      leader: leader === undefined ? "" : memberName(leader),
       revision: numberOf(revision),
       sizeBytes: numberOf(largest?.sizeBytes),
       quotaBytes: numberOf(largest?.quotaBytes),
@@ -56,7 +57,7 @@ export class Pulse implements Disposable {
     return {
       members: this.problem === undefined ? members : members.map((member) => silentView(member, this.problem)),
       moments: this.moments.filter((moment) => moment.timeMs > timeMs),
-      alarms,
+      alarms: alarmTexts(alarms),
     };
   }
 
@@ -95,17 +96,22 @@ export class Pulse implements Disposable {
   }
 
   /** Members without a quorum do not tell, which is told in its place. */
-  private async alarms(measuring: Promise<Measurement>): Promise<readonly string[]> {
+  private async alarms(measuring: Promise<Measurement>): Promise<Alarms> {
     const { maintenance } = this.cluster.client;
     const alarms = await maintenance.alarms({ timeoutMs: intervalMs }).catch(wordsOf);
-    if (typeof alarms === "string") return [`Alarms are not known: ${alarms}`];
+    if (typeof alarms === "string") return alarms;
     const { members } = await measuring;
     return alarms.map(({ alarm, memberId }) => {
-      return `Alarm ${alarm} at ${memberName(members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" })}`;
+      return { alarm, member: memberName(members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" }) };
     });
   }
 
-  private keep(measurement: Measurement, alarms: readonly string[]): void {
+  private silent(problem: string): Health {
+    const unknown = { revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
+    return { problems: [problem], troubles: [unreached(this.cluster)], members: 0, leader: "", ...unknown };
+  }
+
+  private keep(measurement: Measurement, alarms: Alarms): void {
     this.latest = { measurement, alarms };
     const { members, time, revisionsPerSecond, revision = this.revision } = measurement;
     if (revision < this.revision) this.onReplaced();
@@ -121,6 +127,7 @@ export class Pulse implements Disposable {
       writesPerSecond: revisionsPerSecond,
       readMs: reads.length === 0 ? undefined : Math.max(...reads),
       sizeBytes: sizes.length === 0 ? undefined : Math.max(...sizes),
+      members: Object.fromEntries(members.map((member) => [hexId(member.id), loadOf(member)])),
     });
     if (this.moments.length > momentsMax) this.moments.shift();
   }
@@ -130,9 +137,13 @@ function known<T>(values: readonly (T | undefined)[]): T[] {
   return values.filter((value) => value !== undefined);
 }
 
-function silent(problem: string): Health {
-  const unknown = { revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
-  return { problems: [problem], members: 0, leader: "", ...unknown };
+function alarmTexts(alarms: Alarms): readonly string[] {
+  if (typeof alarms === "string") return [`Alarms are not known: ${alarms}`];
+  return alarms.map(({ alarm, member }) => `Alarm ${alarm} at ${member}`);
+}
+
+function loadOf({ callsPerSecond, readMs, fsyncMs }: Load): Load {
+  return { callsPerSecond, readMs, fsyncMs };
 }
 
 function problemsOf(members: readonly MemberLoad[]): readonly string[] {
@@ -142,7 +153,7 @@ function problemsOf(members: readonly MemberLoad[]): readonly string[] {
     ...members.flatMap((member) => (member.role === "silent" ? [`${memberName(member)} does not answer`] : [])),
     ...(areKnown && !isLed ? ["Nobody leads"] : []),
     ...members.flatMap((member) => {
-      const share = Number(member.sizeBytes ?? 0n) / Number(member.quotaBytes ?? Infinity);
+      const share = shareOf(member);
       return share > fullShare ? [`${memberName(member)} uses ${Math.round(share * 100)} % of its quota`] : [];
     }),
   ];
@@ -151,6 +162,7 @@ function problemsOf(members: readonly MemberLoad[]): readonly string[] {
 function viewOf(member: MemberLoad, furthest: number): MemberView {
   const { id, role, problem, version, appliedIndex, sizeBytes, inUseBytes, quotaBytes } = member;
   return {
+    ...loadOf(member),
     id: hexId(id),
     name: memberName(member),
     role,
@@ -166,7 +178,8 @@ function viewOf(member: MemberLoad, furthest: number): MemberView {
 /** What was measured last says nothing of a member that nobody reaches now. */
 function silentView({ id, name }: MemberView, problem: string | undefined): MemberView {
   const unknown = { version: undefined, lag: undefined, sizeBytes: undefined };
-  return { id, name, role: "silent", problem, ...unknown, inUseBytes: undefined, quotaBytes: undefined };
+  const load = { callsPerSecond: undefined, readMs: undefined, fsyncMs: undefined };
+  return { id, name, role: "silent", problem, ...unknown, ...load, inUseBytes: undefined, quotaBytes: undefined };
 }
 
 function numberOf(value: bigint | undefined): number | undefined {

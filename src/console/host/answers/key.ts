@@ -10,13 +10,17 @@ import { differenceLines } from "../../../explore/values/difference.js";
 import type { Asked, Change, History, KeyAnswer, KeyView } from "../../messages.js";
 import { type Asking, asKeyText } from "../question.js";
 import { shown } from "../values.js";
+import { rightsOn } from "./access.js";
 import { madeBy, summaryOf } from "./past.js";
 
 export async function keyOf(asking: Asking, { key, revision }: Asked<"key">): Promise<KeyAnswer> {
   const at = revision === undefined ? {} : { revision };
-  const { header, kvs } = await asking.client.as(bytes).list(bytesOf(key), { ...asking.options, ...at });
+  const [{ header, kvs }, { writes }] = await Promise.all([
+    asking.client.as(bytes).list(bytesOf(key), { ...asking.options, ...at }),
+    rightsOn(asking, { kind: "key", name: key }),
+  ]);
   const [kv] = kvs;
-  return { kv: kv && (await viewOf(asking, kv)), revision: Number(header.revision) };
+  return { kv: kv && (await viewOf(asking, kv)), revision: Number(header.revision), canWrite: writes === "all" };
 }
 
 export async function viewOf({ client, options }: Asking, kv: KeyValue<Uint8Array>): Promise<KeyView> {
@@ -31,7 +35,7 @@ export async function viewOf({ client, options }: Asking, kv: KeyValue<Uint8Arra
   };
 }
 
-/** Newer changes than so many are not told. */
+/** Of more changes, the newest are told. */
 const changesMax = 500;
 
 export async function pastOf({ client, options }: Asking, { key }: Asked<"history">): Promise<History> {
@@ -68,6 +72,7 @@ export async function changeOf(asking: Asking, { key, revision }: Asked<"change"
   const left = (lines?.length ?? 0) - linesMax;
   return {
     difference: left > 0 ? lines?.slice(0, linesMax).concat(`@@ and ${left} more lines @@`) : lines,
+    before: old,
     value,
     others,
   };

@@ -1,14 +1,16 @@
-/** Levels of the tree, their sizes, and searches: each answer takes a moment at most, and says where the next one has to go on. */
-import { byteText } from "../../../base/go.js";
+/** Levels of the tree, their sizes and values, and searches: each answer takes a moment at most, and says where the next one has to go on. */
+import { forEach } from "../../../base/concurrently.js";
+import { bytesOf, byteText } from "../../../base/go.js";
 import { partOf } from "../../../base/key-parts.js";
 import { type Interval, intervalBelow, type KeyText, keyAfter, keyText } from "../../../base/keys.js";
-import type { ScanPage } from "../../../client/index.js";
+import { bytes, type ScanPage } from "../../../client/index.js";
 import { type Glob, globOf } from "../../../explore/keys/glob.js";
 import { borrowed, intervalRange } from "../../../explore/keys/ranges.js";
-import { Search } from "../../../explore/keys/search.js";
+import { matchIn, Search } from "../../../explore/keys/search.js";
 import { Tree } from "../../../explore/keys/tree.js";
-import type { Asked, Branch, Findings, Level, SearchFor, Sizes, Span } from "../../messages.js";
+import type { Answer, Asked, Branch, Findings, Level, Sizes, Span } from "../../messages.js";
 import { type Asking, asByteText, asKeyText, readableBelow } from "../question.js";
+import { beginningOf } from "../values.js";
 
 /** How long an answer collects, and how much. */
 const limits = { ms: 250, branches: 5_000, found: 200 };
@@ -17,7 +19,9 @@ const firstMsMax = 50;
 
 export async function levelOf({ scope, client, options }: Asking, span: Asked<"level">): Promise<Level> {
   const [prefix, separator] = [asKeyText(span.prefix), asKeyText(scope.separator)];
-  const endMs = performance.now() + (span.from === undefined ? firstMsMax : limits.ms);
+  const patienceMs = span.from === undefined || span.isAwaited === true ? firstMsMax : limits.ms;
+  // From the first branch on: those that have come in the same page cost nothing more.
+  let endMs: number | undefined;
   const branches: Branch[] = [];
   let { revision } = span;
   const intervals = readableBelow(scope, prefix, fromOf(span));
@@ -26,6 +30,7 @@ export async function levelOf({ scope, client, options }: Asking, span: Asked<"l
     const tree = new Tree(client, plan, { ...options, ...(revision === undefined ? {} : { revision }) });
     for await (const branch of tree.branches()) {
       revision = Number(tree.state.revision);
+      endMs ??= performance.now() + patienceMs;
       if (branch.kind === "rest") continue; // which only other orders have
       add(branches, { kind: branch.kind, name: asByteText(branch.name), keys: branch.keys });
       if (branches.length < limits.branches && performance.now() < endMs) continue;
@@ -59,13 +64,25 @@ export async function sizesOf(asking: Asking, span: Asked<"sizes">): Promise<Siz
     async ({ kvs }) => {
       for (const { keyBytes, value } of kvs) {
         const { kind, name } = partOf(keyText(keyBytes), start, separator);
-        const bytes = keyBytes.length + value.length + (sums.get(kind + name)?.bytes ?? 0);
-        sums.set(kind + name, { kind, name: asByteText(name), bytes });
+        const sum = keyBytes.length + value.length + (sums.get(kind + name)?.bytes ?? 0);
+        sums.set(kind + name, { kind, name: asByteText(name), bytes: sum });
       }
       return "more";
     },
   );
   return { parts: [...sums.values()], next };
+}
+
+/** A key that is not there has none. */
+export async function previewsOf(
+  asking: Asking,
+  { keys, revision = 0 }: Asked<"previews">,
+): Promise<Answer<"previews">> {
+  const previews = await forEach(keys, async (key) => {
+    const kv = await asking.client.as(bytes).get(bytesOf(key), { ...asking.options, revision });
+    return kv === undefined ? [] : [{ key, bytes: kv.keyBytes.length + kv.value.length, value: beginningOf(kv.value) }];
+  });
+  return { previews: previews.flat() };
 }
 
 interface Scan {
@@ -98,7 +115,7 @@ async function scan(
 const matchMsMax = 1_000;
 
 /** A text fits anywhere and in any case. Throws InputError for a pattern that makes no sense. */
-export async function search(asking: Asking, { text, isInValues, from, revision }: SearchFor): Promise<Findings> {
+export async function search(asking: Asking, { text, isInValues, from, revision }: Asked<"search">): Promise<Findings> {
   const expression = new RegExp(literally(text), "iu");
   const anywhere: Glob = { start: "", isKey: false, fits: (key) => isInValues || expression.test(key) };
   const pattern = !isInValues && /[*?[]/.test(text) ? globOf(text, asking.scope.separator) : anywhere;
@@ -113,6 +130,36 @@ export async function search(asking: Asking, { text, isInValues, from, revision 
     return found.length < limits.found ? "more" : "enough";
   });
   return { found, looked: looking.state.done, next };
+}
+
+/** So much of a value stands before a word that was found in it. */
+const leadIn = 16;
+
+/** Of a value it tells the place of the first word that the name does not have. */
+export async function find(asking: Asking, { words, among, from, revision }: Asked<"find">): Promise<Findings> {
+  const expressions = words.map((word) => new RegExp(literally(word), "iu"));
+  const found: { key: string; value: string }[] = [];
+  let looked = 0;
+  const span = { prefix: "", from: fromOf({ from }), withValues: among === "values", revision };
+  const next = await scan(asking, span, async ({ kvs }) => {
+    looked += kvs.length;
+    for (const { keyBytes, value } of kvs) {
+      const key = byteText(keyBytes);
+      const missing = expressions.filter((expression) => !expression.test(key));
+      const text = among === "names" ? (missing.length === 0 ? "" : undefined) : excerptWith(missing, value);
+      if (text !== undefined) found.push({ key, value: text });
+    }
+    return found.length < limits.found ? "more" : "enough";
+  });
+  return { found, looked, next };
+}
+
+/** undefined unless the value has all of them. */
+function excerptWith([first, ...others]: readonly RegExp[], value: Uint8Array): string | undefined {
+  const match = first && matchIn(value, first);
+  if (match === undefined || others.some((other) => matchIn(value, other) === undefined)) return undefined;
+  const before = Array.from(match.before.trimStart());
+  return `${before.length > leadIn ? "…" : ""}${before.slice(-leadIn).join("")}${match.text}${match.after}`;
 }
 
 /** The text as an expression that means just that. */

@@ -1,11 +1,11 @@
 /** Leases with their keys, and the lines that locks and elections make of keys with leases. */
 
 import { forEach } from "../../../base/concurrently.js";
-import { bytesOf, byteText } from "../../../base/go.js";
+import { bytesOf, byteText, parseInteger } from "../../../base/go.js";
 import { intervalBelow } from "../../../base/keys.js";
 import { leaseId } from "../../../base/shown-numbers.js";
 import { bytes, type LeaseInfo } from "../../../client/index.js";
-import type { LeasesAnswer, LeaseView, Line } from "../../messages.js";
+import type { Answer, Asked, LeasesAnswer, LeaseView, Line } from "../../messages.js";
 import { type Asking, asKeyText, readableBelow } from "../question.js";
 import { beginningOf } from "../values.js";
 
@@ -24,14 +24,25 @@ export async function leasesOf(asking: Asking): Promise<LeasesAnswer> {
   const names = [...new Set(living.flatMap(namesOf))].toSorted().slice(0, linesMax);
   const lines = await forEach(names, (name) => lineOf(asking, name));
   return {
-    leases: living.toSorted((one, other) => one.ttl - other.ttl).map(viewOf),
+    leases: living.toSorted((one, other) => one.ttl - other.ttl).map((info) => viewOf(info, keysMax)),
     count: ids.length,
     lines: lines.filter(({ claims }) => claims.length > 0),
   };
 }
 
-function viewOf({ id, ttl, grantedTtl, keys }: LeaseInfo): LeaseView {
-  return { id: leaseId(id), ttl, grantedTtl, keys: keys.slice(0, keysMax).map(byteText), keyCount: keys.length };
+/** Throws InputError for what is no id. */
+export async function leaseOf({ client, options }: Asking, { id }: Asked<"lease">): Promise<Answer<"lease">> {
+  const info = await client.leases.timeToLive(parseInteger(id, { base: 16, sign: "signed" }), {
+    ...options,
+    keys: true,
+  });
+  return { lease: info && viewOf(info, info.keys.length) };
+}
+
+/** A server tells the keys in any order, and in another one each time. */
+function viewOf({ id, ttl, grantedTtl, keys }: LeaseInfo, toldMax: number): LeaseView {
+  const told = keys.toSorted((one, other) => Buffer.compare(one, other)).slice(0, toldMax);
+  return { id: leaseId(id), ttl, grantedTtl, keys: told.map(byteText), keyCount: keys.length };
 }
 
 /** Who wants a lock or to be elected puts a key: the name, and behind a slash its lease in hex. */

@@ -1,10 +1,14 @@
 /** What changes the store. It is loaded for --write alone. */
+
+import { forEach } from "../../../base/concurrently.js";
 import { bytesOf, byteText } from "../../../base/go.js";
+import type { Part } from "../../../base/key-parts.js";
 import { bytes, ConflictError, cmp, isEtcdError, type KeyRange, op, type PutOptions } from "../../../client/index.js";
-import { intervalRange } from "../../../explore/keys/ranges.js";
-import { revertKeys } from "../../../explore/keys/revert.js";
+import { intervalRange, scanRange } from "../../../explore/keys/ranges.js";
+import { type RevertPlan, revertKeys } from "../../../explore/keys/revert.js";
+import { inParts } from "../../../explore/transfer/guarded-batches.js";
 import { syntaxProblem } from "../../../explore/values/syntax.js";
-import type { Answer, Asked, DeleteAnswer, PutAnswer, RevertAnswer } from "../../messages.js";
+import type { Asked, Chosen, Count, DeleteAnswer, PutAnswer, RevertAnswer, Step } from "../../messages.js";
 import { type Asking, asKeyText, readableBelow } from "../question.js";
 import { viewOf } from "./key.js";
 
@@ -26,35 +30,78 @@ export async function put(asking: Asking, { key, value, ifRevision, ttl, syntax 
   }
 }
 
-export async function count({ client, options }: Asking, { prefix }: Asked<"count">): Promise<Answer<"count">> {
-  const { header, count: keys } = await client.list(below(prefix), { ...options, limit: 1, keysOnly: true });
-  return { keys, revision: Number(header.revision) };
+/** So many names stand in the question before a delete. */
+const firstMax = 8;
+
+export async function count({ client, options }: Asking, asked: Asked<"count">): Promise<Count> {
+  const [head, ...others] = partsOf(asked);
+  if (head === undefined) throw new RangeError("nothing is chosen");
+  const list = (part: Part, revision: bigint) => {
+    return client.as(bytes).list(rangeOf(part), { ...options, revision, limit: firstMax, keysOnly: true });
+  };
+  const first = await list(head, 0n);
+  const { revision } = first.header;
+  const lists = [first, ...(await forEach(others, (part) => list(part, revision)))];
+  return {
+    keys: lists.reduce((sum, { count: keys }) => sum + keys, 0),
+    revision: Number(revision),
+    first: lists.flatMap(({ kvs }) => kvs.map(({ keyBytes }) => byteText(keyBytes))).slice(0, firstMax),
+  };
 }
 
 /** Deletes what was there at the revision, and nothing if any of it has changed or come since. */
 export async function remove({ client, options }: Asking, asked: Asked<"delete">): Promise<DeleteAnswer> {
-  const range = "key" in asked ? bytesOf(asked.key) : below(asked.prefix);
-  const guard = cmp.modRevision(range).less(BigInt(asked.revision) + 1n);
-  const { succeeded, results } = await client.txn({ if: [guard], then: [op.delete(range)] }, options);
-  if (!succeeded) return { kind: "conflict" };
-  return { kind: "done", keys: results[0].deleted };
+  const steps: Step[] = [];
+  let [keys, isRefused] = [0, false];
+  await inParts(partsOf(asked), async (parts) => {
+    if (isRefused) return [];
+    const ranges = parts.map(rangeOf);
+    const guards = ranges.map((range) => cmp.modRevision(range).less(BigInt(asked.revision) + 1n));
+    const done = await client.txn({ if: guards, then: ranges.map((range) => op.delete(range)) }, options);
+    const deleted = done.succeeded ? done.results.reduce((sum, result) => sum + result.deleted, 0) : 0;
+    isRefused = !done.succeeded;
+    keys += deleted;
+    // A transaction that has deleted nothing tells the revision of somebody else.
+    if (deleted > 0) steps.push({ parts, revision: Number(done.header.revision) });
+    return [];
+  });
+  return { kind: isRefused ? "conflict" : "done", keys, steps };
 }
 
-function below(prefix: string): KeyRange {
-  return prefix === "" ? { all: true } : { prefix: bytesOf(prefix) };
+function partsOf(asked: { readonly key: string } | { readonly prefix: string } | Chosen): readonly Part[] {
+  if ("key" in asked) return [{ kind: "key", name: asked.key }];
+  return "prefix" in asked ? [{ kind: "prefix", name: asked.prefix }] : asked.parts;
+}
+
+function rangeOf({ kind, name }: Part): KeyRange {
+  return kind === "key" ? bytesOf(name) : scanRange(bytesOf(name));
 }
 
 /** Rejects with a Failure if somebody has changed one of the keys, and nothing was written for that. */
-export async function revert(
-  { scope, client, options }: Asking,
-  { prefix, revision, deletesNew }: Asked<"revert">,
+export function revert(asking: Asking, { prefix, revision, deletesNew }: Asked<"revert">): Promise<RevertAnswer> {
+  const ranges = readableBelow(asking.scope, asKeyText(prefix)).map(intervalRange);
+  return reverted(
+    asking,
+    ranges.map((range) => ({ range, revision: BigInt(revision), deletesNew })),
+  );
+}
+
+export function undo(asking: Asking, { steps }: Asked<"undo">): Promise<RevertAnswer> {
+  const plans = steps.flatMap(({ parts, revision }) => {
+    const until = BigInt(revision);
+    return parts.map((part) => ({ range: rangeOf(part), revision: until - 1n, until, deletesNew: true }));
+  });
+  return reverted(asking, plans);
+}
+
+async function reverted(
+  { client, options }: Asking,
+  plans: readonly Omit<RevertPlan, "isRehearsal" | "options">[],
 ): Promise<RevertAnswer> {
   let [written, deleted] = [0, 0];
   const conflicts: string[] = [];
-  for (const interval of readableBelow(scope, asKeyText(prefix))) {
-    const range = intervalRange(interval);
-    const plan = { range, revision: BigInt(revision), deletesNew, isRehearsal: false, options };
-    for await (const { key, outcome } of revertKeys(client, plan)) {
+  for (const plan of plans) {
+    for await (const { key, outcome } of revertKeys(client, { ...plan, isRehearsal: false, options })) {
       if (outcome === "written") written++;
       else if (outcome === "deleted") deleted++;
       else if (outcome === "conflict") conflicts.push(byteText(key));

@@ -1,72 +1,95 @@
-/** A list of any length: only the lines are there that can be seen. */
+/** A list of any length: only the lines are there that can be seen. What comes or goes above does not move what is looked at. */
 import type { JSX, RefObject } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 
-export const lineHeight = 28;
 /** Lines beyond both edges, so that scrolling shows no gap. */
 const spare = 12;
+/** Lines that rush by are not looked at. */
+const restMs = 40;
 
-interface ListProps {
-  readonly count: number;
-  /** The line that is kept in sight; -1 for none. */
+interface ListProps<T> {
+  readonly items: readonly T[];
+  /** Whether two are the same thing, of which one may be older. */
+  readonly isSame: (one: T, other: T) => boolean;
+  /** Of a line, and of the head. */
+  readonly heightPx: number;
+  /** The line that is brought into sight; -1 for none. */
   readonly chosen: number;
-  readonly role: "tree" | "listbox";
+  readonly role: "tree" | "listbox" | "grid";
   readonly label: string;
-  readonly line: (at: number, id: string) => JSX.Element;
+  /** Stays above the lines of a grid. */
+  readonly head?: JSX.Element;
+  /** When it is another one, the list is seen from its beginning. */
+  readonly order?: string;
+  readonly line: (item: T, at: number, id: string) => JSX.Element;
   /** Up and down, a page of them, and both ends lead to another line. */
   readonly onStep: (at: number) => void;
   /** All other keys. */
   readonly onKeyDown?: (event: KeyboardEvent) => void;
+  readonly onSeen?: (items: readonly T[]) => void;
 }
 
-export function List({ count, chosen, role, label, line, onStep, onKeyDown }: ListProps): JSX.Element {
+export function List<T>(props: ListProps<T>): JSX.Element {
+  const { items, heightPx, chosen, role, label, head, line, onSeen } = props;
   const box = useRef<HTMLDivElement>(null);
+  const id = useId();
   const { seen, look } = useSeen(box);
-  useLayoutEffect(() => {
-    const { current } = box;
-    if (current === null || chosen === -1) return;
-    const top = chosen * lineHeight;
-    if (top < current.scrollTop) current.scrollTop = top;
-    const below = top + lineHeight - current.clientHeight;
-    if (below > current.scrollTop) current.scrollTop = below;
-  }, [chosen]);
-  const steer = (event: KeyboardEvent): void => {
-    const next = target(event.key, { chosen, count, page: Math.floor(seen.height / lineHeight) - 1 });
-    if (next === undefined) return onKeyDown?.(event);
-    event.preventDefault();
-    if (count > 0) onStep(Math.min(Math.max(next, 0), count - 1));
+  const pointer = useSteadiness(box, props, look);
+  const first = Math.max(0, Math.floor(seen.top / heightPx) - spare);
+  const last = Math.min(items.length, Math.ceil((seen.top + seen.height) / heightPx) + spare);
+  const shown = items.slice(first, last);
+  useEffect(() => {
+    const timer = setTimeout(() => onSeen?.(shown), first === 0 ? 0 : restMs);
+    return () => clearTimeout(timer);
+  }, [items, first, last]);
+  const roles = {
+    role,
+    ...(chosen >= first && chosen < last ? { "aria-activedescendant": `${id}-${chosen}` } : {}),
+    ...(role === "grid" ? { "aria-rowcount": items.length + 1, "aria-multiselectable": true } : {}),
   };
-  const first = Math.max(0, Math.floor(seen.top / lineHeight) - spare);
-  const last = Math.min(count, Math.ceil((seen.top + seen.height) / lineHeight) + spare);
-  const lines = Array.from({ length: Math.max(0, last - first) }, (_, index) => first + index);
-  const isShown = chosen >= first && chosen < last;
   return (
     <div
       class="list"
       ref={box}
-      role={role}
+      {...roles}
+      {...pointer}
       aria-label={label}
       tabIndex={0}
-      {...(isShown ? { "aria-activedescendant": `${role}-${chosen}` } : {})}
+      style={{ "--line": `${heightPx}px` }}
       onScroll={look}
-      onKeyDown={steer}
+      onKeyDown={(event) => steer(event, props, seen)}
     >
-      <div class="whole" style={{ height: `${count * lineHeight}px` }}>
-        <div role="presentation" style={{ transform: `translateY(${first * lineHeight}px)` }}>
-          {lines.map((at) => line(at, `${role}-${at}`))}
+      {head}
+      <div class="whole" style={{ height: `${items.length * heightPx}px` }}>
+        <div role="presentation" style={{ transform: `translateY(${first * heightPx}px)` }}>
+          {shown.map((item, at) => line(item, first + at, `${id}-${first + at}`))}
         </div>
       </div>
     </div>
   );
 }
 
-interface Seen {
-  /** What is in sight, in pixels. */
-  readonly seen: { readonly top: number; readonly height: number };
-  readonly look: () => void;
+function steer<T>(
+  event: KeyboardEvent,
+  { items, heightPx, chosen, onStep, onKeyDown }: ListProps<T>,
+  seen: Seen,
+): void {
+  if (event.target !== event.currentTarget) return;
+  const next = target(event.key, { chosen, count: items.length, page: Math.floor(seen.height / heightPx) - 1 });
+  if (next === undefined) return onKeyDown?.(event);
+  event.preventDefault();
+  if (items.length > 0) onStep(Math.min(Math.max(next, 0), items.length - 1));
 }
 
-function useSeen(box: RefObject<HTMLDivElement | null>): Seen {
+type Box = RefObject<HTMLDivElement | null>;
+
+/** What is in sight, in pixels. */
+interface Seen {
+  readonly top: number;
+  readonly height: number;
+}
+
+function useSeen(box: Box): { readonly seen: Seen; readonly look: () => void } {
   const [seen, setSeen] = useState({ top: 0, height: 800 });
   const look = (): void => {
     const { scrollTop: top = 0, clientHeight: height = 800 } = box.current ?? {};
@@ -78,6 +101,71 @@ function useSeen(box: RefObject<HTMLDivElement | null>): Seen {
     return () => observer.disconnect();
   }, []);
   return { seen, look };
+}
+
+/** Scrolls so that a line stays where it is when others come or go, and to a line that is newly chosen. */
+function useSteadiness<T>(
+  box: Box,
+  now: ListProps<T>,
+  look: () => void,
+): Record<"onPointerMove" | "onPointerLeave", (event: PointerEvent) => void> {
+  const before = useRef({ ...now, chosen: -1 });
+  const pointerY = useRef<number>(undefined);
+  /** A short list cannot be scrolled, so it is given room below its last line. */
+  const makeRoom = (px: number): void =>
+    box.current?.querySelector<HTMLElement>(".whole")?.style.setProperty("min-height", `${px}px`);
+  useLayoutEffect(() => {
+    const { current: element } = box;
+    // What is hidden cannot be scrolled, and catches up when it is seen again.
+    if (element === null || element.clientHeight === 0) return;
+    const headPx = now.head === undefined ? 0 : now.heightPx;
+    const seen = { top: element.scrollTop, height: element.clientHeight - headPx };
+    const pointer = pointerY.current === undefined || pointerY.current < headPx ? undefined : pointerY.current - headPx;
+    const top = nextTop({ before: before.current, now }, seen, pointer);
+    before.current = now;
+    if (top === seen.top) return;
+    makeRoom(pointer === undefined ? 0 : top + seen.height);
+    element.scrollTop = top;
+    look();
+  });
+  return {
+    onPointerMove: ({ pointerType, clientY }) => {
+      if (pointerType === "mouse") pointerY.current = clientY - (box.current?.getBoundingClientRect().top ?? 0);
+    },
+    onPointerLeave: () => {
+      pointerY.current = undefined;
+      makeRoom(0);
+    },
+  };
+}
+
+function nextTop<T>(
+  { before, now }: Record<"before" | "now", ListProps<T>>,
+  seen: Seen,
+  pointerY: number | undefined,
+): number {
+  const { items, heightPx, chosen, isSame } = now;
+  const isInSight = (at: number): boolean => at * heightPx >= seen.top && (at + 1) * heightPx <= seen.top + seen.height;
+  const [was, is] = [before.items[before.chosen], items[chosen]];
+  if (before.order !== now.order) return 0;
+  if (is !== undefined && (was === undefined || !isSame(was, is)))
+    return isInSight(chosen) ? seen.top : topFor(chosen * heightPx, heightPx, seen);
+  if (before.items === items) return seen.top;
+  const pointed = pointerY === undefined ? Infinity : Math.floor((seen.top + pointerY) / heightPx);
+  const isPointed = pointed < before.items.length;
+  const keepsChosen = was !== undefined && isInSight(before.chosen);
+  // At its beginning a list shows what comes, unless that pushes the chosen line out of sight.
+  if (!isPointed && seen.top === 0 && (!keepsChosen || isInSight(chosen))) return 0;
+  const anchor = isPointed ? pointed : keepsChosen ? before.chosen : Math.floor(seen.top / heightPx);
+  const old = before.items[anchor];
+  const found = old === undefined ? -1 : items.findIndex((item) => isSame(item, old));
+  return found === -1 ? seen.top : Math.max(0, seen.top + (found - anchor) * heightPx);
+}
+
+/** A line next to those in sight joins them; one that is far off comes to stand among its neighbours. */
+function topFor(linePx: number, heightPx: number, { top, height }: Seen): number {
+  if (linePx < top - height || linePx > top + 2 * height) return Math.max(0, Math.round(linePx - height / 3));
+  return linePx < top ? linePx : linePx + heightPx - height;
 }
 
 /** Where a key leads, perhaps beyond an end; undefined for one that is not for lists. */

@@ -1,10 +1,13 @@
 /** The latest changes below any prefix, as they come. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { KeyEvent } from "../../messages.js";
+import type { KeyEvent, News } from "../../messages.js";
+import { KeyLink } from "../controls/names.js";
+import { Problem } from "../controls/question.js";
+import { useStill } from "../hooks.js";
 import { follow } from "../host.js";
-import { addressOf, keyPlace } from "../place.js";
-import { number, plain, whenText } from "../words.js";
+import { plain, whenText } from "../words.js";
+import { waitingText } from "./history.js";
 
 const shownMax = 300;
 
@@ -13,33 +16,24 @@ export function ChangesView(): JSX.Element {
   const [isPaused, setPaused] = useState(false);
   return (
     <main class="page">
-      <h1>Changes</h1>
-      <p class="tools">
-        <input
-          type="search"
-          value={below}
-          placeholder="Below which prefix"
-          aria-label="Below which prefix"
-          spellcheck={false}
-          onInput={(event) => setBelow(event.currentTarget.value)}
-        />
-        <PauseButton isPaused={isPaused} onPause={setPaused} />
-      </p>
+      <div class="title">
+        <h1>Changes</h1>
+        <p class="tools">
+          <input
+            type="search"
+            value={below}
+            placeholder="Below which prefix"
+            aria-label="Below which prefix"
+            spellcheck={false}
+            onInput={(event) => setBelow(event.currentTarget.value)}
+          />
+          <button type="button" onClick={() => setPaused(!isPaused)}>
+            {isPaused ? "Go on" : "Pause"}
+          </button>
+        </p>
+      </div>
       <ChangeList key={below} below={below} isPaused={isPaused} />
     </main>
-  );
-}
-
-interface PauseProps {
-  readonly isPaused: boolean;
-  readonly onPause: (isPaused: boolean) => void;
-}
-
-export function PauseButton({ isPaused, onPause }: PauseProps): JSX.Element {
-  return (
-    <button type="button" onClick={() => onPause(!isPaused)}>
-      {isPaused ? "Go on" : "Pause"}
-    </button>
   );
 }
 
@@ -48,11 +42,22 @@ interface ListProps {
   readonly isPaused: boolean;
 }
 
-const columns = ["Time", "By", "Change", "Key", "Revision", "Value"];
+/** A change, or the place of some that are not known. */
+type Line = KeyEvent | { readonly kind: "gap"; readonly number: number };
+
+/** Newest first. */
+function withNews(lines: readonly Line[], { events, isWhole, until }: News, isFirst: boolean): readonly Line[] {
+  const isMissing = !isWhole && !isFirst && lines[0]?.kind !== "gap";
+  if (events.length === 0 && !isMissing) return lines;
+  return [...events.toReversed(), ...(isMissing ? [{ kind: "gap", number: -until } as const] : []), ...lines].slice(
+    0,
+    shownMax,
+  );
+}
 
 /** While it is paused, the host keeps what comes. */
-export function ChangeList({ below, isPaused }: ListProps): JSX.Element {
-  const [events, setEvents] = useState<readonly KeyEvent[]>([]);
+function useChanges({ below, isPaused }: ListProps): { readonly lines: readonly Line[]; readonly problem: string } {
+  const [lines, setLines] = useState<readonly Line[]>([]);
   const [problem, setProblem] = useState("");
   const since = useRef(0);
   useEffect(() => {
@@ -61,33 +66,50 @@ export function ChangeList({ below, isPaused }: ListProps): JSX.Element {
     const tell: Parameters<typeof follow>[1] = (news, trouble) => {
       setProblem(news?.problem ?? trouble);
       if (news === undefined) return;
+      const isFirst = since.current === 0;
       since.current = news.until;
-      if (news.events.length > 0) setEvents((old) => [...news.events.toReversed(), ...old].slice(0, shownMax));
+      setLines((old) => withNews(old, news, isFirst));
     };
     void follow({ since: since.current, below }, tell, abort.signal);
     return () => abort.abort();
   }, [below, isPaused]);
-  const trouble = problem === "" ? "" : <p role="alert">{problem}</p>;
-  if (events.length === 0) {
-    return trouble || <p class="note">Nothing has changed since the console began to look.</p>;
-  }
+  return { lines, problem };
+}
+
+export function ChangeList(props: ListProps): JSX.Element {
+  const { lines, problem } = useChanges(props);
+  const { shown, pointer } = useStill(lines);
+  const newest = shown.find(({ kind }) => kind !== "gap")?.number ?? 0;
+  const waiting = lines.filter(({ number }) => number > newest).length;
+  const events = shown.filter((line) => line.kind !== "gap");
+  const hasAuthors = events.some(({ author }) => author !== undefined);
   return (
     <>
-      {trouble}
-      <table class="changes">
-        <thead>
-          <tr>
-            {columns.map((name) => (
-              <th key={name}>{name}</th>
+      <p class="facts">
+        {props.isPaused ? "Paused" : waiting > 0 ? waitingText(waiting) : `As they come, the last ${shownMax}`}
+      </p>
+      <Problem text={problem} />
+      {shown.length === 0 ? (
+        <p class="empty">Nothing has changed since the console began to look.</p>
+      ) : (
+        <table class="card changes" {...pointer}>
+          <thead>
+            <tr>
+              <th>Time</th>
+              {hasAuthors && <th class="wide">By</th>}
+              <th>Change</th>
+              <th>Key</th>
+              <th class="figure wide">Revision</th>
+              <th class="wide">Value</th>
+            </tr>
+          </thead>
+          <tbody>
+            {shown.map((line) => (
+              <ChangeLine key={line.number} line={line} hasAuthors={hasAuthors} />
             ))}
-          </tr>
-        </thead>
-        <tbody>
-          {events.map((event) => (
-            <ChangeLine key={event.number} event={event} />
-          ))}
-        </tbody>
-      </table>
+          </tbody>
+        </table>
+      )}
       {events.some(({ doubt }) => doubt !== undefined) && (
         <p class="note">* This server does not tell when a change was made: it is when the console saw it.</p>
       )}
@@ -95,21 +117,31 @@ export function ChangeList({ below, isPaused }: ListProps): JSX.Element {
   );
 }
 
-function ChangeLine({ event }: { readonly event: KeyEvent }): JSX.Element {
-  const { timeMs, doubt, author, kind, key, revision, value } = event;
+function ChangeLine({ line, hasAuthors }: { readonly line: Line; readonly hasAuthors: boolean }): JSX.Element {
+  if (line.kind === "gap") {
+    return (
+      <tr class="gap">
+        <td colSpan={hasAuthors ? 6 : 5}>
+          Changes may be missing here: nobody was looking, or they were too many. The history of a key has all of its
+          own.
+        </td>
+      </tr>
+    );
+  }
+  const { timeMs, doubt, author, kind, key, revision, value } = line;
   return (
     <tr class="new">
-      <td title={doubt}>
+      <td class="faint" title={doubt}>
         {timeMs === undefined ? "–" : whenText(timeMs)}
         {doubt === undefined ? "" : "*"}
       </td>
-      <td>{plain(author ?? "")}</td>
+      {hasAuthors && <td class="wide">{plain(author ?? "")}</td>}
       <td class={kind}>{kind}</td>
       <td class="long">
-        <a href={addressOf(keyPlace(key))}>{plain(key)}</a>
+        <KeyLink name={key} />
       </td>
-      <td>{number(revision)}</td>
-      <td class="long">{plain(value)}</td>
+      <td class="figure faint wide">{revision}</td>
+      <td class="start rest wide">{plain(value)}</td>
     </tr>
   );
 }

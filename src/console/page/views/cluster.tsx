@@ -1,109 +1,174 @@
-/** Members, and how the cluster did since the console was opened. */
+/** What the cluster and each member have to do and how long that takes, now and since the console was opened. */
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import type { ClusterAnswer, MemberView, Moment } from "../../messages.js";
-import { Chart } from "../chart.js";
-import { useBeat } from "../hooks.js";
-import { ask, problemOf } from "../host.js";
-import { number, plain, size } from "../words.js";
+import { useRef } from "preact/hooks";
+import type { ClusterAnswer, Load, MemberView, Moment } from "../../messages.js";
+import { Icon } from "../controls/icon.js";
+import { notifyFailure } from "../controls/notices.js";
+import { Problem } from "../controls/question.js";
+import { curvesOf, type Point, spanOf } from "../curve.js";
+import { useAnswer, useBeat } from "../hooks.js";
+import { ask, download } from "../host.js";
+import { counted, duration, number, plain, size } from "../words.js";
 
 const beatMs = 2_000;
 const momentsMax = 1_800;
 
-export function ClusterView(): JSX.Element {
+/** With all moments, of which each is sent once. */
+function useCluster(): Pick<ClusterAnswer, "members" | "moments"> & { readonly problem: string } {
   const beat = useBeat(beatMs);
-  const moments = useRef<readonly Moment[]>([]);
-  const [answer, setAnswer] = useState<ClusterAnswer>();
-  const [problem, setProblem] = useState("");
-  useEffect(() => {
-    const abort = new AbortController();
-    const look = async (): Promise<void> => {
-      const next = await ask("cluster", { since: moments.current.at(-1)?.timeMs ?? 0 }, abort.signal);
-      moments.current = [...moments.current, ...next.moments].slice(-momentsMax);
-      setAnswer(next);
-      setProblem("");
-    };
-    look().catch((error: unknown) => {
-      if (!abort.signal.aborted) setProblem(problemOf(error));
-    });
-    return () => abort.abort();
-  }, [beat]);
-  return (
-    <main class="page">
-      <h1>Cluster</h1>
-      {problem === "" ? "" : <p role="alert">{problem}</p>}
-      {answer?.alarms.map((alarm) => (
-        <p role="alert" key={alarm}>
-          {alarm}
-        </p>
-      ))}
-      <MemberTable members={answer?.members ?? []} />
-      {moments.current.length > 0 && <Charts moments={moments.current} />}
-      <SnapshotButton />
-    </main>
-  );
-}
-
-function MemberTable({ members }: { readonly members: readonly MemberView[] }): JSX.Element {
-  return (
-    <table>
-      <thead>
-        <tr>
-          {["Member", "Role", "Behind", "Version", "Size", "In use", "Quota"].map((name) => (
-            <th key={name}>{name}</th>
-          ))}
-        </tr>
-      </thead>
-      <tbody>
-        {members.map((member) => (
-          <tr key={member.id}>
-            <td title={member.id}>{plain(member.name)}</td>
-            <td class={member.problem === undefined ? "" : "long deleted"}>
-              {member.role}
-              {member.problem === undefined ? "" : `: ${plain(member.problem)}`}
-            </td>
-            <td>{member.lag === undefined ? "–" : `${number(member.lag)} entries`}</td>
-            <td>{member.version ?? "–"}</td>
-            <td>{size(member.sizeBytes)}</td>
-            <td>{size(member.inUseBytes)}</td>
-            <td>{size(member.quotaBytes)}</td>
-          </tr>
-        ))}
-      </tbody>
-    </table>
-  );
+  const kept = useRef<Pick<ClusterAnswer, "members" | "moments"> & { beat: number; since: number }>({
+    members: [],
+    moments: [],
+    beat,
+    since: 0,
+  });
+  const lastMs = kept.current.moments.at(-1)?.timeMs ?? 0;
+  if (kept.current.beat !== beat) Object.assign(kept.current, { beat, since: lastMs });
+  const { answer, problem } = useAnswer("cluster", { since: kept.current.since }, beat);
+  if (answer !== undefined) {
+    const moments = [...kept.current.moments, ...answer.moments.filter(({ timeMs }) => timeMs > lastMs)].slice(
+      -momentsMax,
+    );
+    Object.assign(kept.current, { members: answer.members, moments });
+  }
+  return { ...kept.current, problem };
 }
 
 const perSecond = (value: number): string => `${number(value)}/s`;
 const inMs = (value: number): string => `${number(value)} ms`;
 
-function Charts({ moments }: { readonly moments: readonly Moment[] }): JSX.Element {
-  const times = moments.map(({ timeMs }) => timeMs);
-  const of = (name: Exclude<keyof Moment, "timeMs">): (number | undefined)[] => moments.map((moment) => moment[name]);
+export function ClusterView(): JSX.Element {
+  const { members, moments, problem } = useCluster();
+  const isSeen = members.some(({ role }) => role !== "silent");
+  const whole = (
+    title: string,
+    name: Exclude<keyof Moment, "timeMs" | "members">,
+    words: ChartProps["words"],
+  ): JSX.Element => (
+    <div class="card tile">
+      <Chart
+        title={title}
+        now={isSeen ? moments.at(-1)?.[name] : undefined}
+        points={moments.map((one) => ({ timeMs: one.timeMs, value: one[name] }))}
+        words={words}
+      />
+    </div>
+  );
   return (
-    <div class="charts">
-      <Chart title="Calls" times={times} values={of("callsPerSecond")} words={perSecond} />
-      <Chart title="Writes" times={times} values={of("writesPerSecond")} words={perSecond} />
-      <Chart title="A read takes" times={times} values={of("readMs")} words={inMs} />
-      <Chart title="Size" times={times} values={of("sizeBytes")} words={size} />
+    <main class="page">
+      <div class="title">
+        <h1>Cluster</h1>
+        <p class="tools">
+          <button type="button" onClick={() => void ask("snapshot", {}).then(download, notifyFailure)}>
+            <Icon name="download" /> Download a snapshot
+          </button>
+        </p>
+      </div>
+      <p class="facts">Charts span {duration(spanOf(moments) / 1000)}, and are empty where nobody looked.</p>
+      <Problem text={problem} />
+      <div class="tiles">
+        {whole("Calls", "callsPerSecond", perSecond)}
+        {whole("Writes", "writesPerSecond", perSecond)}
+        {whole("Size", "sizeBytes", size)}
+      </div>
+      <div class="toolbar">
+        <h2>Members</h2>
+      </div>
+      <ul class="card members" aria-label="Members">
+        {members.map((member) => (
+          <Member key={member.id} member={member} moments={moments} />
+        ))}
+      </ul>
+    </main>
+  );
+}
+
+const roleLooks: Readonly<Record<string, string>> = { leader: "good", silent: "critical", learner: "warning" };
+
+function Member({
+  member,
+  moments,
+}: {
+  readonly member: MemberView;
+  readonly moments: readonly Moment[];
+}): JSX.Element {
+  const { id, name, role, problem, version, lag } = member;
+  // All members have the same scale, so that the one that differs is seen.
+  const chart = (title: string, of: keyof Load, words: ChartProps["words"]): JSX.Element => {
+    const most = Math.max(
+      0,
+      ...moments.map(({ members }) => Math.max(...Object.values(members).map((load) => load[of] ?? 0))),
+    );
+    const points = moments.map(({ timeMs, members }) => ({ timeMs, value: members[id]?.[of] }));
+    return <Chart title={title} now={member[of]} points={points} most={most} words={words} />;
+  };
+  return (
+    <li aria-label={plain(name)}>
+      <div class="who">
+        <h3>
+          {plain(name)}{" "}
+          <span class={`badge ${roleLooks[role] ?? ""}`}>{role === "silent" ? "does not answer" : role}</span>
+        </h3>
+        <p class="note">
+          <code>{id}</code>
+          {version !== undefined && ` · ${version}`}
+        </p>
+        {lag !== undefined && <p class="note">{lag === 0 ? "up to date" : `${counted(lag, "change")} behind`}</p>}
+        {problem !== undefined && <p class="note deleted">{plain(problem)}</p>}
+      </div>
+      {chart("Calls", "callsPerSecond", perSecond)}
+      {chart("A read takes", "readMs", inMs)}
+      {chart("The disk takes", "fsyncMs", inMs)}
+      <Space member={member} />
+    </li>
+  );
+}
+
+function Space({ member: { sizeBytes, inUseBytes, quotaBytes } }: { readonly member: MemberView }): JSX.Element {
+  const percent = sizeBytes === undefined || !quotaBytes ? undefined : (100 * sizeBytes) / quotaBytes;
+  return (
+    <div class="chart">
+      <p>
+        <span>Size</span> <b>{size(sizeBytes)}</b>
+      </p>
+      {percent !== undefined && (
+        <span class="meter">
+          <span style={{ width: `${Math.min(100, percent)}%` }} />
+        </span>
+      )}
+      {percent !== undefined && (
+        <span class="note">
+          {percent < 1 ? "under 1" : Math.round(percent)} % of {size(quotaBytes)}, {size(inUseBytes)} in use
+        </span>
+      )}
     </div>
   );
 }
 
-function SnapshotButton(): JSX.Element {
-  const [problem, setProblem] = useState("");
-  const download = (): void => {
-    ask("snapshot", {}).then(
-      ({ path }) => location.assign(path),
-      (error: unknown) => setProblem(problemOf(error)),
-    );
-  };
+interface ChartProps {
+  readonly title: string;
+  readonly now: number | undefined;
+  readonly points: readonly Point[];
+  /** The largest value that its scale has room for; that of the points if absent. */
+  readonly most?: number;
+  readonly words: (value: number) => string;
+}
+
+function Chart({ title, now, points, most, words }: ChartProps): JSX.Element {
+  const own = Math.max(0, ...points.map(({ value }) => value ?? 0));
+  const curves = curvesOf(points, Math.max(1, most ?? own) * 1.1);
+  const lines = curves.map((curve) => curve.map(([x, y]) => `${x.toFixed(2)} ${y.toFixed(1)}`).join("L"));
+  const areas = curves.map((curve, at) => `M${curve[0]?.[0]} 100L${lines[at]}V100z`);
   return (
-    <p class="tools">
-      <button type="button" onClick={download}>
-        Download a snapshot
-      </button>
-      {problem === "" ? "" : <span role="alert">{problem}</span>}
-    </p>
+    <div class="chart">
+      <p>
+        <span>{title}</span> <b>{now === undefined ? "–" : words(now)}</b>
+        {own > (now ?? 0) && <span class="peak">up to {words(own)}</span>}
+      </p>
+      <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
+        <path class="area" d={areas.join("")} />
+        <path class="curve" d={lines.map((line) => `M${line}h0`).join("")} />
+      </svg>
+    </div>
   );
 }

@@ -1,70 +1,80 @@
-/** Deletes a key, or all keys below a prefix, after saying how many. */
+/** Deletes keys and prefixes, after saying which keys these are. */
 import type { JSX } from "preact";
-import { useRef, useState } from "preact/hooks";
-import type { Asked } from "../../messages.js";
-import { ask, problemOf } from "../host.js";
-import { counted, plain } from "../words.js";
+import { useState } from "preact/hooks";
+import type { Chosen, Count } from "../../messages.js";
+import { useNameText } from "../controls/names.js";
+import { notifyDone } from "../controls/notices.js";
+import { NameField, Question, useWork } from "../controls/question.js";
+import { useAbout, useAnswer } from "../hooks.js";
+import { ask } from "../host.js";
+import { counted, number, plain } from "../words.js";
 
-interface DeleteProps {
-  readonly name: string;
-  /** The key's; undefined for all keys below a prefix. */
-  readonly revision?: number;
+/** For more keys, a click is not enough. */
+const unaskedMax = 100;
+
+interface DeleteProps extends Chosen {
+  /** The prefix that they are in, or that they are. */
+  readonly within: string;
+  /** Of a single key, as it is shown. */
+  readonly revision?: number | undefined;
+  readonly onClose: () => void;
   readonly onDone?: () => void;
 }
 
-interface Plan {
-  readonly asked: Asked<"delete">;
-  readonly what: string;
-}
-
-/** undefined if there is nothing to delete. */
-async function planOf({ name, revision }: DeleteProps): Promise<Plan | undefined> {
-  if (revision !== undefined) return { asked: { key: name, revision }, what: `the key ${plain(name)}` };
-  const counting = await ask("count", { prefix: name });
-  if (counting.keys === 0) return undefined;
-  const what = `${counted(counting.keys, "key")}${name === "" ? ": all there are" : ` below ${plain(name)}`}`;
-  return { asked: { prefix: name, revision: counting.revision }, what };
-}
-
-export function DeleteButton(props: DeleteProps): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null);
-  const [plan, setPlan] = useState<Plan>();
-  const [problem, setProblem] = useState("");
-  const fail = (error: unknown): void => setProblem(problemOf(error));
-  const begin = async (): Promise<void> => {
-    const next = await planOf(props);
-    setProblem(next === undefined ? "There is nothing to delete." : "");
-    setPlan(next);
-    if (next !== undefined) dialog.current?.showModal();
-  };
+export function DeleteQuestion({ parts, within, revision, onClose, onDone }: DeleteProps): JSX.Element {
+  // What somebody writes while the question is open was not seen, until the question has said so.
+  const [{ round, seen, refusal }, setTry] = useState({ round: 0, seen: revision, refusal: "" });
+  const { answer: count, problem } = useAnswer("count", { parts }, round);
+  const [typed, setTyped] = useState("");
+  const { place } = useAbout();
+  const word = within === "" ? place : plain(within);
+  const { keys = 0 } = count ?? {};
   const act = async (): Promise<void> => {
-    if (plan === undefined) return;
-    try {
-      const { kind } = await ask("delete", plan.asked);
-      if (kind === "conflict") setProblem("Something was written there meanwhile, so nothing was deleted.");
-    } finally {
-      dialog.current?.close(); // what went wrong is said behind it
+    const done = await ask("delete", { parts, revision: seen ?? count?.revision ?? 0 });
+    if (done.keys > 0) notifyDone(`Deleted: ${deletedText(parts, within, done.keys)}.`, done.steps);
+    if (done.kind === "done") {
+      onClose();
+      return onDone?.();
     }
-    props.onDone?.();
+    const outcome = `Something was written there meanwhile, so ${done.keys === 0 ? "nothing" : "not all"} was deleted.`;
+    setTry({ round: round + 1, seen: undefined, refusal: `${outcome} This is what is there now.` });
   };
-  const question = `Delete ${plan?.what}?`;
+  const isReady = keys > 0 && (keys <= unaskedMax || typed === word);
+  const about = `${round} ${count?.revision}`;
+  const deed = { words: "Delete", look: "danger", act: isReady ? act : undefined, about } as const;
+  return (
+    <Question title={titleOf(count)} deed={deed} work={useWork()} objection={problem || refusal} onClose={onClose}>
+      {count !== undefined && keys > 0 && <FirstNames count={count} />}
+      {keys > unaskedMax && (
+        <NameField text={typed} onText={setTyped}>
+          Type <code>{word}</code> to go on
+        </NameField>
+      )}
+    </Question>
+  );
+}
+
+function titleOf(count: Count | undefined): string {
+  if (count === undefined) return "Counting the keys …";
+  return count.keys === 0 ? "There is nothing to delete" : `Delete ${counted(count.keys, "key")}?`;
+}
+
+function deletedText([first, second]: Chosen["parts"], within: string, keys: number): string {
+  if (first?.kind === "key" && second === undefined) return plain(first.name);
+  return within === "" ? counted(keys, "key") : `${counted(keys, "key")} below ${plain(within)}`;
+}
+
+function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.Element {
+  const nameText = useNameText();
   return (
     <>
-      <button type="button" class="danger" onClick={() => void begin().catch(fail)}>
-        {props.revision === undefined ? "Delete all …" : "Delete …"}
-      </button>
-      {problem === "" ? "" : <span role="alert">{problem}</span>}
-      <dialog ref={dialog} aria-label={question}>
-        <p>{question}</p>
-        <p class="tools">
-          <button type="button" onClick={() => dialog.current?.close()}>
-            Keep
-          </button>
-          <button type="button" class="danger" onClick={() => void act().catch(fail)}>
-            Delete
-          </button>
-        </p>
-      </dialog>
+      <ul class="names">
+        {first.map((name) => (
+          <li key={name}>{nameText(name)}</li>
+        ))}
+        {keys > first.length && <li class="note">and {number(keys - first.length)} more</li>}
+      </ul>
+      <p class="note">Until the history is compacted, Undo brings keys back, without their leases.</p>
     </>
   );
 }

@@ -1,9 +1,11 @@
-/** What became of a key, newest first, and what a revision changed, here and elsewhere. */
+/** What became of a key, newest first: what a revision changed, here and elsewhere, and what is another in any two. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import type { ShownValue } from "../../messages.js";
-import { useAnswer, usePast } from "../hooks.js";
-import { addressOf, keyPlace } from "../place.js";
+import { useEffect, useState } from "preact/hooks";
+import type { Change, History, ShownValue } from "../../messages.js";
+import { Icon } from "../controls/icon.js";
+import { KeyLink } from "../controls/names.js";
+import { Problem } from "../controls/question.js";
+import { useAnswer, usePast, useStill } from "../hooks.js";
 import { Difference, Value } from "../value.js";
 import { counted, number, plain, size, whenText } from "../words.js";
 
@@ -16,84 +18,170 @@ interface HistoryProps {
 
 export function HistoryPanel({ name, version, onTake }: HistoryProps): JSX.Element {
   const { answer, problem } = useAnswer("history", { key: name }, version);
-  const [opened, setOpened] = useState<number>();
+  const { shown = answer, pointer, release } = useStill(answer);
+  // An edit moves all of it anyway.
+  useEffect(release, [onTake === undefined, answer === undefined]);
+  const { changes = [], older = 0, compacted } = shown ?? {};
+  const waiting = answer?.changes.filter(({ revision }) => revision > (changes[0]?.revision ?? 0)).length ?? 0;
+  if (changes.length === 0 && compacted === undefined && problem === "") return <></>;
   return (
     <section aria-label="History">
-      <h2>History</h2>
-      {problem === "" ? "" : <p role="alert">{problem}</p>}
-      <ol class="history">
-        {answer?.changes.map(({ kind, revision, bytes, summary, timeMs, doubt, author }, at) => (
-          <li key={revision}>
-            <button
-              type="button"
-              class="quiet"
-              aria-expanded={opened === revision}
-              onClick={() => setOpened(opened === revision ? undefined : revision)}
-            >
-              {timeMs === undefined ? (
-                ""
-              ) : (
-                <time title={doubt}>{whenText(timeMs) + (doubt === undefined ? "" : "?")}</time>
-              )}
-              {author === undefined ? "" : ` · ${plain(author)}`}
-              {timeMs === undefined && author === undefined ? "" : " · "}
-              <span class={kind}>{plain(summary ?? kind)}</span> at revision {number(revision)}
-              {kind === "deleted" ? "" : `, ${size(bytes)}`}
-            </button>
-            {opened === revision && (
-              <ChangePanel name={name} revision={revision} onTake={at === 0 ? undefined : onTake} />
-            )}
-          </li>
-        ))}
+      <div class="toolbar">
+        <h2>History</h2>
+        <span class="note">
+          {waiting > 0 ? waitingText(waiting) : changes.length > 1 && "Tick two to compare them"}
+        </span>
+      </div>
+      <Problem text={problem} />
+      <ol class="card history" {...pointer}>
+        <Entries name={name} changes={changes} newest={answer?.changes[0]?.revision} onTake={onTake} />
       </ol>
-      {answer !== undefined && answer.older > 0 && <p class="note">and {counted(answer.older, "older change")}</p>}
-      {answer?.compacted === undefined ? (
-        ""
-      ) : (
-        <p class="note">Compaction has taken what was before revision {number(answer.compacted)}.</p>
-      )}
+      {older > 0 && <p class="note">and {counted(older, "older change")}</p>}
+      {compacted !== undefined && <p class="note">Compaction has taken what was before r{compacted}.</p>}
     </section>
   );
 }
 
-interface ChangeProps {
-  readonly name: string;
-  readonly revision: number;
-  readonly onTake: HistoryProps["onTake"];
+type EntriesProps = Pick<HistoryProps, "name" | "onTake"> &
+  Pick<History, "changes"> & { readonly newest: number | undefined };
+
+function Entries({ name, changes, newest, onTake }: EntriesProps): JSX.Element {
+  const [opened, setOpened] = useState<number>();
+  /** The last two that were ticked, in that order. */
+  const [ticked, setTicked] = useState<readonly number[]>([]);
+  const tick = (revision: number): void => {
+    setTicked(ticked.includes(revision) ? ticked.filter((one) => one !== revision) : [...ticked.slice(-1), revision]);
+  };
+  return (
+    <>
+      {changes.map((change) => {
+        const { revision } = change;
+        const isNewest = revision === newest;
+        return (
+          <li key={revision}>
+            <Entry
+              change={change}
+              isOpen={opened === revision}
+              isTicked={ticked.includes(revision)}
+              onTick={() => tick(revision)}
+              onOpen={() => setOpened(opened === revision ? undefined : revision)}
+            />
+            {ticked[1] === revision && <Comparison name={name} revisions={ticked} />}
+            {opened === revision && <ChangePanel name={name} change={change} onTake={isNewest ? undefined : onTake} />}
+          </li>
+        );
+      })}
+    </>
+  );
 }
 
-function ChangePanel({ name, revision, onTake }: ChangeProps): JSX.Element {
-  const { answer, problem } = useAnswer("change", { key: name, revision });
-  const { lookAt } = usePast();
-  if (answer === undefined) return <p class="note">{problem === "" ? "Looking …" : problem}</p>;
-  const { difference, value, others } = answer;
+/** For a list that stands still under the pointer. */
+export function waitingText(count: number): string {
+  return `${number(count)} newer, shown when the pointer leaves the list`;
+}
+
+interface EntryProps {
+  readonly change: History["changes"][number];
+  readonly isOpen: boolean;
+  readonly isTicked: boolean;
+  readonly onOpen: () => void;
+  readonly onTick: () => void;
+}
+
+function Entry({ change, isOpen, isTicked, onOpen, onTick }: EntryProps): JSX.Element {
+  const { kind, revision, bytes, summary, timeMs, doubt, author } = change;
   return (
-    <div class="change">
-      {difference !== undefined && <Difference lines={difference} />}
-      {difference === undefined && value !== undefined && (
-        <Value text={value.text} syntax={value.syntax} label={`Value at revision ${revision}`} />
-      )}
-      {others.length === 0 ? (
-        <p class="note">Nothing else changed with it.</p>
-      ) : (
-        <p class="note">
-          With it changed:{" "}
-          {others.slice(0, 50).map(({ key, kind }) => (
-            <a key={key} href={addressOf(keyPlace(key))}>
-              {plain(key)} ({kind})
-            </a>
-          ))}
-          {others.length > 50 ? ` and ${number(others.length - 50)} more` : ""}
-        </p>
-      )}
-      <button type="button" onClick={() => lookAt({ revision: revision - 1 })}>
-        Look at all keys just before
+    <div class="entry">
+      <label>
+        <input type="checkbox" aria-label={`Compare r${revision}`} checked={isTicked} onChange={onTick} />
+      </label>
+      <button type="button" aria-expanded={isOpen} onClick={onOpen}>
+        <span>
+          {timeMs !== undefined && (
+            <span class="faint" title={[whenText(timeMs), doubt].join(" ").trim()}>
+              {whenText(timeMs, "minute") + (doubt === undefined ? "" : "?")} ·{" "}
+            </span>
+          )}
+          {author !== undefined && `${plain(author)} · `}
+          <span class={summary === undefined ? kind : "summary"}>{plain(summary ?? kind)}</span>
+          <span class="faint"> · r{revision}</span>
+        </span>
+        <span class="size">{kind === "deleted" ? "" : size(bytes)}</span>
+        <Icon name={isOpen ? "down" : "right"} />
       </button>
-      {onTake !== undefined && value?.raw !== undefined && (
-        <button type="button" onClick={() => onTake(value)}>
-          Bring this value back …
-        </button>
+    </div>
+  );
+}
+
+function Comparison({
+  name,
+  revisions,
+}: {
+  readonly name: string;
+  readonly revisions: readonly number[];
+}): JSX.Element {
+  const [from, to] = [Math.min(...revisions), Math.max(...revisions)];
+  const before = useAnswer("change", { key: name, revision: from });
+  const after = useAnswer("change", { key: name, revision: to });
+  return (
+    <div class="change" role="group" aria-label={`r${from} and r${to}`}>
+      <Problem text={before.problem || after.problem} />
+      {before.answer !== undefined && after.answer !== undefined && (
+        <Difference
+          before={{ label: `r${from}`, value: before.answer.value }}
+          after={{ label: `r${to}`, value: after.answer.value }}
+        />
       )}
     </div>
+  );
+}
+
+type ChangeProps = Pick<HistoryProps, "name" | "onTake"> & Pick<EntryProps, "change">;
+
+function ChangePanel({ name, change: { revision }, onTake }: ChangeProps): JSX.Element {
+  const { answer, problem } = useAnswer("change", { key: name, revision });
+  const { lookAt } = usePast();
+  if (answer === undefined)
+    return <div class="change">{problem === "" ? <p class="note">Looking …</p> : <Problem text={problem} />}</div>;
+  const { before, value, others } = answer;
+  return (
+    <div class="change">
+      {before !== undefined && (
+        <Difference before={{ label: "Before", value: before }} after={{ label: `r${revision}`, value }} />
+      )}
+      {before === undefined && value !== undefined && (
+        <div class="card">
+          <Value text={value.text} stored={value.raw} syntax={value.syntax} label={`Value at r${revision}`} />
+        </div>
+      )}
+      <Others others={others} />
+      <p class="tools">
+        {onTake !== undefined && value?.raw !== undefined && (
+          <button type="button" onClick={() => onTake(value)}>
+            Bring this value back …
+          </button>
+        )}
+        <button type="button" onClick={() => lookAt({ revision: revision - 1 })}>
+          Look at all keys just before
+        </button>
+      </p>
+    </div>
+  );
+}
+
+const othersMax = 50;
+
+function Others({ others }: Pick<Change, "others">): JSX.Element {
+  if (others.length === 0) return <p class="note">Nothing else changed with it.</p>;
+  return (
+    <p class="note others">
+      With it:
+      {others.slice(0, othersMax).map(({ key, kind }) => (
+        <span key={key}>
+          <KeyLink name={key} /> {kind}
+        </span>
+      ))}
+      {others.length > othersMax && `and ${number(others.length - othersMax)} more`}
+    </p>
   );
 }

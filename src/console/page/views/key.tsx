@@ -1,14 +1,22 @@
 /** One key: its value, lease and revisions, and what became of it. It follows what others do to it. */
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import type { KeyView, ShownValue } from "../../messages.js";
-import { useAbout, useAnswer, useBeat, useNews, usePast } from "../hooks.js";
-import { Value } from "../value.js";
-import { counted, number, plain } from "../words.js";
-import { DeleteButton } from "./delete.js";
-import { draftOf, drafts, EditPanel } from "./edit.js";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { KeyAnswer, KeyView, ShownValue } from "../../messages.js";
+import { Icon } from "../controls/icon.js";
+import { Trail } from "../controls/names.js";
+import { copy, notifyFailure } from "../controls/notices.js";
+import { Problem } from "../controls/question.js";
+import { Switch } from "../controls/switch.js";
+import { draftOf, drafts, draftsChanged } from "../drafts.js";
+import { news, useAbout, useAnswer, useBeat, useChannel, usePast } from "../hooks.js";
+import { ask, download } from "../host.js";
+import { addressOf, leasePlace } from "../place.js";
+import { useEditor, Value } from "../value.js";
+import { counted, duration, plain } from "../words.js";
+import { copyNames, PartActions } from "./actions.js";
+import { EditPanel } from "./edit.js";
+import { Star } from "./favourites.js";
 import { HistoryPanel } from "./history.js";
-import { Trail } from "./trail.js";
 
 interface PanelProps {
   readonly name: string;
@@ -16,44 +24,55 @@ interface PanelProps {
   readonly isNew: boolean;
 }
 
-export function KeyPanel({ name, isNew }: PanelProps): JSX.Element {
-  const { canWrite } = useAbout();
+/** The key as it is, or as it was at the time that is looked at. */
+function useKey(name: string) {
   const [version, setVersion] = useState(0);
   const renew = (): void => setVersion((count) => count + 1);
-  useNews(({ events, isWhole }) => {
+  useChannel(news, ({ events, isWhole }) => {
     if (!isWhole || events.some(({ key }) => key === name)) renew();
   });
   const revision = usePast().past?.revision;
   const { answer, problem } = useAnswer("key", { key: name, ...(revision === undefined ? {} : { revision }) }, version);
-  const kv = answer?.kv;
-  const [draft, setDraft] = useState(drafts.get(name));
-  const edit = (value?: ShownValue): void => setDraft(draftOf(kv, value));
-  const [isEdited, setEdited] = useState(false);
-  const endEdit = (): void => {
-    drafts.delete(name);
-    setDraft(undefined);
-    setEdited(true);
-    renew();
+  const editor = useEditor();
+  return {
+    answer: editor.isThere ? answer : undefined,
+    problem: problem || editor.problem,
+    version,
+    renew,
+    isPast: revision !== undefined,
   };
+}
+
+export function KeyPanel({ name, isNew }: PanelProps): JSX.Element {
+  const { answer, problem, version, renew, isPast } = useKey(name);
+  const canWrite = useAbout().canWrite && answer?.canWrite === true;
+  const [, draw] = useState({});
+  useChannel(draftsChanged, () => draw({}));
+  const draft = canWrite ? drafts.get(name) : undefined;
+  const edit = (value?: ShownValue): void => drafts.begin(name, draftOf(answer?.kv, value));
   const isAsked = useRef(isNew);
   useEffect(() => {
     if (answer === undefined) return;
-    if (isAsked.current && kv === undefined) edit();
+    if (isAsked.current && canWrite && draft === undefined && answer.kv === undefined) edit();
     isAsked.current = false;
   }, [answer]);
+  const kv = answer?.kv;
   return (
     <article>
-      <Trail name={name} />
-      {problem === "" ? "" : <p role="alert">{problem}</p>}
-      {kv === undefined ? "" : <Facts kv={kv} />}
-      {answer !== undefined && kv === undefined && (draft === undefined || draft.base !== undefined) && (
-        <p class="gone">This key {revision === undefined ? "is" : "was"} not there.</p>
+      <div class="title">
+        <Trail part={{ kind: "key", name }} />
+        <Star part={{ kind: "key", name }} />
+        {answer !== undefined && (
+          <Tools name={name} answer={{ ...answer, canWrite }} isEditing={draft !== undefined} onEdit={edit} />
+        )}
+      </div>
+      {kv !== undefined && <Facts kv={kv} />}
+      <Problem text={problem} />
+      {draft !== undefined && <EditPanel name={name} current={kv} onOutdated={renew} />}
+      {draft === undefined && kv !== undefined && <ValueCard kv={kv} />}
+      {draft === undefined && answer !== undefined && kv === undefined && (
+        <p class="empty">This key {isPast ? "was" : "is"} not there.</p>
       )}
-      {draft !== undefined && <EditPanel name={name} draft={draft} onEnd={endEdit} />}
-      {draft === undefined && canWrite && answer !== undefined && (
-        <Tools name={name} kv={kv} onEdit={edit} takesFocus={isEdited} />
-      )}
-      {draft === undefined && kv !== undefined && <Value {...kv.value} label="Value" />}
       {answer !== undefined && (
         <HistoryPanel name={name} version={version} onTake={canWrite && draft === undefined ? edit : undefined} />
       )}
@@ -63,42 +82,82 @@ export function KeyPanel({ name, isNew }: PanelProps): JSX.Element {
 
 interface ToolsProps {
   readonly name: string;
-  readonly kv: KeyView | undefined;
+  readonly answer: KeyAnswer;
+  readonly isEditing: boolean;
   readonly onEdit: () => void;
-  /** Whether one comes here from the editor, which has gone. */
-  readonly takesFocus: boolean;
 }
 
-function Tools({ name, kv, onEdit, takesFocus }: ToolsProps): JSX.Element {
-  const place = useRef<HTMLParagraphElement>(null);
-  // What deletes goes with the key.
-  const rest = (): void => (place.current?.querySelector<HTMLElement>("button:not(.danger)") ?? place.current)?.focus();
-  useEffect(() => {
-    if (takesFocus) rest();
-  }, []);
+function Tools({ name, answer: { kv, canWrite }, isEditing, onEdit }: ToolsProps): JSX.Element {
+  const place = useRef<HTMLDivElement>(null);
+  const wasEditing = useRef(isEditing);
+  // The focus was in the form, which has gone.
+  useLayoutEffect(() => {
+    if (wasEditing.current && !isEditing) place.current?.querySelector("button")?.focus();
+    wasEditing.current = isEditing;
+  }, [isEditing]);
   return (
-    <p class="tools" ref={place} tabIndex={-1}>
-      {(kv === undefined || kv.value.raw !== undefined) && (
-        <button type="button" onClick={() => onEdit()}>
+    <div class="tools" ref={place}>
+      {canWrite && !isEditing && (kv === undefined || kv.value.raw !== undefined) && (
+        <button type="button" class="main" onClick={() => onEdit()}>
           {kv === undefined ? "Create it" : "Edit"}
         </button>
       )}
-      {kv !== undefined && <DeleteButton name={name} revision={kv.modRevision} onDone={rest} />}
-    </p>
+      <PartActions
+        part={{ kind: "key", name }}
+        writes={canWrite ? "all" : "none"}
+        isThere={kv !== undefined}
+        revision={kv?.modRevision}
+      />
+    </div>
+  );
+}
+
+function ValueCard({ kv: { key, value } }: { readonly kv: KeyView }): JSX.Element {
+  const revision = usePast().past?.revision;
+  const [way, setWay] = useState<"formatted" | "as stored">("formatted");
+  const { about, text, raw, syntax } = value;
+  return (
+    <div class="card">
+      <div class="caption">
+        <span>{plain(about)}</span>
+        {raw !== undefined && raw !== text && (
+          <Switch label="How the value is shown" ways={["formatted", "as stored"]} way={way} onWay={setWay} />
+        )}
+        <span class="tools">
+          {raw !== undefined && (
+            <button type="button" class="quiet" onClick={() => copy(raw, "The value")}>
+              <Icon name="copy" /> Copy value
+            </button>
+          )}
+          <button type="button" class="quiet" onClick={() => copyNames([key])}>
+            <Icon name="copy" /> Copy name
+          </button>
+          <button
+            type="button"
+            class="quiet"
+            onClick={() => void ask("download", { key, revision }).then(download, notifyFailure)}
+          >
+            <Icon name="download" /> Download
+          </button>
+        </span>
+      </div>
+      <Value text={way === "formatted" ? text : (raw ?? text)} stored={raw} syntax={syntax} label="Value" />
+    </div>
   );
 }
 
 function Facts({ kv }: { readonly kv: KeyView }): JSX.Element {
-  const { value, modRevision, createRevision, version, lease } = kv;
+  const { modRevision, createRevision, version, lease } = kv;
   return (
     <p class="facts">
-      <span>{plain(value.about)}</span>
-      <span class="new" key={modRevision}>
-        revision {number(modRevision)}
+      <span>
+        revision <b>{modRevision}</b>
       </span>
-      <span>created at {number(createRevision)}</span>
+      <span>
+        created at <b>{createRevision}</b>
+      </span>
       <span>{counted(version, "write")}</span>
-      {lease !== undefined && <Rest name={kv.key} lease={lease} />}
+      {lease !== undefined && <Rest key={lease.id} name={kv.key} lease={lease} />}
     </p>
   );
 }
@@ -115,5 +174,9 @@ interface RestProps {
 function Rest({ name, lease }: RestProps): JSX.Element {
   const { answer } = useAnswer("key", { key: name }, useBeat(restMs));
   const { ttl, id } = answer?.kv?.lease ?? lease;
-  return <span>{`goes in ${counted(ttl, "second")}, with lease ${id}`}</span>;
+  return (
+    <span>
+      goes in <b>{duration(ttl)}</b>, with <a href={addressOf(leasePlace(id))}>lease {id}</a>
+    </span>
+  );
 }

@@ -1,15 +1,20 @@
-/** The view of keys: the tree or what a search finds, and beside it what is chosen. */
+/** The view of keys: the tree or what a search finds, and beside it what is chosen. A small screen shows one of the two. */
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { Forest, type Row } from "../forest.js";
-import { useAbout, useNews, usePast } from "../hooks.js";
-import { List } from "../list.js";
-import { go, keyPlace, type Place } from "../place.js";
-import { counted, number, plain, size } from "../words.js";
+import type { Part } from "../../../base/key-parts.js";
+import { Icon } from "../controls/icon.js";
+import { Name } from "../controls/names.js";
+import { drafts } from "../drafts.js";
+import { Forest } from "../forest.js";
+import { news, useAbout, useChannel, usePast } from "../hooks.js";
+import { addressOf, go, keyPlace, type Place, partPlace } from "../place.js";
+import { useEditor } from "../value.js";
+import { Favourites, FavouritesContext, useFavourites } from "./favourites.js";
 import { KeyPanel } from "./key.js";
-import { PastBar } from "./past.js";
+import { LookBack, PastBar } from "./past.js";
 import { PrefixPanel } from "./prefix.js";
 import { SearchBox, SearchResults } from "./search.js";
+import { type Choosing, TreePanel } from "./tree.js";
 
 interface ViewProps {
   readonly place: Place;
@@ -20,155 +25,111 @@ export function KeysView({ place, isHidden }: ViewProps): JSX.Element {
   const [text, setText] = useState("");
   /** The key that somebody has asked to create. */
   const [fresh, setFresh] = useState("");
-  const isChosen = place.name !== "";
+  const forest = useForest();
+  const { pane, detail, browse, enter, back } = usePanes(place);
+  const isKey = place.name !== "" && place.kind === "key";
+  const choosing = { place, onBrowse: browse, onEnter: enter };
   return (
-    <main class="keys" hidden={isHidden}>
-      <aside aria-label="Keys">
-        <SearchBox text={text} onText={setText} onCall={() => go(place)} />
+    <main class={`keys shows-${pane}`} hidden={isHidden}>
+      <FavouritesContext.Provider value={useFavourites()}>
         <PastBar />
-        {text !== "" && <SearchResults text={text} place={place} />}
-        <div class="panel" hidden={text !== ""}>
-          <TreePanel place={place} isHidden={text !== ""} />
+        <div class="side" role="navigation" aria-label="Keys">
+          <h1 class="narrow unseen">Keys</h1>
+          <LookBack>
+            <SearchBox text={text} onText={setText} onCall={() => browse(place)} />
+          </LookBack>
+          {text.trim() !== "" && <SearchResults text={text.trim()} {...choosing} />}
+          <div class="panel" hidden={text.trim() !== ""}>
+            <TreePanel forest={forest} isHidden={text.trim() !== ""} {...choosing} />
+            <Favourites onEnter={enter} />
+          </div>
+          <Unsaved except={isKey ? place.name : ""} onEnter={enter} />
         </div>
-      </aside>
-      <section aria-label={isChosen ? plain(place.name) : "All keys"}>
-        {isChosen && place.kind === "key" ? (
-          <KeyPanel key={place.name} name={place.name} isNew={place.name === fresh} />
-        ) : (
-          <PrefixPanel key={place.name} prefix={place.name} onNew={setFresh} />
-        )}
-      </section>
+        <section ref={detail} tabIndex={-1} aria-label={isKey ? "The key" : "What is below"}>
+          <button type="button" class="back quiet" onClick={back}>
+            <Icon name="back" /> Back to the tree
+          </button>
+          {isKey ? (
+            <KeyPanel key={place.name} name={place.name} isNew={place.name === fresh} />
+          ) : (
+            <PrefixPanel key={place.name} prefix={place.name} forest={forest} onNew={setFresh} />
+          )}
+        </section>
+        {forest.levelOf("")?.isRead === true && <Preload />}
+      </FavouritesContext.Provider>
     </main>
   );
 }
 
-function useForest(): { readonly forest: Forest | undefined; readonly rows: readonly Row[] } {
-  const { separator } = useAbout();
-  const past = usePast().past?.revision;
-  const [, draw] = useState({});
-  const state = useRef<{ readonly forest: Forest; version: number }>(undefined);
-  useLayoutEffect(() => {
-    const abort = new AbortController();
-    const changed = (what: "rows" | "sizes"): void => {
-      if (state.current !== undefined && what === "rows") state.current.version++;
-      draw({});
-    };
-    state.current = { forest: new Forest({ separator, past }, changed, abort.signal), version: 0 };
-    changed("rows");
-    return () => abort.abort();
-  }, [separator, past]);
-  useNews(({ events, isWhole }) => {
-    if (past !== undefined) return;
-    if (isWhole) state.current?.forest.apply(events);
-    else state.current?.forest.readAgain();
-  });
-  const { forest, version } = state.current ?? {};
-  const rows = useMemo(() => forest?.rows() ?? [], [forest, version]);
-  return { forest, rows };
-}
-
-/** While it is hidden it follows what changes, but not what is chosen. */
-function TreePanel({ place, isHidden }: ViewProps): JSX.Element {
-  const { forest, rows } = useForest();
-  const chosen = useMemo(() => {
-    if (isHidden) return -1;
-    return rows.findIndex(({ branch }) => branch.name === place.name && branch.kind === place.kind);
-  }, [rows, place, isHidden]);
-  useEffect(() => {
-    if (!isHidden) forest?.reveal(place);
-  }, [forest, place, isHidden]);
-  if (forest === undefined) return <p class="note">Reading keys …</p>;
+/** Leads back to what was typed for other keys. */
+function Unsaved({ except, onEnter }: Pick<Choosing, "onEnter"> & { readonly except: string }): JSX.Element {
+  const keys = drafts.typed().filter((key) => key !== except);
+  if (keys.length === 0) return <></>;
   return (
-    <>
-      <List
-        count={rows.length}
-        chosen={chosen}
-        role="tree"
-        label="Keys by level"
-        line={(at, id) => <TreeLine key={at} id={id} row={rows[at] as Row} isChosen={at === chosen} forest={forest} />}
-        onStep={(at) => go(placeOfRow(rows[at] as Row), "replace")}
-        onKeyDown={(event) => steer(event, { forest, rows, chosen })}
-      />
-      {forest.problem === "" ? (
-        <p class="note">{forest.isRead && forest.keys === 0 ? "There are no keys." : counted(forest.keys, "key")}</p>
-      ) : (
-        <p class="note" role="alert">
-          {forest.problem}
-        </p>
-      )}
-    </>
-  );
-}
-
-interface LineProps {
-  readonly id: string;
-  readonly row: Row;
-  readonly isChosen: boolean;
-  readonly forest: Forest;
-}
-
-function TreeLine({ id, row, isChosen, forest }: LineProps): JSX.Element {
-  const { branch, depth, above, place, among, isOpen } = row;
-  const isPrefix = branch.kind === "prefix";
-  const name = plain(branch.name.slice(above.length));
-  const keys = isPrefix ? counted(branch.keys, "key") : "";
-  const bytes = forest.bytesOf(row);
-  const space = bytes === undefined ? "" : size(bytes);
-  const choose = (): void => {
-    if (isPrefix) forest.toggle(branch.name, isChosen ? !isOpen : true);
-    go(placeOfRow(row));
-  };
-  return (
-    <div
-      id={id}
-      class="line"
-      role="treeitem"
-      aria-label={[name, keys, space].filter((part) => part !== "").join(", ")}
-      aria-level={depth + 1}
-      aria-posinset={place}
-      aria-setsize={among}
-      aria-selected={isChosen}
-      {...(isPrefix ? { "aria-expanded": isOpen } : {})}
-      style={{ paddingLeft: `${0.5 + depth}rem` }}
-      onClick={choose}
-    >
-      <span class="twist" aria-hidden="true">
-        {isPrefix ? (isOpen ? "▾" : "▸") : ""}
-      </span>
-      <span class="name">{name}</span>
-      {isPrefix ? (
-        <span class="count" title={keys}>
-          {number(branch.keys)}
-        </span>
-      ) : (
-        ""
-      )}
-      <span class="size">{space}</span>
+    <div class="shortcuts">
+      {keys.map((key) => (
+        <button type="button" key={key} onClick={() => onEnter(keyPlace(key), "keyboard")}>
+          <span class="badge warning">not saved</span> <Name text={key} />
+        </button>
+      ))}
     </div>
   );
 }
 
-function placeOfRow({ branch: { kind, name } }: Row): Place {
-  return { ...keyPlace(name), kind };
+/** Fetches the editor while somebody looks at the first view. */
+function Preload(): JSX.Element {
+  useEditor();
+  return <></>;
 }
 
-interface Steering {
-  readonly forest: Forest;
-  readonly rows: readonly Row[];
-  readonly chosen: number;
+/** Which of its two sides a small screen shows, and where the focus is. */
+function usePanes(place: Place) {
+  /** The address at which somebody is in the tree. */
+  const [treeAt, setTreeAt] = useState(addressOf(keyPlace("")));
+  const detail = useRef<HTMLElement>(null);
+  const [wish, setWish] = useState<{ readonly focus: "tree" | "detail" }>();
+  const pane = treeAt === addressOf(place) ? "tree" : "detail";
+  // After it was drawn: what is hidden takes no focus.
+  useLayoutEffect(() => {
+    if (wish?.focus === "detail") detail.current?.focus();
+    if (wish?.focus === "tree") document.querySelector<HTMLElement>(".side .list")?.focus();
+  }, [wish]);
+  // A link that has led here is gone, and the keyboard would have to begin at the top of the page.
+  const first = useRef(place);
+  useEffect(() => {
+    if (place !== first.current && document.activeElement === document.body) detail.current?.focus();
+  }, [place]);
+  /** Chooses a part, and stays in the tree. */
+  const browse = (part: Part, how?: "push" | "replace"): void => {
+    setTreeAt(addressOf(partPlace(part)));
+    go(partPlace(part), how);
+  };
+  /** Chooses a part and goes there. After a click the arrows still go through the tree. */
+  const enter = (part: Part, by: "keyboard" | "pointer"): void => {
+    if (treeAt === addressOf(partPlace(part))) setTreeAt("");
+    go(partPlace(part));
+    if (by === "keyboard") setWish({ focus: "detail" });
+  };
+  const back = (): void => {
+    setTreeAt(addressOf(place));
+    setWish({ focus: "tree" });
+  };
+  return { pane, detail, browse, enter, back };
 }
 
-/** What trees have beyond lists: right opens, left closes or goes to what is above, and Enter does either. */
-function steer(event: KeyboardEvent, { forest, rows, chosen }: Steering): void {
-  const row = rows[chosen];
-  if (row === undefined || !["ArrowRight", "ArrowLeft", "Enter"].includes(event.key)) return;
-  event.preventDefault();
-  const { branch, depth, above, isOpen } = row;
-  const isPrefix = branch.kind === "prefix";
-  let next: Row | undefined;
-  if (isPrefix && (event.key === "Enter" || isOpen === (event.key === "ArrowLeft"))) forest.toggle(branch.name);
-  else if (event.key === "ArrowLeft")
-    next = rows.find(({ branch: { kind, name } }) => kind === "prefix" && name === above);
-  else if ((rows[chosen + 1]?.depth ?? 0) > depth) next = rows[chosen + 1];
-  if (next !== undefined) go(placeOfRow(next), "replace");
+function useForest(): Forest {
+  const { separator } = useAbout();
+  const past = usePast().past?.revision;
+  const [, draw] = useState({});
+  const [forest, abort] = useMemo(() => {
+    const ending = new AbortController();
+    return [new Forest({ separator, past }, () => draw({}), ending.signal), ending] as const;
+  }, [separator, past]);
+  useEffect(() => () => abort.abort(), [abort]);
+  useChannel(news, ({ events, isWhole }) => {
+    if (past !== undefined) return;
+    if (isWhole) forest.apply(events);
+    else forest.readAgain();
+  });
+  return forest;
 }

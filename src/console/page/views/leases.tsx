@@ -1,76 +1,174 @@
-/** Locks and elections with who has them and who waits, and all leases with their keys. */
+/** Locks and elections with who has them and who waits, all leases, and one lease with all of its keys. */
 import type { JSX } from "preact";
-import type { LeaseView, Line } from "../../messages.js";
-import { useAnswer, useBeat } from "../hooks.js";
-import { addressOf, keyPlace } from "../place.js";
-import { counted, number, plain } from "../words.js";
+import { useState } from "preact/hooks";
+import type { LeaseView as Lease, LeasesAnswer, Line } from "../../messages.js";
+import { Icon } from "../controls/icon.js";
+import { List } from "../controls/list.js";
+import { KeyLink, Name } from "../controls/names.js";
+import { Problem } from "../controls/question.js";
+import { useAnswer, useBeat, useStill } from "../hooks.js";
+import { addressOf, go, keyPlace, leasePlace } from "../place.js";
+import { counted, duration, number, plain } from "../words.js";
 
 const beatMs = 3_000;
+/** So many keys of a lease stand in its line. */
+const keysMax = 2;
 
 export function LeasesView(): JSX.Element {
   const { answer, problem } = useAnswer("leases", {}, useBeat(beatMs));
+  const { shown = answer, pointer } = useStill(answer);
+  const known = new Set(shown?.leases.map(({ id }) => id));
+  const waiting = answer?.leases.filter(({ id }) => !known.has(id)).length ?? 0;
   return (
     <main class="page">
-      <h1>Locks and elections</h1>
-      {problem === "" ? "" : <p role="alert">{problem}</p>}
-      {answer?.lines.length === 0 ? <p class="note">Nobody holds a lock or was elected.</p> : ""}
-      {answer?.lines.map((line) => (
-        <LinePanel key={line.name} line={line} />
-      ))}
-      <h1>Leases</h1>
-      {answer !== undefined && <LeaseTable leases={answer.leases} count={answer.count} />}
+      <div class="title">
+        <h1>Leases and locks</h1>
+      </div>
+      <Problem text={problem} />
+      <div class="toolbar">
+        <h2>Locks and elections</h2>
+      </div>
+      {shown?.lines.length === 0 && <p class="empty">Nobody holds a lock or was elected.</p>}
+      <div class="tiles" {...pointer}>
+        {shown?.lines.map((line) => (
+          <LinePanel key={line.name} line={line} />
+        ))}
+      </div>
+      <div class="toolbar">
+        <h2>Leases</h2>
+        <span class="note">{waiting > 0 && `${number(waiting)} new, shown when the pointer leaves the list`}</span>
+      </div>
+      {shown !== undefined && answer !== undefined && <LeaseTable shown={shown} latest={answer} pointer={pointer} />}
     </main>
   );
 }
 
 function LinePanel({ line: { name, claims } }: { readonly line: Line }): JSX.Element {
   return (
-    <section aria-label={plain(name)}>
-      <h2>{plain(name)}</h2>
+    <div class="card tile" role="group" aria-label={plain(name)}>
+      <h3>
+        <Name text={name} />
+      </h3>
       <ol class="claims">
         {claims.map(({ key, lease, value }, at) => (
           <li key={key}>
-            <a href={addressOf(keyPlace(key))}>{value === "" ? `lease ${lease}` : plain(value)}</a>
-            {at === 0 ? <b> has it</b> : " waits"}
+            <a href={addressOf(keyPlace(key))}>{value === "" ? `lease ${lease}` : plain(value)}</a>{" "}
+            <span class={at === 0 ? "badge good" : "badge"}>{at === 0 ? "has it" : "waits"}</span>
           </li>
         ))}
       </ol>
-    </section>
+    </div>
   );
 }
 
-function LeaseTable({ leases, count }: { readonly leases: readonly LeaseView[]; readonly count: number }): JSX.Element {
-  if (count === 0) return <p class="note">There are no leases.</p>;
+interface TableProps {
+  /** Says which leases stand where. */
+  readonly shown: LeasesAnswer;
+  /** Says how long they last. */
+  readonly latest: LeasesAnswer;
+  readonly pointer: ReturnType<typeof useStill>["pointer"];
+}
+
+function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): JSX.Element {
+  if (count === 0) return <p class="empty">There are no leases.</p>;
+  const left = new Map(latest.leases.map(({ id, ttl }) => [id, duration(ttl)]));
   return (
     <>
-      <table>
+      <table class="card" {...pointer}>
         <thead>
           <tr>
             <th>Lease</th>
-            <th>Ends in</th>
-            <th>Keys</th>
+            <th class="figure">Ends in</th>
+            <th class="figure wide">Granted for</th>
+            <th class="figure">Keys</th>
+            <th class="wide">First keys</th>
           </tr>
         </thead>
         <tbody>
-          {leases.map(({ id, ttl, grantedTtl, keys, keyCount }) => (
+          {leases.map(({ id, grantedTtl, keys, keyCount }) => (
             <tr key={id}>
-              <td>{id}</td>
               <td>
-                {number(ttl)} of {counted(grantedTtl, "second")}
+                <a class="key" href={addressOf(leasePlace(id))}>
+                  {id}
+                </a>
               </td>
-              <td class="long">
-                {keys.map((key) => (
-                  <a key={key} href={addressOf(keyPlace(key))}>
-                    {plain(key)}
-                  </a>
+              <td class="figure">{left.get(id) ?? "ended"}</td>
+              <td class="figure faint wide">{duration(grantedTtl)}</td>
+              <td class="figure">{number(keyCount)}</td>
+              <td class="rest spaced wide">
+                {keys.slice(0, keysMax).map((key) => (
+                  <KeyLink key={key} name={key} />
                 ))}
-                {keyCount > keys.length ? `and ${number(keyCount - keys.length)} more` : ""}
+                {keyCount > keysMax && <a href={addressOf(leasePlace(id))}>all {counted(keyCount, "key")}</a>}
               </td>
             </tr>
           ))}
         </tbody>
       </table>
-      {count > leases.length ? <p class="note">and {counted(count - leases.length, "lease")} more</p> : ""}
+      {count > leases.length && (
+        <p class="note">and {counted(count - leases.length, "lease")} more; a key leads to its own</p>
+      )}
     </>
+  );
+}
+
+export function LeaseView({ id }: { readonly id: string }): JSX.Element {
+  const { answer, problem } = useAnswer("lease", { id }, useBeat(beatMs));
+  const lease = answer?.lease;
+  return (
+    <main class="page filling">
+      <div class="title">
+        <h1>
+          <a href={addressOf(leasePlace(""))}>Leases</a> / {plain(id)}
+        </h1>
+      </div>
+      {lease !== undefined && (
+        <p class="facts">
+          <span>
+            ends in <b>{duration(lease.ttl)}</b>
+          </span>
+          <span>granted for {duration(lease.grantedTtl)}</span>
+          <span>{counted(lease.keyCount, "key")}</span>
+        </p>
+      )}
+      <Problem text={problem} />
+      {answer !== undefined && lease === undefined && <p class="empty">This lease has ended, or never was.</p>}
+      {lease !== undefined && <LeaseKeys lease={lease} />}
+    </main>
+  );
+}
+
+function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element {
+  const [cursor, setCursor] = useState<string>();
+  const chosen = cursor === undefined ? -1 : keys.indexOf(cursor);
+  if (keys.length === 0) return <p class="empty">No key goes with this lease.</p>;
+  const line = (key: string, at: number, id: string): JSX.Element => (
+    <div
+      key={at}
+      id={id}
+      class="line"
+      role="option"
+      aria-selected={at === chosen}
+      aria-posinset={at + 1}
+      aria-setsize={keys.length}
+      onClick={() => go(keyPlace(key))}
+    >
+      <Icon name="key" />
+      <Name text={key} />
+    </div>
+  );
+  return (
+    <div class="card lease">
+      <List
+        items={keys}
+        isSame={Object.is}
+        heightPx={30}
+        role="listbox"
+        label="Keys of the lease"
+        {...{ chosen, line }}
+        onStep={(at) => setCursor(keys[at])}
+        onKeyDown={({ key }) => key === "Enter" && cursor !== undefined && go(keyPlace(cursor))}
+      />
+    </div>
   );
 }

@@ -1,49 +1,73 @@
 /** The keys as they were: choosing a time, what is another one since, and the way back. */
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Differences, RevertAnswer } from "../../messages.js";
-import { type Past, usePast } from "../hooks.js";
-import { ask, problemOf } from "../host.js";
-import { addressOf, keyPlace } from "../place.js";
-import { counted, number, plain, whenText } from "../words.js";
+import type { Differences } from "../../messages.js";
+import { Icon } from "../controls/icon.js";
+import { KeyLink, useNameText } from "../controls/names.js";
+import { notify, revertText } from "../controls/notices.js";
+import { Problem, Question, Tick, useWork } from "../controls/question.js";
+import { keepTrying, type Past, usePast } from "../hooks.js";
+import { ask, Refusal } from "../host.js";
+import { number, plain, whenText } from "../words.js";
 
-/** A field for a time, or what is looked at and the way to the present. */
+/** What is looked at, if that is not the present, and the way to that. */
 export function PastBar(): JSX.Element {
   const { past, lookAt } = usePast();
+  if (past === undefined) return <></>;
+  return (
+    <p class="past">
+      <Icon name="clock" />
+      <b role="status">
+        The keys as at {past.timeMs === undefined ? "" : `${whenText(past.timeMs)}, `}revision {past.revision}
+      </b>
+      <button type="button" onClick={() => lookAt(undefined)}>
+        Back to now
+      </button>
+    </p>
+  );
+}
+
+/** Beside its children, the button that opens a field for a time. */
+export function LookBack({ children }: { readonly children: ComponentChildren }): JSX.Element {
+  const { lookAt } = usePast();
+  const [isOpen, setOpen] = useState(false);
   const field = useRef<HTMLInputElement>(null);
-  const [problem, setProblem] = useState("");
-  if (past !== undefined) {
-    const time = past.timeMs === undefined ? "" : `${whenText(past.timeMs)}, `;
-    return (
-      <p class="past">
-        <span role="status">
-          The keys as at {time}revision {number(past.revision)}
-        </span>
-        <button type="button" onClick={() => lookAt(undefined)}>
-          Back to now
-        </button>
-      </p>
-    );
-  }
+  const { problem, begin } = useWork();
   const look = async (): Promise<void> => {
     const timeMs = new Date(field.current?.value ?? "").getTime();
-    if (Number.isNaN(timeMs)) return setProblem("Choose a day and a time.");
+    if (Number.isNaN(timeMs)) throw new Refusal("Choose a day and a time.");
     const { revision, note } = await ask("at", { timeMs });
-    setProblem(note);
-    if (revision !== undefined) lookAt({ revision, timeMs });
+    if (revision === undefined) throw new Refusal(note);
+    if (note !== "") notify({ text: note, stays: true });
+    lookAt({ revision, timeMs });
+  };
+  const submit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    begin(look);
   };
   return (
-    <form
-      class="past"
-      onSubmit={(event) => {
-        event.preventDefault();
-        look().catch((error: unknown) => setProblem(problemOf(error)));
-      }}
-    >
-      <input ref={field} type="datetime-local" step="1" aria-label="A time in the past" />
-      <button type="submit">Look back</button>
-      {problem === "" ? "" : <span role="alert">{problem}</span>}
-    </form>
+    <>
+      <div class="finding">
+        {children}
+        <button
+          type="button"
+          class="sign"
+          aria-label="The keys as they were"
+          title="The keys as they were"
+          aria-expanded={isOpen}
+          onClick={() => setOpen(!isOpen)}
+        >
+          <Icon name="clock" />
+        </button>
+      </div>
+      {isOpen && (
+        <form class="finding" onSubmit={submit}>
+          <input ref={field} type="datetime-local" step="1" aria-label="A time in the past" />
+          <button type="submit">Look back</button>
+        </form>
+      )}
+      {isOpen && <Problem text={problem} />}
+    </>
   );
 }
 
@@ -76,51 +100,55 @@ async function compare(
 interface PanelProps {
   readonly prefix: string;
   readonly past: Past;
+  /** Whether the user may write anything below the prefix. */
+  readonly mayWrite: boolean;
 }
 
 /** What is another one now than it was then, and the button that brings it back. */
-export function ComparisonPanel({ prefix, past }: PanelProps): JSX.Element {
-  const { revision, canRevert } = past;
+export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrite }: PanelProps): JSX.Element {
   const [{ differences, state, problem }, tell] = useState(nothing);
   const [round, setRound] = useState(0);
   useEffect(() => {
     const abort = new AbortController();
-    compare({ prefix, revision }, tell, abort.signal).catch((error: unknown) => {
-      if (!abort.signal.aborted) tell({ ...nothing, state: "done", problem: problemOf(error) });
-    });
+    const fail = (text: string): void => tell({ ...nothing, state: "done", problem: text });
+    keepTrying(() => compare({ prefix, revision }, tell, abort.signal), fail, abort.signal);
     return () => abort.abort();
   }, [prefix, revision, round]);
-  const isSame = state === "done" && problem === "" && differences.length === 0;
   return (
     <section aria-label="Changed since">
-      <h2>Changed since</h2>
-      {problem === "" ? "" : <p role="alert">{problem}</p>}
-      {isSame ? <p class="note">Everything here is as it was.</p> : ""}
-      {state === "comparing" ? <p class="note">Comparing …</p> : ""}
-      {canRevert && differences.length > 0 && (
+      <Problem text={problem} />
+      {state === "done" && problem === "" && differences.length === 0 && (
+        <p class="empty">Everything here is as it was.</p>
+      )}
+      {state === "comparing" && <p class="note">Comparing …</p>}
+      {canRevert && mayWrite && differences.length > 0 && (
         <RevertButton prefix={prefix} revision={revision} onDone={() => setRound(round + 1)} />
       )}
-      <table class="changes">
-        <tbody>
-          {differences.map(({ key, kind, summary }) => (
-            <tr key={key}>
-              <td class={kind}>{kind}</td>
-              <td class="long">
-                <a href={addressOf(keyPlace(key))}>{plain(key)}</a>
-              </td>
-              <td class="long">{plain(summary ?? "")}</td>
+      {differences.length > 0 && (
+        <table class="card">
+          <thead>
+            <tr>
+              <th>Change</th>
+              <th>Key</th>
+              <th>What</th>
             </tr>
-          ))}
-        </tbody>
-      </table>
-      {state === "enough" ? <p class="note">These are the first {number(differences.length)}.</p> : ""}
+          </thead>
+          <tbody>
+            {differences.map(({ key, kind, summary }) => (
+              <tr key={key}>
+                <td class={kind}>{kind}</td>
+                <td class="long">
+                  <KeyLink name={key} />
+                </td>
+                <td class="start rest">{plain(summary ?? "")}</td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      )}
+      {state === "enough" && <p class="note">These are the first {number(differences.length)}.</p>}
     </section>
   );
-}
-
-function told({ written, deleted, conflicts }: RevertAnswer): string {
-  const left = conflicts.length === 0 ? "" : ` Changed by somebody else, and left: ${conflicts.map(plain).join(", ")}.`;
-  return `${counted(written, "key")} brought back, ${number(deleted)} deleted.${left}`;
 }
 
 interface RevertProps {
@@ -130,40 +158,29 @@ interface RevertProps {
 }
 
 function RevertButton({ prefix, revision, onDone }: RevertProps): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null);
+  const [isAsked, setAsked] = useState(false);
   const [deletesNew, setDeletesNew] = useState(false);
-  const [outcome, setOutcome] = useState("");
+  const work = useWork();
   const act = async (): Promise<void> => {
-    setOutcome(await ask("revert", { prefix, revision, deletesNew }).then(told, problemOf));
-    dialog.current?.close();
+    notify({ text: revertText(await ask("revert", { prefix, revision, deletesNew })), stays: true });
+    setAsked(false);
     onDone();
   };
-  const question = `Bring back ${prefix === "" ? "all keys" : `everything below ${plain(prefix)}`} as it was?`;
+  const name = useNameText()(prefix);
+  const title = `Bring back ${prefix === "" ? "all keys" : `everything below ${name}`} as it was?`;
+  const deed = { words: "Bring it back", look: "danger", act } as const;
   return (
-    <p class="tools">
-      <button type="button" onClick={() => dialog.current?.showModal()}>
+    <div class="toolbar">
+      <button type="button" onClick={() => setAsked(true)}>
         Bring it back …
       </button>
-      {outcome === "" ? "" : <span role="alert">{outcome}</span>}
-      <dialog ref={dialog} aria-label={question}>
-        <p>{question}</p>
-        <label>
-          <input
-            type="checkbox"
-            checked={deletesNew}
-            onChange={(event) => setDeletesNew(event.currentTarget.checked)}
-          />{" "}
-          also delete what was created since
-        </label>
-        <p class="tools">
-          <button type="button" onClick={() => dialog.current?.close()}>
-            Leave it
-          </button>
-          <button type="button" class="danger" onClick={() => void act()}>
-            Bring it back
-          </button>
-        </p>
-      </dialog>
-    </p>
+      {isAsked && (
+        <Question title={title} deed={deed} work={work} onClose={() => setAsked(false)}>
+          <Tick isOn={deletesNew} onTick={setDeletesNew}>
+            Also delete what was created since
+          </Tick>
+        </Question>
+      )}
+    </div>
   );
 }

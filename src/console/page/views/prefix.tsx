@@ -1,73 +1,113 @@
-/** A prefix, or all keys if nothing is chosen: what changes there, and what can be done with it. */
+/** A prefix, or all keys if nothing is chosen: what is below, what changes there, and what can be done with it. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { useAbout, usePast } from "../hooks.js";
+import { useMemo, useState } from "preact/hooks";
+import { Icon } from "../controls/icon.js";
+import { Trail } from "../controls/names.js";
+import { NameField, Question, useWork } from "../controls/question.js";
+import { Switch } from "../controls/switch.js";
+import type { Forest } from "../forest.js";
+import { useAbout, useAnswer, usePast } from "../hooks.js";
 import { go, keyPlace } from "../place.js";
-import { plain } from "../words.js";
-import { ChangeList, PauseButton } from "./changes.js";
-import { DeleteButton } from "./delete.js";
+import { counted, plain, size } from "../words.js";
+import { PartActions, SelectionActions } from "./actions.js";
+import { ChangeList } from "./changes.js";
+import { Star } from "./favourites.js";
+import { Listing, type Selection } from "./listing.js";
 import { ComparisonPanel } from "./past.js";
-import { Trail } from "./trail.js";
 
 interface PanelProps {
   readonly prefix: string;
+  readonly forest: Forest;
   /** Hears of a key that somebody wants to create, before the page goes there. */
   readonly onNew: (name: string) => void;
 }
 
-export function PrefixPanel({ prefix, onNew }: PanelProps): JSX.Element {
-  const { canWrite, limits } = useAbout();
-  const [isPaused, setPaused] = useState(false);
+export function PrefixPanel({ prefix, forest, onNew }: PanelProps): JSX.Element {
+  const { canWrite } = useAbout();
   const { past } = usePast();
+  const part = { kind: "prefix", name: prefix } as const;
+  const granted = useAnswer("rights", canWrite || past?.canRevert === true ? part : undefined).answer?.writes;
+  const writes = canWrite ? (granted ?? "none") : "none";
+  const changes = past === undefined ? "Latest changes" : "Changed since";
+  const [way, setWay] = useState<"Contents" | typeof changes>(past === undefined ? "Contents" : changes);
+  const [selection, select] = useState<Selection>(new Map());
   return (
-    <article>
-      {prefix === "" ? <h1>All keys</h1> : <Trail name={prefix} />}
-      {prefix === "" && limits !== undefined ? (
-        <p class="note">You may read {limits.length === 0 ? "nothing" : limits.map(plain).join(", ")}.</p>
-      ) : (
-        ""
-      )}
-      {canWrite && (
+    <article class={way === "Contents" ? "filling" : ""}>
+      <div class="title">
+        <Trail part={part} />
+        {prefix !== "" && <Star part={part} />}
         <div class="tools">
-          <NewKey prefix={prefix} onNew={onNew} />
-          <DeleteButton name={prefix} />
+          {writes !== "none" && <NewKey prefix={prefix} onNew={onNew} />}
+          <PartActions part={part} writes={writes} isThere />
         </div>
-      )}
-      {past === undefined ? (
-        <>
-          <div class="tools">
-            <h2>Latest changes</h2>
-            <PauseButton isPaused={isPaused} onPause={setPaused} />
-          </div>
-          <ChangeList below={prefix} isPaused={isPaused} />
-        </>
-      ) : (
-        <ComparisonPanel prefix={prefix} past={past} />
+      </div>
+      <Facts prefix={prefix} forest={forest} />
+      <div class="toolbar">
+        <Switch label="What is shown" ways={["Contents", changes]} way={way} onWay={setWay} />
+        {way === "Contents" && (
+          <SelectionActions
+            prefix={prefix}
+            parts={[...selection.values()]}
+            canWrite={writes !== "none"}
+            onDone={() => select(new Map())}
+          />
+        )}
+      </div>
+      {way === "Contents" && <Listing prefix={prefix} forest={forest} selection={selection} onSelect={select} />}
+      {way === "Latest changes" && <ChangeList below={prefix} isPaused={false} />}
+      {way === "Changed since" && past !== undefined && (
+        <ComparisonPanel prefix={prefix} past={past} mayWrite={granted !== "none"} />
       )}
     </article>
   );
 }
 
-/** Leads to a key that is not there yet, where it can be created. */
-function NewKey({ prefix, onNew }: PanelProps): JSX.Element {
-  const [name, setName] = useState(prefix);
+function Facts({ prefix, forest }: Omit<PanelProps, "onNew">): JSX.Element {
+  const { limits } = useAbout();
+  const level = forest.levelOf(prefix);
+  const bytes = useMemo(() => {
+    return (
+      level?.measuring === "done" &&
+      level.head.branches.reduce((sum, one) => sum + (forest.bytesOf(prefix, one) ?? 0), 0)
+    );
+  }, [level, forest.versions.sizes]);
   return (
-    <form
-      onSubmit={(event) => {
-        event.preventDefault();
-        if (name === "") return;
-        onNew(name);
-        go(keyPlace(name));
-      }}
-    >
-      <input
-        value={name}
-        aria-label="Name of a new key"
-        placeholder="Name of a new key"
-        spellcheck={false}
-        onInput={(event) => setName(event.currentTarget.value)}
-      />
-      <button type="submit">New key …</button>
-    </form>
+    <p class="facts">
+      <span>
+        {level?.isRead === true
+          ? `${level.head.next === undefined ? "" : "more than "}${counted(level.keys, "key")}`
+          : "Reading …"}
+      </span>
+      {bytes !== false && <span>{size(bytes)}</span>}
+      {prefix === "" && limits !== undefined && (
+        <span>You may read {limits.length === 0 ? "nothing" : limits.map(plain).join(", ")}.</span>
+      )}
+    </p>
+  );
+}
+
+/** Leads to a key that is not there yet, where it can be created. */
+function NewKey({ prefix, onNew }: Omit<PanelProps, "forest">): JSX.Element {
+  const [name, setName] = useState<string>();
+  const work = useWork();
+  const goOn = async (): Promise<void> => {
+    setName(undefined);
+    onNew(name ?? "");
+    go(keyPlace(name ?? ""));
+  };
+  const deed = { words: "Go on", look: "main", act: name ? goOn : undefined } as const;
+  return (
+    <>
+      <button type="button" onClick={() => setName(prefix)}>
+        <Icon name="plus" /> New key
+      </button>
+      {name !== undefined && (
+        <Question title="A new key" deed={deed} work={work} onClose={() => setName(undefined)}>
+          <NameField text={name} onText={setName}>
+            Its name
+          </NameField>
+        </Question>
+      )}
+    </>
   );
 }

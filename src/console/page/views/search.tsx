@@ -1,12 +1,16 @@
-/** Searches by name, by pattern and by value, and shows what is found while the search goes on. */
+/** Searches names and values for words, or names for a pattern, and shows what is found while the search goes on. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Findings, SearchFor } from "../../messages.js";
-import { usePast } from "../hooks.js";
-import { ask, problemOf } from "../host.js";
-import { List } from "../list.js";
-import { go, keyPlace, type Place } from "../place.js";
-import { counted, plain } from "../words.js";
+import type { Findings } from "../../messages.js";
+import { Icon } from "../controls/icon.js";
+import { List } from "../controls/list.js";
+import { useNameText } from "../controls/names.js";
+import { keepTrying, usePast } from "../hooks.js";
+import { ask } from "../host.js";
+import { keyPlace, ownLink } from "../place.js";
+import { usePreviews } from "../previews.js";
+import { counted, number, plain } from "../words.js";
+import type { Choosing } from "./tree.js";
 
 interface BoxProps {
   readonly text: string;
@@ -21,134 +25,180 @@ export function SearchBox({ text, onText, onCall }: BoxProps): JSX.Element {
   call.current = onCall;
   useEffect(() => {
     const listen = (event: KeyboardEvent): void => {
-      const isTyping = event.target instanceof HTMLElement && event.target.closest("input, textarea, .cm-editor");
+      const isTyping =
+        event.target instanceof Element && event.target.closest("input:not([type=checkbox]), .cm-editor, dialog");
       if (event.key !== "/" || isTyping) return;
       event.preventDefault();
       call.current();
       // After it was drawn: what is hidden takes no focus.
-      void Promise.resolve().then(() => box.current?.focus());
+      void Promise.resolve().then(() => box.current?.select());
     };
     addEventListener("keydown", listen);
     return () => removeEventListener("keydown", listen);
   }, []);
+  const take = (typed: string): void => {
+    const link = ownLink(typed);
+    onText(link === undefined ? typed : "");
+    if (link === undefined || box.current === null) return;
+    box.current.value = "";
+    location.assign(link);
+  };
   return (
-    <input
-      ref={box}
-      type="search"
-      value={text}
-      placeholder="Search keys  ( / )"
-      aria-label="Search keys: a part of the name, or a pattern with *"
-      spellcheck={false}
-      onInput={(event) => onText(event.currentTarget.value)}
-      onKeyDown={(event) => {
-        if (event.key === "Escape") onText("");
-        if (event.key !== "ArrowDown" && event.key !== "Enter") return;
-        event.preventDefault();
-        const list = document.querySelector<HTMLElement>(".list");
-        list?.focus();
-        // As if it was pressed there: it leads to a line.
-        list?.dispatchEvent(new KeyboardEvent("keydown", { key: "ArrowDown" }));
-      }}
-    />
+    <label class="search">
+      <Icon name="search" />
+      <input
+        ref={box}
+        type="search"
+        value={text}
+        placeholder="Search names and values"
+        aria-label="Search names and values"
+        spellcheck={false}
+        onInput={(event) => take(event.currentTarget.value)}
+        onKeyDown={(event) => (event.key === "Escape" ? onText("") : leadToList(event))}
+      />
+      <kbd aria-hidden="true">/</kbd>
+    </label>
   );
 }
 
+function leadToList(event: KeyboardEvent): void {
+  if (event.key !== "ArrowDown" && event.key !== "Enter") return;
+  event.preventDefault();
+  const list = document.querySelector<HTMLElement>(".side .list");
+  list?.focus();
+  // As if it was pressed there: it leads to a line.
+  list?.dispatchEvent(new KeyboardEvent("keydown", { key: "Home" }));
+}
+
 interface Found {
-  readonly keys: readonly { readonly key: string; readonly value: string }[];
+  readonly keys: Findings["found"];
   readonly looked: number;
-  readonly state: "searching" | "done" | "enough";
+  readonly state: "names" | "values" | "done" | "enough";
   readonly problem: string;
 }
-const nothing: Found = { keys: [], looked: 0, state: "searching", problem: "" };
+const nothing: Found = { keys: [], looked: 0, state: "names", problem: "" };
 
 const foundMax = 1_000;
 /** A person types on for so long. */
 const pauseMs = 150;
 
+const isPattern = (text: string): boolean => /^\S*\*\S*$/.test(text);
+const wordsIn = (text: string): readonly string[] => [...new Set(text.split(/\s+/))];
+
+/** Names come first: they are quick to read, and mostly what is meant. */
 async function run(
-  { text, isInValues, revision }: Pick<SearchFor, "text" | "isInValues" | "revision">,
+  { text, revision }: { readonly text: string; readonly revision: number | undefined },
   tell: (found: Found) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  tell(nothing);
   await new Promise((resolve) => setTimeout(resolve, pauseMs));
-  let [found, from]: [Found, string | undefined] = [nothing, undefined];
-  while (!signal.aborted && found.state === "searching") {
-    const part: Findings = await ask("search", { text, isInValues, from, revision }, signal);
-    const keys = [...found.keys, ...part.found];
-    const state = part.next === undefined ? "done" : keys.length >= foundMax ? "enough" : "searching";
-    found = { keys, looked: found.looked + part.looked, state, problem: "" };
-    from = part.next;
-    tell(found);
+  let found = nothing;
+  for (const among of isPattern(text) ? (["names"] as const) : (["names", "values"] as const)) {
+    let from: string | undefined;
+    let looked = 0;
+    do {
+      const part: Findings = await (isPattern(text)
+        ? ask("search", { text, isInValues: false, from, revision }, signal)
+        : ask("find", { words: wordsIn(text), among, from, revision }, signal));
+      [from, looked] = [part.next, looked + part.looked];
+      found = { keys: [...found.keys, ...part.found], looked, state: among, problem: "" };
+      if (found.keys.length >= foundMax) return tell({ ...found, state: "enough" });
+      tell(found);
+    } while (from !== undefined);
   }
+  tell({ ...found, state: "done" });
 }
 
-interface ResultsProps {
-  readonly text: string;
-  readonly place: Place;
-}
-
-export function SearchResults({ text, place }: ResultsProps): JSX.Element {
-  const [isInValues, setInValues] = useState(false);
+function useFound(text: string): Found {
   const revision = usePast().past?.revision;
   const [found, setFound] = useState(nothing);
   useEffect(() => {
     const abort = new AbortController();
-    run({ text, isInValues, revision }, setFound, abort.signal).catch((error: unknown) => {
-      if (!abort.signal.aborted) setFound({ ...nothing, state: "done", problem: problemOf(error) });
-    });
+    setFound(nothing);
+    keepTrying(
+      () => run({ text, revision }, setFound, abort.signal),
+      (problem) => setFound({ ...nothing, problem }),
+      abort.signal,
+    );
     return () => abort.abort();
-  }, [text, isInValues, revision]);
+  }, [text, revision]);
+  return found;
+}
+
+export function SearchResults({ text, place, onBrowse, onEnter }: Choosing & { readonly text: string }): JSX.Element {
+  const found = useFound(text);
+  const { previewOf, see } = usePreviews();
   const { keys } = found;
   const chosen = place.kind === "key" ? keys.findIndex(({ key }) => key === place.name) : -1;
+  const words = isPattern(text) ? text.split(/[*?]+|\[.*?\]/).filter((word) => word.length > 1) : wordsIn(text);
+  const line = ({ key, value }: Found["keys"][number], at: number, id: string): JSX.Element => (
+    <div
+      key={at}
+      id={id}
+      class="line found"
+      role="option"
+      aria-selected={at === chosen}
+      aria-posinset={at + 1}
+      aria-setsize={keys.length}
+      onClick={() => onEnter(keyPlace(key), "pointer")}
+    >
+      <Hit name={key} value={value || (previewOf(key)?.value ?? "")} words={words} />
+    </div>
+  );
   return (
     <>
-      <label class="option">
-        <input type="checkbox" checked={isInValues} onChange={(event) => setInValues(event.currentTarget.checked)} /> in
-        values
-      </label>
-      <List
-        count={keys.length}
-        chosen={chosen}
-        role="listbox"
-        label="Found keys"
-        onStep={(at) => go(keyPlace(keys[at]?.key ?? ""), "replace")}
-        line={(at, id) => <FoundLine key={at} id={id} at={at} keys={keys} isChosen={at === chosen} />}
-      />
-      <p class="note" role="status">
+      <p class={found.problem === "" ? "note" : "problem"} role="status">
         {outcome(found)}
       </p>
+      <List
+        items={keys}
+        isSame={(one, other) => one.key === other.key}
+        heightPx={46}
+        role="listbox"
+        label="Found keys"
+        order={text}
+        {...{ chosen, line }}
+        onStep={(at) => onBrowse(keyPlace(keys[at]?.key ?? ""), "replace")}
+        onKeyDown={({ key }) => key === "Enter" && chosen !== -1 && onEnter(place, "keyboard")}
+        onSeen={(seen) => see(seen.flatMap(({ key, value }) => (value === "" ? [key] : [])))}
+      />
     </>
   );
 }
 
-interface LineProps {
-  readonly id: string;
-  readonly at: number;
-  readonly keys: Found["keys"];
-  readonly isChosen: boolean;
+function Hit({
+  name,
+  value,
+  words,
+}: Record<"name" | "value", string> & { readonly words: readonly string[] }): JSX.Element {
+  const shown = useNameText()(name);
+  return (
+    <>
+      <span class="name" title={shown}>
+        <bdi>
+          <Marked text={shown} words={words} />
+        </bdi>
+      </span>
+      <span class="start">
+        <Marked text={plain(value)} words={words} />
+      </span>
+    </>
+  );
 }
 
-function FoundLine({ id, at, keys, isChosen }: LineProps): JSX.Element {
-  const { key = "", value = "" } = keys[at] ?? {};
-  return (
-    <div
-      id={id}
-      class="line"
-      role="option"
-      aria-selected={isChosen}
-      aria-posinset={at + 1}
-      aria-setsize={keys.length}
-      onClick={() => go(keyPlace(key))}
-    >
-      <span class="name">{plain(key)}</span>
-      <span class="match">{plain(value)}</span>
-    </div>
-  );
+function Marked({ text, words }: { readonly text: string; readonly words: readonly string[] }): JSX.Element {
+  const literal = words
+    .toSorted((one, other) => other.length - one.length)
+    .map((word) => word.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"));
+  const pieces = words.length === 0 ? [text] : text.split(new RegExp(`(${literal.join("|")})`, "iu"));
+  return <>{pieces.map((piece, at) => (at % 2 === 0 ? piece : <mark key={at}>{piece}</mark>))}</>;
 }
 
 function outcome({ keys, looked, state, problem }: Found): string {
   if (problem !== "") return problem;
-  if (state === "enough") return `The first ${counted(keys.length, "key")}; a longer text finds less.`;
-  return `${counted(keys.length, "key")} of ${looked.toLocaleString("en")}${state === "done" ? "" : " so far …"}`;
+  if (state === "enough") return `The first ${counted(keys.length, "key")}; more words find less.`;
+  if (state !== "done") return `${counted(keys.length, "key")} so far, reading ${state} …`;
+  return keys.length === 0
+    ? `None of ${counted(looked, "key")} fits.`
+    : `${counted(keys.length, "key")} of ${number(looked)}`;
 }

@@ -1,0 +1,101 @@
+/** Says at the foot of the page what was done, and offers the way back. */
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import type { RevertAnswer, Step } from "../../messages.js";
+import { Channel, useChannel } from "../hooks.js";
+import { ask, problemOf } from "../host.js";
+import { counted, number, plain } from "../words.js";
+import { Icon } from "./icon.js";
+import { AnswerButton } from "./question.js";
+
+interface Notice {
+  readonly text: string;
+  readonly undo?: (() => void) | undefined;
+  /** Whether it stays until it is closed or another such one comes, as it does with a way back. */
+  readonly stays?: boolean;
+}
+
+const notices = new Channel<Notice>();
+
+export const notify = (notice: Notice): void => notices.tell(notice);
+
+export function notifyFailure(error: unknown): void {
+  notify({ text: problemOf(error), stays: true });
+}
+
+/** For a change of the store. */
+export function notifyDone(text: string, steps: readonly Step[]): void {
+  const undo = (): void => {
+    notify({ text: "Taking it back …", stays: true });
+    ask("undo", { steps }).then((answer) => notify({ text: revertText(answer), stays: true }), notifyFailure);
+  };
+  notify({ text, undo: steps.length === 0 ? undefined : undo });
+}
+
+const conflictsMax = 5;
+
+export function revertText({ written, deleted, conflicts }: RevertAnswer): string {
+  const others = conflicts.length > conflictsMax ? ` and ${number(conflicts.length - conflictsMax)} more` : "";
+  const names = conflicts.slice(0, conflictsMax).map(plain).join(", ") + others;
+  const left = conflicts.length === 0 ? "" : ` Changed again by somebody, and left alone: ${names}.`;
+  return `${counted(written, "key")} brought back${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${left}`;
+}
+
+/** Puts a text into the clipboard, and says so of `what`. */
+export function copy(text: string, what: string): void {
+  const tell = (isDone: boolean): void =>
+    notify({ text: isDone ? `${what} is copied.` : "The browser lets this page copy nothing." });
+  // A page that a proxy shows without TLS has no clipboard but that of old.
+  if (!isSecureContext) tell(copiedAsOfOld(text));
+  else
+    navigator.clipboard.writeText(text).then(
+      () => tell(true),
+      () => tell(copiedAsOfOld(text)),
+    );
+}
+
+function copiedAsOfOld(text: string): boolean {
+  const give = (event: ClipboardEvent): void => {
+    event.clipboardData?.setData("text/plain", text);
+    event.preventDefault();
+    event.stopPropagation();
+  };
+  addEventListener("copy", give, { capture: true });
+  const isDone = document.execCommand("copy");
+  removeEventListener("copy", give, { capture: true });
+  return isDone;
+}
+
+const briefMs = 3_000;
+
+/** A brief notice takes the place of no lasting one. */
+export function Notices(): JSX.Element {
+  const [brief, setBrief] = useState<Notice>();
+  const [lasting, setLasting] = useState<Notice & { readonly id: number }>();
+  useChannel(notices, (notice) => {
+    if (notice.undo === undefined && notice.stays !== true) setBrief(notice);
+    else setLasting({ ...notice, id: performance.now() });
+  });
+  useEffect(() => {
+    const timer = setTimeout(() => setBrief(undefined), briefMs);
+    return () => clearTimeout(timer);
+  }, [brief]);
+  const undo = (): void => {
+    setLasting(undefined);
+    lasting?.undo?.();
+  };
+  return (
+    <footer class="notices" aria-live="polite">
+      {brief !== undefined && <p>{brief.text}</p>}
+      {lasting !== undefined && (
+        <p key={lasting.id}>
+          <span>{lasting.text}</span>
+          {lasting.undo !== undefined && <AnswerButton onPress={undo}>Undo</AnswerButton>}
+          <button type="button" class="sign" aria-label="Close the notice" onClick={() => setLasting(undefined)}>
+            <Icon name="close" />
+          </button>
+        </p>
+      )}
+    </footer>
+  );
+}

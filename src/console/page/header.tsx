@@ -1,0 +1,151 @@
+/** What stands above every view: the cluster's name, whether it can be written, the views, and what is wrong. */
+import type { JSX } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import type { About, Health, Trouble } from "../messages.js";
+import { Icon } from "./controls/icon.js";
+import { Menu } from "./controls/menu.js";
+import { copy } from "./controls/notices.js";
+import { news, recovery } from "./hooks.js";
+import { follow } from "./host.js";
+import { addressOf, keyPlace, type Place, pageOf } from "./place.js";
+import { counted, plain, size } from "./words.js";
+
+export const viewNames: Readonly<Record<Place["view"], string>> = {
+  keys: "Keys",
+  changes: "Changes",
+  cluster: "Cluster",
+  leases: "Leases",
+  access: "Access",
+};
+
+interface HeaderProps {
+  readonly about: About;
+  readonly place: Place;
+  /** Where the view of keys was left. */
+  readonly keys: Place;
+}
+
+export function Header({ about, place, keys }: HeaderProps): JSX.Element {
+  const { health, troubles } = useHealth();
+  const placeFor = (view: Place["view"]): Place =>
+    view === "keys" && place.view !== "keys" ? keys : { ...keyPlace(""), view };
+  return (
+    <header>
+      <div class="bar">
+        <ClusterName about={about} />
+        <nav aria-label="Views">
+          {(Object.keys(viewNames) as Place["view"][]).map((view) => (
+            <a key={view} href={addressOf(placeFor(view))} {...(view === place.view ? { "aria-current": "page" } : {})}>
+              {viewNames[view]}
+            </a>
+          ))}
+        </nav>
+        <HealthLine health={health} worst={troubles[0]} />
+      </div>
+      <Banner troubles={troubles} />
+    </header>
+  );
+}
+
+interface Condition {
+  readonly health: Health | undefined;
+  /** The worst comes first. */
+  readonly troubles: readonly Trouble[];
+}
+
+/** Follows the news, for the whole page. */
+function useHealth(): Condition {
+  const [condition, setCondition] = useState<Condition>({ health: undefined, troubles: [] });
+  const wasWell = useRef(true);
+  useEffect(() => {
+    const abort = new AbortController();
+    const tell: Parameters<typeof follow>[1] = (told, problem) => {
+      const unheard = told === undefined ? problem : told.problem && `Changes are not heard: ${told.problem}`;
+      const own = unheard ? [{ level: "warning", what: unheard, remedy: stale, commands: [] } as const] : [];
+      const troubles = [...(told?.health?.troubles ?? []), ...own];
+      setCondition({ health: told?.health, troubles });
+      if (told !== undefined) news.tell(told);
+      if (troubles.length === 0 && !wasWell.current) recovery.tell();
+      wasWell.current = troubles.length === 0;
+    };
+    void follow({ since: undefined, below: "" }, tell, abort.signal);
+    return () => abort.abort();
+  }, []);
+  return condition;
+}
+
+const stale = "What you see may be out of date.";
+
+function ClusterName({ about }: { readonly about: About }): JSX.Element {
+  const { place, clusters, canWrite, whyReadOnly, user } = about;
+  // The same key in another cluster is what one mostly wants to see there.
+  const items = clusters.map((other) => ({
+    label: plain(other.place),
+    isChecked: other.context === about.context,
+    act: () => other.context !== about.context && location.assign(pageOf(other.context) + location.hash),
+  }));
+  const name = <b class="place">{plain(place)}</b>;
+  return (
+    <div class="identity">
+      {clusters.length < 2 ? (
+        name
+      ) : (
+        <Menu label={`${plain(place)}: change the cluster`} look="switch" items={items}>
+          {name}
+          <Icon name="down" />
+        </Menu>
+      )}
+      <span class={`badge ${canWrite ? "warning" : ""}`} title={whyReadOnly}>
+        {canWrite ? "can write" : "read-only"}
+      </span>
+      {user !== "" && <span class="note">as {plain(user)}</span>}
+    </div>
+  );
+}
+
+/** Whether to worry. */
+function HealthLine({
+  health,
+  worst,
+}: {
+  readonly health: Health | undefined;
+  readonly worst: Trouble | undefined;
+}): JSX.Element {
+  const state = worst?.level ?? (health === undefined ? "unknown" : "good");
+  const words = { good: "All is well", unknown: "Looking …", warning: "Needs attention", critical: "Out of order" };
+  return (
+    <p class={`health ${state}`}>
+      {health?.sizeBytes !== undefined && (
+        <span class="figures">
+          {counted(health.members, "member")} · {size(health.sizeBytes)} · r{health.revision}
+        </span>
+      )}
+      <span role="status">{words[state]}</span>
+    </p>
+  );
+}
+
+function Banner({ troubles: [worst, ...others] }: Pick<Condition, "troubles">): JSX.Element {
+  if (worst === undefined) return <></>;
+  return (
+    <div class={`banner ${worst.level}`}>
+      <Icon name="warning" />
+      <div>
+        <p role="alert">
+          <b>{plain(worst.what)}</b>
+        </p>
+        <p>
+          {plain(worst.remedy)} {others.map(({ what }) => `Also: ${plain(what)}. `)}
+        </p>
+        <p class="commands">
+          {worst.commands.map((command) => (
+            <button type="button" key={command} title={`Copy ${command}`} onClick={() => copy(command, "The command")}>
+              <code>{plain(command)}</code>
+              <Icon name="copy" />
+            </button>
+          ))}
+        </p>
+      </div>
+    </div>
+  );
+}

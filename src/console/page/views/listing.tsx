@@ -1,0 +1,206 @@
+/** What is right below a prefix, with sizes and the beginnings of values, to be sorted and selected. */
+import type { JSX } from "preact";
+import { useLayoutEffect, useMemo, useState } from "preact/hooks";
+import type { Part } from "../../../base/key-parts.js";
+import type { Branch, Preview } from "../../messages.js";
+import { Icon } from "../controls/icon.js";
+import { List } from "../controls/list.js";
+import { Name } from "../controls/names.js";
+import { notify } from "../controls/notices.js";
+import { Problem } from "../controls/question.js";
+import type { Forest } from "../forest.js";
+import { type Entry, isSameEntry } from "../level.js";
+import { addressOf, go, partPlace } from "../place.js";
+import { usePreviews } from "../previews.js";
+import { counted, number, plain, size } from "../words.js";
+import { gapText } from "./tree.js";
+
+/** Of more, the prefix is the better way to say which. */
+const selectedMax = 1_000;
+
+/** Parts of one level, by their names. */
+export type Selection = ReadonlyMap<string, Part>;
+
+interface ListingProps {
+  readonly prefix: string;
+  readonly forest: Forest;
+  readonly selection: Selection;
+  readonly onSelect: (selection: Selection) => void;
+}
+
+type Order = "Name" | "Size";
+
+function useEntries({ prefix, forest }: ListingProps, order: Order): readonly Entry[] {
+  useLayoutEffect(() => forest.list(prefix, order === "Size"), [forest, prefix, order]);
+  const { rows, sizes } = forest.versions;
+  return useMemo(() => {
+    const entries = forest.levelOf(prefix)?.entries() ?? [];
+    if (order === "Name") return entries;
+    const weighed = entries.map((entry) => ({ entry, bytes: forest.bytesOf(prefix, entry) ?? -1 }));
+    return weighed.toSorted((one, other) => other.bytes - one.bytes).map(({ entry }) => entry);
+  }, [forest, prefix, order, rows, order === "Size" && sizes]);
+}
+
+/** With some entries selected, or not. */
+function marked(selection: Selection, entries: readonly Entry[], isOn: boolean): Selection {
+  const next = new Map(selection);
+  for (const { kind, name } of entries) {
+    if (!isOn) next.delete(name);
+    else if (next.size === selectedMax && !next.has(name)) {
+      notify({
+        text: `At most ${number(selectedMax)} can be selected: the menu of the prefix is for all that is below it.`,
+      });
+      break;
+    } else if (kind !== "gap") next.set(name, { kind, name });
+  }
+  return next;
+}
+
+/** The line that the keyboard is at, and what is done with it. */
+function useCursor(entries: readonly Entry[], { selection, onSelect }: ListingProps) {
+  const [cursor, setCursor] = useState<Entry>();
+  const chosen = useMemo(
+    () => (cursor ? entries.findIndex((entry) => isSameEntry(entry, cursor)) : -1),
+    [entries, cursor],
+  );
+  const step = (at: number): void => setCursor(entries[at]);
+  /** With Shift, all from the line before on. */
+  const toggle = (at: number, { shiftKey }: MouseEvent | KeyboardEvent): void => {
+    const from = shiftKey && chosen !== -1 ? chosen : at;
+    const span = entries.slice(Math.min(from, at), Math.max(from, at) + 1);
+    onSelect(marked(selection, span, !selection.has(entries[at]?.name ?? "")));
+    step(at);
+  };
+  const act = (event: KeyboardEvent): void => {
+    const entry = entries[chosen];
+    if (event.key === "Escape") onSelect(new Map());
+    if (entry === undefined || entry.kind === "gap" || (event.key !== " " && event.key !== "Enter")) return;
+    event.preventDefault();
+    if (event.key === " ") toggle(chosen, event);
+    else go(partPlace(entry));
+  };
+  return { chosen, step, toggle, act };
+}
+
+export function Listing(props: ListingProps): JSX.Element {
+  const { prefix, forest } = props;
+  const [order, setOrder] = useState<Order>("Name");
+  const entries = useEntries(props, order);
+  const { chosen, step, toggle, act } = useCursor(entries, props);
+  const { previewOf, see, problem } = usePreviews();
+  const level = forest.levelOf(prefix);
+  if (level?.isRead === true && entries.length === 0)
+    return <p class="empty">There are no keys{prefix === "" ? "" : " below this prefix"}.</p>;
+  const line = (entry: Entry, at: number, id: string): JSX.Element => (
+    <Line
+      key={at}
+      {...props}
+      {...{ id, at, entry }}
+      preview={previewOf(entry.name)}
+      isChosen={at === chosen}
+      onToggle={toggle}
+    />
+  );
+  const head = <Head {...props} {...{ entries, order }} isMeasuring={level?.measuring !== "done"} onOrder={setOrder} />;
+  return (
+    <div class="card listing">
+      <List
+        items={entries}
+        isSame={isSameEntry}
+        heightPx={34}
+        role="grid"
+        label="Keys and prefixes"
+        {...{ chosen, head, order, line }}
+        onStep={step}
+        onKeyDown={act}
+        onSeen={(seen) => see(seen.flatMap(({ kind, name }) => (kind === "key" ? [name] : [])))}
+      />
+      <Problem text={problem} />
+    </div>
+  );
+}
+
+interface HeadProps extends ListingProps {
+  readonly entries: readonly Entry[];
+  readonly order: Order;
+  readonly isMeasuring: boolean;
+  readonly onOrder: (order: Order) => void;
+}
+
+function Head({ entries, order, isMeasuring, selection, onSelect, onOrder }: HeadProps): JSX.Element {
+  const column = (name: Order, direction: "ascending" | "descending"): JSX.Element => (
+    <span role="columnheader" class={name === "Size" ? "size" : ""} aria-sort={order === name ? direction : "none"}>
+      <button type="button" title={`Sort by ${name.toLowerCase()}`} onClick={() => onOrder(name)}>
+        {name}
+        {order === name && <Icon name="down" />}
+      </button>
+    </span>
+  );
+  const isAny = selection.size > 0;
+  return (
+    <div class="line head" role="row" aria-rowindex={1}>
+      <span role="gridcell">
+        <input
+          type="checkbox"
+          aria-label="Select all"
+          checked={isAny}
+          indeterminate={isAny && selection.size < entries.length}
+          onChange={() => onSelect(isAny ? new Map() : marked(selection, entries, true))}
+        />
+      </span>
+      {column("Name", "ascending")}
+      {column("Size", "descending")}
+      <span role="columnheader">
+        {order === "Size" && isMeasuring ? "Value (sizes are being measured …)" : "Value"}
+      </span>
+    </div>
+  );
+}
+
+interface LineProps extends ListingProps {
+  readonly id: string;
+  readonly at: number;
+  readonly entry: Entry;
+  readonly preview: Preview | undefined;
+  readonly isChosen: boolean;
+  readonly onToggle: (at: number, event: MouseEvent) => void;
+}
+
+function Line({ id, at, entry, preview, isChosen, prefix, forest, selection, onToggle }: LineProps): JSX.Element {
+  const common = { id, role: "row", "aria-rowindex": at + 2, class: isChosen ? "line cursor" : "line" } as const;
+  if (entry.kind === "gap")
+    return (
+      <div {...common}>
+        <span />
+        <i role="gridcell" class="name">
+          {gapText(entry)}
+        </i>
+      </div>
+    );
+  const [name, isSelected] = [entry.name.slice(prefix.length), selection.has(entry.name)];
+  const bytes = forest.bytesOf(prefix, entry) ?? preview?.bytes;
+  return (
+    <div {...common} aria-selected={isSelected}>
+      <span role="gridcell" class="mark" onClick={(event) => onToggle(at, event)}>
+        <input type="checkbox" tabIndex={-1} aria-label={`Select ${plain(name)}`} checked={isSelected} />
+      </span>
+      <span role="gridcell">
+        <a href={addressOf(partPlace(entry))} tabIndex={-1}>
+          <Icon name={entry.kind} />
+          <Name text={name} />
+        </a>
+      </span>
+      <span role="gridcell" class="size">
+        {bytes === undefined ? "" : size(bytes)}
+      </span>
+      <span role="gridcell" class={entry.kind === "key" ? "start" : "count"}>
+        {contentOf(entry, preview)}
+      </span>
+    </div>
+  );
+}
+
+function contentOf({ kind, keys }: Branch, preview: Preview | undefined): JSX.Element | string {
+  if (kind === "prefix") return keys === 0 ? "" : counted(keys, "key");
+  return preview?.value === "" ? <i>empty</i> : plain(preview?.value ?? "");
+}

@@ -1,0 +1,167 @@
+/** The keys by their levels. */
+import type { JSX } from "preact";
+import { useLayoutEffect, useMemo } from "preact/hooks";
+import type { Part } from "../../../base/key-parts.js";
+import { Icon } from "../controls/icon.js";
+import { List } from "../controls/list.js";
+import { Name } from "../controls/names.js";
+import { Problem } from "../controls/question.js";
+import { branchesMax, type Forest, type Row } from "../forest.js";
+import { type Gap, isSameEntry } from "../level.js";
+import type { Place } from "../place.js";
+import { counted, number, size } from "../words.js";
+
+/** What is chosen, and the two ways to choose something else. */
+export interface Choosing {
+  readonly place: Place;
+  /** One stays in the list. */
+  readonly onBrowse: (part: Part, how?: "push" | "replace") => void;
+  /** One goes to what is chosen. */
+  readonly onEnter: (part: Part, by: "keyboard" | "pointer") => void;
+}
+
+interface TreeProps extends Choosing {
+  readonly forest: Forest;
+  readonly isHidden: boolean;
+}
+
+/** While it is hidden it follows what changes, but not what is chosen. */
+export function TreePanel(props: TreeProps): JSX.Element {
+  const { forest, place, isHidden, onBrowse, onEnter } = props;
+  const rows = useMemo(() => forest.rows(), [forest, forest.versions.rows]);
+  const chosen = useMemo(
+    () => (isHidden ? -1 : rows.findIndex(({ entry }) => isSameEntry(entry, place))),
+    [rows, place, isHidden],
+  );
+  useLayoutEffect(() => {
+    if (!isHidden) forest.reveal(place);
+  }, [forest, place, isHidden]);
+  const step = (at: number): void => {
+    const row = branchNear(rows, at, at > chosen ? "down" : "up");
+    if (row !== undefined) onBrowse(row.entry, "replace");
+  };
+  return (
+    <>
+      <Top {...props} />
+      <List
+        items={rows}
+        isSame={(one, other) => isSameEntry(one.entry, other.entry)}
+        heightPx={28}
+        chosen={chosen}
+        role="tree"
+        label="Keys by level"
+        line={(row, at, id) => <TreeLine key={at} {...props} id={id} row={row} isChosen={at === chosen} />}
+        onStep={step}
+        onKeyDown={(event) => steer(event, { ...props, rows, chosen })}
+      />
+      {place.kind === "prefix" && place.name !== "" && (
+        <button type="button" class="narrow" onClick={() => onEnter(place, "keyboard")}>
+          List <Name text={place.name} /> <Icon name="right" />
+        </button>
+      )}
+      <Problem text={forest.problem} />
+    </>
+  );
+}
+
+function Top({ forest, place, onEnter }: TreeProps): JSX.Element {
+  const level = forest.levelOf("");
+  const enter = ({ detail }: MouseEvent): void =>
+    onEnter({ kind: "prefix", name: "" }, detail === 0 ? "keyboard" : "pointer");
+  return (
+    <button type="button" class="all" aria-current={place.name === ""} onClick={enter}>
+      <span>All keys</span>
+      <span class="count">{level?.isRead === true ? counted(level.keys, "key") : ""}</span>
+    </button>
+  );
+}
+
+/** What is not read cannot be chosen, and is stepped over. */
+function branchNear(rows: readonly Row[], at: number, way: "up" | "down"): BranchRow | undefined {
+  const [above, below] = [rows.slice(0, at + 1).findLast(isBranch), rows.slice(at).find(isBranch)];
+  return way === "down" ? (below ?? above) : (above ?? below);
+}
+
+type BranchRow = Row & { readonly entry: Part };
+
+function isBranch(row: Row): row is BranchRow {
+  return row.entry.kind !== "gap";
+}
+
+export function gapText({ isFinal }: Gap): string {
+  return isFinal ? `More than ${number(branchesMax)}: search for the others` : "Reading …";
+}
+
+interface LineProps extends TreeProps {
+  readonly id: string;
+  readonly row: Row;
+  readonly isChosen: boolean;
+}
+
+function TreeLine({ id, row, isChosen, forest, onBrowse, onEnter }: LineProps): JSX.Element {
+  const { entry, depth, above, place, among, isOpen } = row;
+  const common = { id, class: "line", role: "treeitem", "aria-level": depth + 1, style: { "--depth": depth } } as const;
+  if (entry.kind === "gap")
+    return (
+      <div {...common} aria-disabled>
+        <i class="name">{gapText(entry)}</i>
+      </div>
+    );
+  const isPrefix = entry.kind === "prefix";
+  const bytes = forest.bytesOf(above, entry);
+  const choose = (): void => {
+    if (!isPrefix) return onEnter(entry, "pointer");
+    forest.toggle(entry.name, isChosen ? !isOpen : true);
+    onBrowse(entry);
+  };
+  const twist = (event: MouseEvent): void => {
+    if (!isPrefix) return;
+    event.stopPropagation();
+    forest.toggle(entry.name);
+  };
+  return (
+    <div
+      {...common}
+      aria-posinset={place}
+      aria-setsize={among}
+      aria-selected={isChosen}
+      {...(isPrefix ? { "aria-expanded": isOpen } : {})}
+      onClick={choose}
+    >
+      <span class="twist" onClick={twist}>
+        {isPrefix && <Icon name={isOpen ? "down" : "right"} />}
+      </span>
+      <Name text={entry.name.slice(above.length)} />
+      {isPrefix && entry.keys > 0 && <Count keys={entry.keys} />}
+      <span class="size">{bytes === undefined ? "" : size(bytes)}</span>
+    </div>
+  );
+}
+
+function Count({ keys }: { readonly keys: number }): JSX.Element {
+  return (
+    <span class="count">
+      {number(keys)}
+      <span class="unseen">{keys === 1 ? " key" : " keys"}</span>
+    </span>
+  );
+}
+
+interface Steering extends TreeProps {
+  readonly rows: readonly Row[];
+  readonly chosen: number;
+}
+
+/** What trees have beyond lists: right opens, left closes or goes to what is above, and Enter goes to what is chosen. */
+function steer(event: KeyboardEvent, { forest, rows, chosen, onBrowse, onEnter }: Steering): void {
+  const row = rows[chosen];
+  if (row === undefined || !isBranch(row) || !["ArrowRight", "ArrowLeft", "Enter"].includes(event.key)) return;
+  event.preventDefault();
+  const { entry, depth, above, isOpen } = row;
+  const next = rows[chosen + 1];
+  if (event.key === "Enter") onEnter(entry, "keyboard");
+  else if (entry.kind === "prefix" && isOpen === (event.key === "ArrowLeft")) forest.toggle(entry.name);
+  else if (event.key === "ArrowLeft" && depth > 0) onBrowse({ kind: "prefix", name: above }, "replace");
+  else if (event.key === "ArrowRight" && next !== undefined && next.depth > depth && isBranch(next))
+    onBrowse(next.entry, "replace");
+}

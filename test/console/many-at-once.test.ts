@@ -1,0 +1,128 @@
+/** What the console does with prefixes and with several keys: select, sort, copy, rename, export, import and mark them. */
+import { readFile } from "node:fs/promises";
+import { describe, expect, it } from "vitest";
+import { litectl } from "../cli/captured.js";
+import { byTurns } from "../support/part.js";
+import { putAll } from "./console.js";
+import { hasBrowser, Stage, servers } from "./stage.js";
+
+describe.skipIf(!hasBrowser).each(byTurns(servers))("the console of $name", { timeout: 40_000 }, (program) => {
+  const stage = new Stage(program);
+  const names = (): Promise<string[]> => stage.page.getByRole("grid").getByRole("link").allInnerTexts();
+
+  it("sorts by size, and follows values that change", async () => {
+    await stage.put({ "a/1": "x", "a/2/x": "x".repeat(30), "a/2/y": "x".repeat(30), "a/3": "x".repeat(50) });
+    const page = await stage.open("/below/a/");
+    await stage.button("Size").click();
+    await expect.poll(names).toEqual(["2/", "3", "1"]);
+    await stage.put({ "a/1": "y".repeat(97) });
+    await page.getByRole("row", { name: "1 100 B yyy" }).waitFor();
+    await expect.poll(names).toEqual(["1", "2/", "3"]);
+  });
+
+  it("exports and deletes those that are selected, and no other", async () => {
+    await stage.put({ "a/1": "1", "a/2/x": "2", "a/3": "3", "a/30": "30", "a/4": "4" });
+    const page = await stage.open("/below/a/");
+    await page.getByLabel("Select 1").click();
+    await page.getByLabel("Select 3", { exact: true }).click({ modifiers: ["Shift"] });
+    await page.getByRole("grid").press("End");
+    await page.keyboard.press("Space");
+    const [file] = await Promise.all([page.waitForEvent("download"), stage.choose("4 selected", "Export")]);
+    await stage.choose("4 selected", "Delete …");
+    await stage.button("Delete").click();
+    await expect.poll(names).toEqual(["30"]);
+    const imported = await litectl(["import", await file.path(), "--endpoints", stage.member.endpoint]);
+    expect(imported).toMatchObject({ stdout: "Imported 4 keys\n", stderr: "" });
+    expect(await stage.keys()).toEqual(["a/1", "a/2/x", "a/3", "a/30", "a/4"]);
+  });
+
+  it("deletes more that are selected than a transaction takes, and brings them back", async () => {
+    const keys = Array.from({ length: 130 }, (_, at) => `a/${100 + at}`);
+    await putAll(stage.member.endpoint, keys);
+    const page = await stage.open("/below/a/");
+    await page.getByRole("article").getByText("130 keys").waitFor();
+    await page.getByLabel("Select all").click();
+    await stage.choose("130 selected", "Delete …");
+    await page.getByLabel("Type a/ to go on").fill("a/");
+    await stage.button("Delete").click();
+    await page.getByText("Deleted: 130 keys below a/.").waitFor();
+    expect(await stage.keys()).toEqual([]);
+    await stage.button("Undo").click();
+    await expect.poll(() => stage.keys()).toEqual(keys);
+  });
+
+  it("copies a key and renames a prefix, and overwrites only if it is told to", async () => {
+    await using lease = await stage.client.leases.grant(600);
+    await stage.client.put("old/1", "mine", { lease });
+    await stage.put({ "new/2": "theirs" });
+    const page = await stage.open("/keys/old/1");
+    await stage.choose("More", "Copy to …");
+    await page.getByLabel("New name").fill("old/2");
+    await stage.button("Copy").click();
+    await page.getByRole("heading", { name: "old/2" }).waitFor();
+    await stage.go("/below/old/");
+    await page.getByRole("grid").waitFor();
+    await stage.choose("More", "Rename …");
+    await page.getByLabel("New prefix").fill("old/below");
+    await stage.button("Rename").click();
+    await page.getByText("The new prefix is below the old one").waitFor();
+    await page.getByLabel("New prefix").fill("new");
+    await stage.button("Rename").click();
+    await page.getByText("new/2 is there already and differs. Nothing was written.").waitFor();
+    expect(await stage.keys()).toEqual(["new/2", "old/1", "old/2"]);
+    await stage.audit();
+    await page.getByLabel("Overwrite what is there").check();
+    await stage.button("Rename").click();
+    await page.getByText("2 keys renamed.").waitFor();
+    expect((await stage.client.list({ all: true })).kvs).toMatchObject(
+      ["new/1", "new/2"].map((key) => ({ key, value: "mine", lease: lease.id })),
+    );
+  });
+
+  it("imports the part of an export that is below a prefix, after saying what would become of it", async () => {
+    await stage.put({ "a/1": "1", "a/2": "2", "a/3": "3", b: "4" });
+    const page = await stage.open();
+    const [file] = await Promise.all([page.waitForEvent("download"), stage.choose("More", "Export")]);
+    const buffer = await readFile(await file.path());
+    await stage.client.delete({ all: true });
+    await stage.put({ "a/2": "2", "a/3": "changed" });
+    await stage.go("/below/a/");
+    await page.getByRole("heading", { name: "a/" }).waitFor();
+    await stage.choose("More", "Import …");
+    const give = (content: Buffer) =>
+      page.locator("[type=file]").setInputFiles({ name: "keys", mimeType: "text/plain", buffer: content });
+    await give(buffer.subarray(0, buffer.lastIndexOf("{")));
+    await page.getByRole("dialog").getByRole("alert").waitFor();
+    expect(await stage.button("Import 0 keys").isEnabled()).toBe(false);
+    await give(buffer);
+    await expect
+      .poll(() => page.getByRole("dialog").getByRole("listitem").allInnerTexts())
+      .toEqual([
+        "1 new",
+        "1 there already",
+        '1 there with another value or lease, such as key "a/3"',
+        "1 left out: not below this prefix, or their leases had ended",
+      ]);
+    await stage.audit();
+    await stage.button("Import 1 key").click();
+    await page.getByText("1 key imported, 1 left alone.").waitFor();
+    expect([await stage.keys(), await stage.stored("a/3")]).toEqual([["a/1", "a/2", "a/3"], "changed"]);
+    await stage.choose("More", "Import …");
+    await give(buffer);
+    await page.getByLabel("Overwrite those that differ").check();
+    await stage.button("Import 1 key").click();
+    await expect.poll(() => stage.stored("a/3")).toBe("3");
+  });
+
+  it("keeps favourites, also for another browser", async () => {
+    await stage.put({ "a/1": "one" });
+    const first = await stage.open("/keys/a/1");
+    await stage.button("Favourite").click();
+    await first.getByRole("group", { name: "Favourites" }).waitFor();
+    const page = await stage.open();
+    await page.getByRole("group", { name: "Favourites" }).getByRole("button", { name: "a/1" }).click();
+    await stage.textbox("Value", "one").waitFor();
+    await stage.button("Favourite").click();
+    await page.getByRole("group", { name: "Favourites" }).waitFor({ state: "detached" });
+  });
+});

@@ -1,0 +1,179 @@
+/** The ways to a console: through a proxy, by the link of a colleague, and from one cluster to another. */
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { createServer, request } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, it } from "vitest";
+import { createClient } from "../../src/client/index.js";
+import { litectl } from "../cli/captured.js";
+import { freePorts } from "../support/free-ports.js";
+import { Member, residentLitecd } from "../support/member.js";
+import { startConsole } from "./console.js";
+import { hasBrowser, Stage } from "./stage.js";
+
+interface Passing {
+  /** Whether /etcd is taken off. */
+  readonly strips: boolean;
+  /** What the console is told; what the browser has said if absent. */
+  readonly host?: string;
+}
+
+/** Shows a port of this machine below /etcd/. */
+async function proxyTo(port: number, { strips, host }: Passing) {
+  const server = createServer((asked, answer) => {
+    const { url = "", method, headers } = asked;
+    if (!url.startsWith("/etcd")) return void answer.writeHead(404).end();
+    const options = {
+      port,
+      method,
+      path: strips ? url.slice(5) || "/" : url,
+      headers: { ...headers, host: host ?? headers.host },
+    };
+    const passed = request({ ...options, host: "127.0.0.1" }, (from) =>
+      from.pipe(answer.writeHead(from.statusCode ?? 502, from.headers)),
+    );
+    asked.pipe(passed.on("error", () => answer.destroy()));
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  return {
+    // Browsers take every such name for this machine.
+    url: `http://tools.localhost:${(server.address() as AddressInfo).port}/etcd/`,
+    [Symbol.dispose]: () => server.close().closeAllConnections(),
+  };
+}
+
+describe.skipIf(!hasBrowser)("the console", { timeout: 40_000 }, () => {
+  const stage = new Stage(residentLitecd);
+
+  it.each([
+    ["takes its path off and names the console", { strips: true, host: "127.0.0.1" }],
+    ["takes its path off", { strips: true }],
+    ["leaves its path", { strips: false, host: "127.0.0.1" }],
+  ])("behind a proxy that %s says what to set, and then works", async (_, passing) => {
+    await stage.put({ a: "the value" });
+    {
+      using proxy = await proxyTo(Number(new URL(stage.running.origin).port), passing);
+      const page = await stage.open("", { address: `${proxy.url}#${stage.running.secret}` });
+      await page.getByText(/Behind a proxy[^]*start litectl console with --url/).waitFor();
+    }
+    const [port = 0] = await freePorts(1);
+    using proxy = await proxyTo(port, passing);
+    await using running = await startConsole(stage.member.endpoint, [
+      `--port=${port}`,
+      `--url=${proxy.url.slice(0, -1)}`,
+    ]);
+    expect(running.address).toBe(`${proxy.url}#${running.secret}`);
+    const page = await stage.open("/keys/a", { address: running.address });
+    await stage.textbox("Value", "the value").waitFor();
+    const [file] = await Promise.all([page.waitForEvent("download"), stage.button("Download").click()]);
+    expect(await file.failure()).toBe(null);
+  });
+
+  it("says what is missing if its address has no slash at the end", async () => {
+    using proxy = await proxyTo(Number(new URL(stage.running.origin).port), { strips: true, host: "127.0.0.1" });
+    const page = await stage.open("", { address: proxy.url.slice(0, -1) });
+    await page.getByText("end the address with a slash").waitFor();
+  });
+
+  it("of a colleague opens the key of a link that is followed, pasted, or given at the start", async () => {
+    await stage.put({ "shop/a b#?ü": "the value" });
+    const flags = [`--link-port=${(await freePorts(1))[0]}`];
+    let link: string;
+    {
+      await using mine = await startConsole(stage.member.endpoint, flags);
+      await stage.open(`/keys/shop/${encodeURIComponent("a b#?ü")}`, { address: mine.address });
+      await stage.choose("More", "Copy link");
+      await stage.page.getByText("The link is copied.").waitFor();
+      link = await stage.clipboard();
+      expect(link).not.toContain(mine.secret);
+    }
+    await using theirs = await startConsole(stage.member.endpoint, [...flags, link]);
+    const page = await stage.open("", { address: theirs.address });
+    await stage.textbox("Value", "the value").waitFor();
+    await stage.button(/^All keys/).click();
+    await page.getByRole("searchbox").fill(link);
+    await stage.textbox("Value", "the value").waitFor();
+    const tab = await page.context().newPage();
+    await tab.goto(link);
+    await tab.getByRole("textbox", { name: "Value" }).getByText("the value").waitFor();
+    const stranger = await stage.open("", { address: link });
+    await stranger.getByText("open the address that litectl console has printed").waitFor();
+  });
+
+  it("changes to the cluster of another context, and writes to no protected one", async () => {
+    await using other = await Member.create(residentLitecd);
+    await other.start();
+    await using client = createClient({ endpoints: other.endpoint });
+    await client.put("stage", "production");
+    await stage.put({ stage: "trial" });
+    const home = await mkdtemp(join(tmpdir(), "litecd-contexts-"));
+    try {
+      const add = (...words: string[]) => litectl(["context", "add", ...words], { XDG_CONFIG_HOME: home });
+      await add("dev", "--endpoints", stage.member.endpoint);
+      await add("prod", "--endpoints", other.endpoint, "--protected");
+      await add("locked", "--endpoints", other.endpoint, "--user", "ada");
+      await using running = await startConsole("", ["--context=dev", "--write"], home);
+      const page = await stage.open("/keys/stage", { address: running.address });
+      await stage.textbox("Value", "trial").waitFor();
+      await page.getByText("can write").waitFor();
+      await stage.button("dev: change the cluster").click();
+      await stage.audit();
+      await page.getByRole("menuitemradio", { name: "prod" }).click();
+      await stage.textbox("Value", "production").waitFor();
+      await page.getByText("read-only").waitFor();
+      expect([await page.title(), await stage.button("Edit").count()]).toEqual(["stage – prod", 0]);
+      const headers = { "x-litectl-secret": running.secret, "x-litectl-context": "prod" };
+      const data = { key: "stage", revision: 99 };
+      expect((await page.request.post(`${running.origin}/delete`, { headers, data })).status()).toBe(404);
+      await stage.button("prod: change the cluster").click();
+      await page.getByRole("menuitemradio", { name: "locked" }).click();
+      await page.getByText("the context locked needs the password of ada").waitFor();
+      await page.getByRole("link", { name: "Open this in the cluster" }).click();
+      await stage.textbox("Value", "trial").waitFor();
+      await using alone = await startConsole("", ["--context=dev", "--no-contexts"], home);
+      const refused = await page.request.post(`${alone.origin}/about`, {
+        headers: { ...headers, "x-litectl-secret": alone.secret },
+        data: {},
+      });
+      expect(await refused.json()).toEqual({ error: "this console knows no context prod" });
+    } finally {
+      await rm(home, { recursive: true });
+    }
+  });
+
+  it("offers Edit for the keys alone that the user may write", async () => {
+    await using member = await Member.create(residentLitecd);
+    await member.start();
+    await using client = createClient({ endpoints: member.endpoint });
+    for (const key of ["app/a", "zoo/lion"]) await client.put(key, "x");
+    const { users, roles } = client.auth;
+    await roles.add("keeper");
+    await roles.grant("keeper", [
+      { kind: "read", range: { prefix: "app/" } },
+      { kind: "readwrite", range: { prefix: "zoo/" } },
+    ]);
+    for (const name of ["root", "ada"]) await users.add(name, { password: "secret" });
+    await users.grant("root", "root");
+    await users.grant("ada", "keeper");
+    await client.auth.enable();
+    await using running = await startConsole(member.endpoint, ["--write", "--user=ada:secret"]);
+    const page = await stage.open("/keys/zoo/lion", { address: running.address });
+    await stage.button("Edit").click();
+    await page.keyboard.type("y");
+    await stage.button("Compare …").click();
+    await stage.button("Save").click();
+    await stage.button(/^\d\d:\d\d · ada · x → yx · r4 /).waitFor();
+    await stage.go("/keys/app/a");
+    await stage.button(/created · r2/).waitFor();
+    await stage.button("More").click();
+    expect([await stage.button("Edit").count(), await page.getByRole("menuitem").allInnerTexts()]).toEqual([
+      0,
+      ["Copy link", "Export", "Copy to …"],
+    ]);
+    await stage.go("/access/");
+    await page.getByRole("row", { name: "ada keeper read below app/" }).waitFor();
+    await stage.audit();
+  });
+});

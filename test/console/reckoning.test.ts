@@ -1,0 +1,139 @@
+/** What the console works out by itself: levels that are read in parts, the lines of charts, times, and what is wrong with a cluster. */
+import fc from "fast-check";
+import { describe, expect, it } from "vitest";
+import { byteText } from "../../src/base/go.js";
+import { troublesOf } from "../../src/console/host/answers/troubles.js";
+import type { KeyEvent } from "../../src/console/messages.js";
+import { curvesOf } from "../../src/console/page/curve.js";
+import { Level } from "../../src/console/page/level.js";
+import { duration, nameText } from "../../src/console/page/words.js";
+import type { MemberLoad } from "../../src/explore/members/load.js";
+
+const keys = (...names: string[]) => names.map((name) => ({ kind: "key", name, keys: 1 }) as const);
+
+const shown = (level: Level): string =>
+  level
+    .entries()
+    .map(({ kind, name }) => (kind === "gap" ? "…" : name))
+    .join(" ");
+
+const nameOf = (hex: string): string => byteText(Buffer.from(hex, "hex"));
+
+const member = (at: number, more: Partial<MemberLoad> = {}): MemberLoad =>
+  ({
+    id: BigInt(at),
+    name: `m${at}`,
+    role: "follower",
+    isLearner: false,
+    readMs: 1,
+    sizeBytes: 1n,
+    quotaBytes: 100n,
+    ...more,
+  }) as MemberLoad;
+
+describe("a level", () => {
+  it("shows a key before what precedes it is read, and nothing twice when that arrives", () => {
+    const level = new Level("", undefined);
+    level.sketch({ kind: "key", name: "d" });
+    expect([shown(level), level.covers("d")]).toEqual(["… d …", false]);
+    level.land("d", { branches: keys("d", "e"), next: "e\0", revision: 5 });
+    level.extend({ branches: keys("a", "b"), next: "b\0", revision: 5 });
+    expect([shown(level), level.covers("c"), level.covers("e")]).toEqual(["a b … d e …", false, true]);
+    level.extend({ branches: keys("c", "d"), next: "d\0", revision: 5 });
+    expect(shown(level)).toBe("a b c d … e …");
+    level.extend({ branches: keys("e", "f"), next: undefined, revision: 5 });
+    expect(shown(level)).toBe("a b c d e f");
+  });
+
+  it("has keys that come and go in the order of their bytes", () => {
+    const piece = fc.constantFrom("61", "7f", "80", "ff", "c3a9", "efbca1", "f09f9880");
+    const key = fc.array(piece, { minLength: 1, maxLength: 3 }).map((pieces) => pieces.join(""));
+    fc.assert(
+      fc.property(fc.array(key, { maxLength: 40 }), (toggled) => {
+        const level = new Level("", undefined);
+        level.extend({ branches: [], next: undefined, revision: 1 });
+        const there = new Set<string>();
+        for (const hex of toggled) {
+          const kind = there.delete(hex) ? "deleted" : "created";
+          if (kind === "created") there.add(hex);
+          level.count({ kind: "key", name: nameOf(hex) }, { kind, revision: 2 } as KeyEvent);
+        }
+        expect(level.entries().map(({ name }) => name)).toEqual([...there].toSorted().map(nameOf));
+      }),
+      { seed: 36 },
+    );
+  });
+});
+
+it("a chart draws nothing where nobody looked, or nothing was known", () => {
+  const points = [
+    [0, 1],
+    [2, 2],
+    [90, 4],
+    [92, undefined],
+    [98, 4],
+    [100, 0],
+  ] as const;
+  expect(
+    curvesOf(
+      points.map(([second, value]) => ({ timeMs: second * 1000, value })),
+      4,
+    ),
+  ).toEqual([
+    [
+      [0, 75],
+      [2, 50],
+    ],
+    [[90, 0]],
+    [
+      [98, 0],
+      [100, 100],
+    ],
+  ]);
+});
+
+it.each([
+  [86_399, "23 h 59 min"],
+  [86_400, "1 d"],
+  [3_605, "1 h"],
+  [61, "1 min 1 s"],
+  [0, "0 s"],
+  [-1, "0 s"],
+])("%d seconds are %s", (seconds, text) => {
+  expect(duration(seconds)).toBe(text);
+});
+
+it("blanks are seen at the ends of a name and of its levels", () => {
+  expect(nameText(" a b  / /c ", "/")).toBe("␣a b␣␣/␣/c␣");
+});
+
+const troubles = (members: readonly Partial<MemberLoad>[], alarms: Parameters<typeof troublesOf>[1] = []) =>
+  troublesOf({ members: members.map((more, at) => member(at + 1, more)), revision: 7n }, alarms, {
+    name: "prod",
+    endpoints: [],
+  });
+
+describe("what is wrong", () => {
+  const [silent, stuck] = [{ role: "silent", readMs: undefined }, { readMs: undefined }] as const;
+
+  it.each([
+    [[{}, {}, {}], []],
+    [[{}, {}, {}, {}, silent], ["m5 does not answer: the others carry on"]],
+    [[{}, silent, silent], ["m2 and m3 do not answer here, but the cluster works"]],
+    [[stuck, { ...stuck, isLearner: true }, silent], ["1 of 2 members answers, 2 are needed: nothing can be written"]],
+    [[stuck, stuck, stuck], ["The members agree on no leader: nothing can be written"]],
+    [[{}, { sizeBytes: 90n }], ["m2 uses 90 % of its quota: at 100 % nothing can be written"]],
+  ])("is told with its consequence: %#", (members, told) => {
+    expect(troubles(members).map(({ what }) => what)).toEqual(told);
+  });
+
+  it("with a full store is told once and first, with the commands in their order", () => {
+    const [first, ...others] = troubles([{ sizeBytes: 100n }, {}, silent], [{ alarm: "NOSPACE", member: "m1" }]);
+    expect(first?.commands).toEqual(
+      ["tree --sort history", "compaction 7", "defrag --cluster", "alarm disarm"].map(
+        (words) => `litectl ${words} --context prod`,
+      ),
+    );
+    expect(others).toMatchObject([{ what: expect.stringContaining("m3 does not answer") }]);
+  });
+});

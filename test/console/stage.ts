@@ -1,0 +1,120 @@
+/** A member, its console and a page in a browser, for the tests of a file; and what every page is held to. */
+import axe from "axe-core";
+import type { Browser, BrowserContextOptions, Locator, Page } from "playwright-core";
+import { afterAll, afterEach, beforeAll, expect } from "vitest";
+import { createClient, type EtcdClient } from "../../src/client/index.js";
+import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
+import { browserFile, type RunningConsole, startBrowser, startConsole } from "./console.js";
+
+export const hasBrowser = browserFile !== undefined || process.env["CI"] === "true";
+export const servers: readonly Program[] = [
+  residentLitecd,
+  ...(realEtcdDirectory === undefined ? [] : [etcdIn(realEtcdDirectory)]),
+];
+
+export class Stage {
+  member!: Member;
+  client!: EtcdClient;
+  /** It may write. */
+  running!: RunningConsole;
+  page!: Page;
+  private browser!: Browser;
+  /** What pages have thrown, and what their policy has kept from them. */
+  private readonly complaints: string[] = [];
+
+  /** Lives as long as the tests of the `describe` that calls it. Each of them begins with an empty store. */
+  constructor(program: Program) {
+    beforeAll(async () => {
+      this.member = await Member.create(program);
+      [this.browser] = await Promise.all([startBrowser(), this.member.start()]);
+      this.client = createClient({ endpoints: this.member.endpoint });
+      this.running = await startConsole(this.member.endpoint, ["--write"]);
+    });
+    afterEach(async () => {
+      await Promise.all(this.browser.contexts().map((context) => context.close()));
+      await this.client.delete({ all: true });
+      expect(this.complaints.splice(0)).toEqual([]);
+    });
+    afterAll(async () => {
+      await this.browser?.close();
+      await this.running?.[Symbol.asyncDispose]();
+      await this.client?.close();
+      await this.member?.dispose();
+    });
+  }
+
+  async put(values: Readonly<Record<string, string>>): Promise<void> {
+    for (const [key, value] of Object.entries(values)) await this.client.put(key, value);
+  }
+
+  async stored(key: string): Promise<string | undefined> {
+    return (await this.client.get(key))?.value;
+  }
+
+  async keys(): Promise<string[]> {
+    return (await this.client.list({ all: true }, { keysOnly: true })).kvs.map(({ key }) => key);
+  }
+
+  /** Opens the console at a place such as "/keys/a", in a browser that has never been there. */
+  async open(
+    place = "",
+    { address = this.running.address, ...options }: BrowserContextOptions & { address?: string } = {},
+  ): Promise<Page> {
+    const permissions = ["clipboard-read", "clipboard-write"];
+    const context = await this.browser.newContext({
+      viewport: { width: 1280, height: 800 },
+      reducedMotion: "reduce",
+      permissions,
+      ...options,
+    });
+    const page = await context.newPage();
+    page.setDefaultTimeout(15_000);
+    page.on("pageerror", (error) => void this.complaints.push(error.message));
+    page.on("console", (message) => {
+      if (!message.text().startsWith("Failed to load resource")) this.complaints.push(message.text());
+    });
+    await page.goto(address + place);
+    this.page = page;
+    return page;
+  }
+
+  async go(place: string): Promise<void> {
+    await this.page.evaluate(`location.hash = ${JSON.stringify(place)}`);
+  }
+
+  button(name: string | RegExp): Locator {
+    return this.page.getByRole("button", { name, exact: true });
+  }
+
+  /** A value or a side of a difference, once it has a text. */
+  textbox(name: string, text: string): Locator {
+    return this.page.getByRole("textbox", { name, exact: true }).filter({ hasText: text });
+  }
+
+  async choose(menu: string, item: string): Promise<void> {
+    await this.button(menu).click();
+    await this.page.getByRole("menuitem", { name: item, exact: true }).click();
+  }
+
+  clipboard(): Promise<string> {
+    return this.page.evaluate("navigator.clipboard.readText()");
+  }
+
+  /** Fails if axe finds anything in what is shown, by all of its rules, or in the colours of a dark screen. */
+  async audit(): Promise<void> {
+    const { page } = this;
+    if (!(await page.evaluate(`"axe" in window`))) await page.evaluate(axe.source);
+    const run = (options: axe.RunOptions): Promise<axe.AxeResults> =>
+      page.evaluate(`axe.run(${JSON.stringify({ ...options, resultTypes: ["violations"] })})`);
+    const light = await run({});
+    await page.emulateMedia({ colorScheme: "dark" });
+    const dark = await run({ runOnly: ["color-contrast"] });
+    await page.emulateMedia({ colorScheme: "light" });
+    expect(
+      [...light.violations, ...dark.violations].map(
+        ({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`,
+      ),
+    ).toEqual([]);
+  }
+}

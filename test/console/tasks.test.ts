@@ -1,0 +1,186 @@
+/** An operator's tasks in the console, on both servers, with the mouse and with keys alone; axe looks at every view on the way. */
+import { describe, expect, it } from "vitest";
+import { createClient, op } from "../../src/client/index.js";
+import { Cluster, quickTicks } from "../support/cluster.js";
+import { residentLitecd } from "../support/member.js";
+import { byTurns } from "../support/part.js";
+import { putAll, startConsole } from "./console.js";
+import { hands } from "./hands.js";
+import { hasBrowser, Stage, servers } from "./stage.js";
+
+const ways = byTurns(hands.flatMap((hand) => servers.map((program) => ({ program, hand }))));
+
+describe.skipIf(!hasBrowser).each(ways)(
+  "on $program.name with $hand.name, somebody",
+  { timeout: 60_000 },
+  ({ program, hand }) => {
+    const stage = new Stage(program);
+    const press = (name: string | RegExp): Promise<void> => hand.press(stage.button(name));
+    const visit = (view: string): Promise<void> =>
+      hand.press(stage.page.getByRole("link", { name: view, exact: true }));
+    const choose = async (menu: string, item: string): Promise<void> => {
+      await press(menu);
+      await hand.press(stage.page.getByRole("menuitem", { name: item }));
+    };
+
+    it("finds a key by half of its name", async () => {
+      await stage.put({ "app/note": "see the database of the shop", "shop/database": "db1", "shop/motto": "we sell" });
+      const page = await stage.open();
+      await page.getByRole("row", { name: "shop/ 33 B 2 keys" }).waitFor();
+      await stage.audit();
+      await hand.type(page.getByRole("searchbox"), "DATAB sho");
+      await page.getByText("2 keys of 3").waitFor();
+      // A name goes before a value, whatever the order of the keys.
+      await expect
+        .poll(() => page.getByRole("option").allInnerTexts())
+        .toEqual(["shop/database\ndb1", "app/note\nsee the database of the shop"]);
+      expect(await page.getByRole("option").first().locator("mark").allInnerTexts()).toEqual(["sho", "datab"]);
+      await hand.open(page.getByRole("listbox"), page.getByRole("option").first());
+      await stage.textbox("Value", "db1").waitFor();
+      expect(await page.title()).toBe(`shop/database – ${stage.member.endpoint}`);
+      await stage.audit();
+    });
+
+    it("finds a wrong value, sees what changed with it, and puts it right", async () => {
+      await stage.put({ "shop/database": '{"host":"db1","port":5432}', "old/database": '{"host":"db9"}' });
+      const { header } = await stage.client.txn({
+        then: [op.put("shop/database", '{"host":"db9","port":5432}'), op.put("shop/deployed", "at night")],
+      });
+      const page = await stage.open();
+      await hand.type(page.getByRole("searchbox"), "db9 shop");
+      await page.getByText("1 key of 3").waitFor();
+      await hand.open(page.getByRole("listbox"), page.getByRole("option", { name: "shop/database" }));
+      await press(
+        new RegExp(
+          `^${program === residentLitecd ? String.raw`\d\d:\d\d · ` : ""}host "db1" → "db9" · r${header.revision} `,
+        ),
+      );
+      await page.getByRole("link", { name: "shop/deployed" }).waitFor();
+      expect(await page.locator(".cm-changedText").allInnerTexts()).toEqual(["db1", "db9"]);
+      await stage.audit();
+      await press(new RegExp(`created · r${header.revision - 2n} `));
+      await press("Bring this value back …");
+      await press("Compare …");
+      await press("Save");
+      await stage.textbox("Value", '"db1"').waitFor();
+      expect(await stage.stored("shop/database")).toBe('{"host":"db1","port":5432}');
+      await visit("Changes");
+      await page.getByRole("row", { name: `changed shop/database ${header.revision + 1n}` }).waitFor();
+      expect(await page.getByText("it is when the console saw it").count()).toBe(program === residentLitecd ? 0 : 1);
+      await stage.audit();
+    });
+
+    it("edits while somebody else does, and keeps the work of both", async () => {
+      await stage.put({ web: "image: shop\r\nport: 80\r\nreplicas: 7" });
+      const page = await stage.open();
+      await hand.open(page.getByRole("tree"), page.getByRole("treeitem", { name: "web" }));
+      await press("Edit");
+      await hand.type(page.getByRole("textbox", { name: "New value" }), "0");
+      await stage.put({ web: "image: store\r\nport: 80\r\nreplicas: 7" });
+      await page.getByRole("alert").getByText("Somebody else has changed the key").waitFor();
+      await stage.audit();
+      await press("Compare …");
+      await stage.textbox("Stored now", "image: store").waitFor();
+      await stage.textbox("Yours", "replicas: 70").waitFor();
+      expect(await page.locator(":focus").innerText()).toBe("Back to typing");
+      await stage.audit();
+      await press("Merge");
+      await press("Save");
+      await expect.poll(() => stage.stored("web")).toBe("image: store\r\nport: 80\r\nreplicas: 70");
+    });
+
+    it("creates a key, changes it, and takes that back", async () => {
+      const page = await stage.open();
+      await press("New key");
+      await hand.type(page.getByLabel("Its name"), "motto");
+      await stage.audit();
+      await press("Go on");
+      for (const text of ["we sell", " nothing"]) {
+        if (text !== "we sell") await press("Edit");
+        await hand.type(page.getByRole("textbox", { name: "New value" }), text);
+        await press("Compare …");
+        await press("Save");
+        await stage.textbox("Value", text.trim()).waitFor();
+      }
+      expect(await stage.stored("motto")).toBe("we sell nothing");
+      await press("Undo");
+      await page.getByText("1 key brought back.").waitFor();
+      expect(await stage.stored("motto")).toBe("we sell");
+    });
+
+    it("deletes many keys with care, and has them back", async () => {
+      const old = Array.from({ length: 101 }, (_, at) => `old/${100 + at}`);
+      await putAll(stage.member.endpoint, [...old, "older"]);
+      const page = await stage.open();
+      await hand.open(page.getByRole("grid"), page.getByRole("grid").getByRole("link", { name: "old/" }));
+      await page.getByRole("row", { name: "100 27 B the value of old/100" }).waitFor();
+      await choose("More", "Delete all …");
+      const question = page.getByRole("dialog", { name: "Delete 101 keys?" });
+      await question.getByText("and 93 more").waitFor();
+      expect(await question.getByRole("listitem").first().innerText()).toBe("old/100");
+      await hand.type(question.getByLabel("Type old/ to go on"), "old");
+      await stage.audit();
+      await page.keyboard.press("Enter");
+      expect([await stage.button("Delete").isEnabled(), (await stage.keys()).length]).toEqual([false, 102]);
+      await page.keyboard.type("/");
+      await press("Delete");
+      await page.getByText("There are no keys below this prefix.").waitFor();
+      expect(await stage.keys()).toEqual(["older"]);
+      await press("Undo");
+      await page.getByText("101 keys brought back.").waitFor();
+      expect(await stage.keys()).toEqual([...old, "older"]);
+    });
+
+    it("sees all keys of a lease", async () => {
+      await using lease = await stage.client.leases.grant(86_400, { keepAlive: false });
+      await putAll(
+        stage.member.endpoint,
+        Array.from({ length: 45 }, (_, at) => `session/${10 + at}`),
+        { lease },
+      );
+      await stage.client.put(`jobs/${lease.id.toString(16)}`, "worker 1", { lease });
+      const page = await stage.open();
+      await visit("Leases");
+      await page.getByRole("row", { name: "23 h 59 min 1 d 46" }).waitFor();
+      await page.getByRole("group", { name: "jobs" }).getByText("has it").waitFor();
+      await stage.audit();
+      await visit("all 46 keys");
+      const list = page.getByRole("listbox", { name: "Keys of the lease" });
+      await list.waitFor();
+      await stage.audit();
+      await hand.open(list, page.getByRole("option", { name: "session/54" }));
+      await stage.textbox("Value", "the value of session/54").waitFor();
+      await page.getByText("goes in 23 h 59 min").waitFor();
+      await visit("Access");
+      await page.getByText("Authentication is off").waitFor();
+      await stage.audit();
+    });
+
+    it("judges a cluster that loses one member after the other", async () => {
+      await using cluster = await Cluster.start({ program, size: 3, flags: quickTicks });
+      const [, second, third] = cluster.members;
+      await using client = createClient({ endpoints: [...cluster.endpoints] });
+      await client.put("a", "1");
+      await using running = await startConsole(cluster.endpoints.join(","));
+      const page = await stage.open("", { address: running.address });
+      await page.getByText("All is well").waitFor();
+      await page.getByText("read-only").waitFor();
+      await visit("Cluster");
+      await page
+        .getByRole("listitem", { name: "m3" })
+        .filter({ hasText: /Calls [\d.,]+\/s.*A read takes [\d.,]+ ms/ })
+        .waitFor();
+      await third?.stop();
+      const banner = page.getByRole("banner");
+      await banner.getByText("m3 does not answer: if one more member fails, nothing can be written").waitFor();
+      await stage.audit();
+      await second?.stop();
+      await banner.getByText("1 of 3 members answers, 2 are needed: nothing can be written").waitFor();
+      await banner.getByText("Start m2 and m3 again.").waitFor();
+      expect(await page.getByRole("alert").count()).toBe(1);
+      await stage.audit();
+      await press(/^litectl doctor/);
+      await expect.poll(() => stage.clipboard()).toBe(`litectl doctor --endpoints ${cluster.endpoints.join(",")}`);
+    });
+  },
+);
