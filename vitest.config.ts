@@ -22,7 +22,7 @@ const crashes = ["test/crash/**/*.test.ts"];
  * side by side.
  */
 const waiting = [
-  ...["client", "docs", "examples", "package", "server/testing"].map((room) => `test/${room}/**/*.test.ts`),
+  ...["client", "docs", "examples", "package", "proxy", "server/testing"].map((room) => `test/${room}/**/*.test.ts`),
   "test/conformance/lease-life.test.ts",
   "test/soak/soak.test.ts",
 ];
@@ -99,6 +99,7 @@ const inTurns = [
     "conformance/auth-jwt-table",
     "console/reaching",
     "conformance/maintenance",
+    "proxy/programs",
   ],
 ];
 // A file that has moved would be run every time, and nobody would know why CI takes longer.

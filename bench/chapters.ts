@@ -10,6 +10,7 @@ import { consoleRows } from "./console.js";
 import { failoverRows } from "./failover/rows.js";
 import { largeTables } from "./large/tables.js";
 import { memberRows } from "./one-member.js";
+import { proxyRows } from "./proxy.js";
 import { type Row, table, where } from "./report.js";
 import { type Contender, litecdOnRuntimes } from "./runtimes.js";
 import { sdkRows } from "./sdk/rows.js";
@@ -38,6 +39,7 @@ const chapters: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> = 
   large: async ({ runtimes, etcd }) => largeTables(await runtimes(), etcd, progress),
   console: async ({ programs }) => [table(["litecd", "etcd"], await consoleRows(programs, progress))],
   failover: async ({ programs }) => [table(["litecd", "etcd"], await failoverRows(programs, progress))],
+  proxy: async ({ programs }) => [table(["litecd", "etcd"], await proxyRows(programs, progress))],
   sdk: async ({ programs }) => [table(["litecd", "etcd3"], await sdkRows(programs[1], progress))],
   times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
   start: async ({ programs: [, etcd], etcdctl }) => [await startTable(etcd, etcdctl, progress)],

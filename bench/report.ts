@@ -3,7 +3,7 @@
 /** One row: what was measured, and the samples of each column; none where it cannot be measured. */
 export interface Row {
   readonly name: string;
-  readonly unit: "calls/s" | "events/s" | "µs" | "ms" | "MiB" | "GB" | "s" | "writes" | "elections";
+  readonly unit: "calls/s" | "events/s" | "µs" | "ms" | "MiB" | "GB" | "s" | "writes" | "watches" | "elections";
   readonly samples: readonly (readonly number[])[];
 }
 

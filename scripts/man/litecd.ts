@@ -14,7 +14,12 @@ export function litecdPage(): string {
   return [
     header("litecd", 8),
     section("name", "litecd \\- a key\\-value server that speaks etcd\\(aqs API\n"),
-    section("synopsis", `${bold("litecd")} [flags]\n`),
+    section(
+      "synopsis",
+      ["litecd", "litecd gateway start", "litecd grpc-proxy start"]
+        .map((name) => `${bold(name)} [flags]\n`)
+        .join(".br\n"),
+    ),
     section("description", paragraphs(text)),
     section("options", options.join("") + general),
     ...chapters.map(({ title, text: opening, terms }) =>

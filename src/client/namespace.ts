@@ -15,7 +15,7 @@ import { concat, rangeInside, startsWith } from "./ranges.js";
 import type { Method } from "./transport/transport.js";
 
 /** How the messages of one method enter and leave a namespace. Answers come fresh from the decoder, and are changed in place. */
-interface Border<Req, Res> {
+export interface Border<Req, Res> {
   readonly enter?: (request: Req, prefix: Bytes) => Req;
   readonly leave?: (response: Res, prefix: Bytes) => void;
 }
@@ -72,7 +72,7 @@ export class NamespacedCalls extends Calls {
 
   /** Adds the prefix when the call is made, so that an invalid key is refused before anything is sent. */
   private entering<Req, Res>(method: Method<Req, Res>): Method<Req, Res> {
-    const { enter } = borderOf(method);
+    const { enter } = borderOf<Req, Res>(method);
     if (enter === undefined) return method;
     return { ...method, fromPartial: (partial) => enter(method.fromPartial(partial), this.prefix) };
   }
@@ -83,7 +83,7 @@ export class NamespacedCalls extends Calls {
   }
 }
 
-function borderOf<Req, Res>({ path }: Method<Req, Res>): Border<Req, Res> {
+export function borderOf<Req, Res>({ path }: Pick<Method<Req, Res>, "path">): Border<Req, Res> {
   // Each border stands under the path of the method whose messages it has the types of.
   return (borders.get(path) ?? {}) as unknown as Border<Req, Res>;
 }
@@ -133,7 +133,7 @@ function enterBranch(request: rpc.RequestOp["request"], prefix: Bytes): rpc.Requ
 }
 
 /** Servers read an empty key of a watch as the smallest one there is. */
-function enterWatch(create: rpc.WatchCreateRequest, prefix: Bytes): rpc.WatchCreateRequest {
+export function enterWatch(create: rpc.WatchCreateRequest, prefix: Bytes): rpc.WatchCreateRequest {
   return enterRange({ ...create, key: create.key.length > 0 ? create.key : Uint8Array.of(0) }, prefix);
 }
 
@@ -175,7 +175,7 @@ function leaveBranch(response: rpc.ResponseOp["response"], prefix: Bytes): void 
   }
 }
 
-function leaveEvents({ events }: rpc.WatchResponse, prefix: Bytes): void {
+export function leaveEvents({ events }: rpc.WatchResponse, prefix: Bytes): void {
   for (const { kv, prevKv } of events) {
     leaveKv(kv, prefix);
     leaveKv(prevKv, prefix);

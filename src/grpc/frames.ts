@@ -106,6 +106,14 @@ export interface Codec<Message> {
   decode(reader: BinaryReader): Message;
 }
 
+/** For messages that are passed on unread: {@link decodeMessage} gives their bytes. */
+export const verbatim: Codec<Uint8Array> = {
+  encode: (bytes, writer) => writer.raw(bytes),
+  decode: () => {
+    throw new TypeError("a reader does not show its bytes: use decodeMessage");
+  },
+};
+
 const frameHeader = new Uint8Array(frameHeaderBytes);
 
 /** A message in its frame. */
@@ -141,6 +149,7 @@ export function writeFrameHeader(frame: Buffer): Buffer {
 
 /** The message that `bytes` hold; its bytes fields are views of them. Throws an Error that says what is wrong. */
 export function decodeMessage<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
+  if (codec === verbatim) return bytes as Message;
   const reader = new BinaryReader(bytes);
   const message = codec.decode(reader);
   // The generated code stops at an invalid tag as if the message ended there.

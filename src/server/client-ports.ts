@@ -4,17 +4,18 @@ import { serverVersion, storageVersionIn, versionForClients } from "../base/vers
 import type { Services } from "./api/types.js";
 import type { ServerConfig } from "./config/config.js";
 import { LazyGateway } from "./gateway/lazy-gateway.js";
+import { methodTable } from "./grpc/methods.js";
 import { createRpcServer, type RpcServer } from "./grpc/server.js";
 import { type AccessRules, createHttpHandler, type HttpHandlerOptions } from "./http/handler.js";
 import type { HttpHealth } from "./http/health-checks.js";
 import { createHttpServer, type Http2Request, serveOverHttp2 } from "./http/server.js";
 import { clientRequests, openListeners } from "./listen/listen.js";
-import type { Secure } from "./listen/port.js";
 import type { Member } from "./member/member.js";
+import { portSecurityOf } from "./member/security.js";
 import type { Metrics } from "./metrics/definitions.js";
 import type { FileReserve } from "./runtime/file-reserve.js";
 import type { Logger } from "./runtime/logger.js";
-import { type Admission, RefusalLog, TlsAcceptor } from "./tls/acceptor.js";
+import type { Admission } from "./tls/acceptor.js";
 import { certificateNameOf } from "./tls/names.js";
 
 /** Calls under way may take this long, and two elections, after the server was told to end: as long as any request. */
@@ -68,7 +69,11 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
   // Metrics and health are served at once, also while the member still waits for others.
   const listeners = await openListeners(
     requests.map((request) => (request.http1 === metrics ? request : { ...request, hold: true })),
-    { ...securityOf(options), reusePort: config.socketReusePort, admit: (socket) => reserve.client(socket) },
+    {
+      ...portSecurityOf(options.admission, options.logger),
+      reusePort: config.socketReusePort,
+      admit: (socket) => reserve.client(socket),
+    },
   );
   const clientUrls = listeners.urls.slice(0, config.listenClientUrls.length);
   const metricsUrls = listeners.urls.slice(listeners.urls.length - config.listenMetricsUrls.length);
@@ -86,27 +91,12 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
   };
 }
 
-/** TLS for the ports. Rejected connections are logged. */
-function securityOf({ logger, admission }: ClientPortsOptions) {
-  const complaints = new RefusalLog(logger.in("listen"));
-  const onMismatch = (remote: string, error: string): void =>
-    complaints.say("rejected connection on client endpoint", remote, error);
-  return { onMismatch, secure: admission === undefined ? undefined : securing(admission, complaints) };
-}
-
-function securing(admission: Admission, complaints: RefusalLog): Secure {
-  return (protocols, onSecured) => {
-    const acceptor = new TlsAcceptor({ admission, protocols, endpoint: "client", complaints, onSecured });
-    return (socket) => acceptor.accept(socket);
-  };
-}
-
 function createRpc(
   { config, logger, member, services, metrics, onFatal }: ClientPortsOptions,
   onOther: ((request: Http2Request) => void) | undefined,
 ): RpcServer {
   return createRpcServer({
-    services,
+    methods: methodTable(services),
     metrics,
     metricsLevel: config.metrics,
     logger,

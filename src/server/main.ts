@@ -59,6 +59,8 @@ const loadServer = (): Promise<Program> => import("./index.js");
 export async function main(world: World, load: () => Promise<Program> = loadServer): Promise<void> {
   const unread = readerGone([world.stdout, world.stderr]);
   unread.addEventListener("abort", () => (world.exitCode = exitUnread), { once: true });
+  const [, , first, ...words] = world.argv;
+  if (first === "gateway" || first === "grpc-proxy") return proxy(world, { name: first, words, unread });
   const parsed = parseConfig({
     argv: world.argv.slice(2),
     env: world.env,
@@ -133,14 +135,7 @@ interface Start {
 }
 
 async function runMember(world: World, { config, logger, load, unread }: Start): Promise<void> {
-  const onFatal = (error: unknown): void => {
-    const evidence = error instanceof InvariantError ? error.details : {};
-    logger.error("the member cannot go on and ends at once", { ...evidence, error: explain(error) });
-    world.exit(exitFatal);
-  };
-  // An uncaught error is a bug, after which nothing in memory can be trusted.
-  world.on("uncaughtException", onFatal);
-  world.on("unhandledRejection", onFatal);
+  const onFatal = endOnBugs(world, logger, "the member cannot go on and ends at once");
   const signal = untilTold(world, unread, ({ name }) => logger.info("received a signal", { signal: name }));
   logger.info("starting litecd", { version: litecdVersion, name: config.name, "data-dir": config.dataDir });
   try {
@@ -195,6 +190,40 @@ async function develop(world: World, config: DevConfig, unread: AbortSignal): Pr
     world.stderr.write(`litecd: ${explain(error)}\n`);
     world.exit(exitFailed);
   }
+}
+
+interface ProxyStart {
+  readonly name: "gateway" | "grpc-proxy";
+  readonly words: readonly string[];
+  readonly unread: AbortSignal;
+}
+
+/** Runs one of the programs that stand in front of members (proxy/main.ts). */
+async function proxy(world: World, { name, words, unread }: ProxyStart): Promise<void> {
+  const { runProxy } = await import("../proxy/main.js");
+  let hasRun = false;
+  const run = (logger: Logger) => {
+    hasRun = true;
+    logger.info("Running: ", { args: ["litecd", name, ...words], version: litecdVersion });
+    const onFatal = endOnBugs(world, logger, "the program cannot go on and ends at once");
+    const signal = untilTold(world, unread, (told) => logger.info("received a signal", { signal: told.name }));
+    return { told: aborted(signal), onFatal };
+  };
+  const code = await runProxy(name, words, { env: world.env, stdout: world.stdout, stderr: world.stderr, run });
+  if (hasRun) world.exit(unread.aborted ? exitUnread : code);
+  else if (!unread.aborted) world.exitCode = code;
+}
+
+/** An uncaught error is a bug, after which nothing in memory can be trusted. Returns what ends the process for one. */
+function endOnBugs(world: World, logger: Logger, message: string): (error: unknown) => void {
+  const onFatal = (error: unknown): void => {
+    const evidence = error instanceof InvariantError ? error.details : {};
+    logger.error(message, { ...evidence, error: explain(error) });
+    world.exit(exitFatal);
+  };
+  world.on("uncaughtException", onFatal);
+  world.on("unhandledRejection", onFatal);
+  return onFatal;
 }
 
 interface Signal {

@@ -2,8 +2,8 @@
  * Real members as processes, every link of which can break, under a nemesis that kills, pauses, cuts and slows them while
  * clients write, read, watch and hold leases; afterwards every promise is checked. LITECD_CHAOS_MINUTES sets how long, for
  * three and five members together (the verdict comes on top), LITECD_CHAOS_SEED replays the plan of a run, and
- * LITECD_CHAOS_TARGET=etcd runs the same against the real etcd in LITECD_TEST_ETCD, to prove the test itself. A failing run
- * keeps what it wrote down.
+ * LITECD_CHAOS_TARGET=etcd runs the same against the real etcd in LITECD_TEST_ETCD, to prove the test itself. With
+ * LITECD_TEST_PROXY=1 clients go through gRPC proxies that are killed, too. A failing run keeps what it wrote down.
  */
 import { spawnSync } from "node:child_process";
 import { randomInt } from "node:crypto";
@@ -13,7 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import { etcdIn, litecd, type Program } from "../support/member.js";
+import { etcdIn, isProxied, litecd, type Program } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { compiler } from "../support/slow-disk.js";
 import { type ChaosReport, runChaos } from "./run.js";
@@ -51,9 +51,9 @@ describe.skipIf(missing !== undefined)("a cluster whose members and links fail",
   it.each([3, 5])(
     `of %i members keeps every promise, over ${minutes} minutes`,
     async (size) => {
-      const report = await runChaos({ program: program(), size, seed, forMs, slowDisk });
+      const report = await runChaos({ program: program(), size, seed, forMs, slowDisk, proxies: isProxied });
       const { wrong, evidence, tally, revision } = report;
-      const again = `LITECD_CHAOS_SEED=${seed} LITECD_CHAOS_MINUTES=${minutes} LITECD_CHAOS_TARGET=${target} npx vitest run test/chaos/chaos.test.ts`;
+      const again = `${isProxied ? "LITECD_TEST_PROXY=1 " : ""}LITECD_CHAOS_SEED=${seed} LITECD_CHAOS_MINUTES=${minutes} LITECD_CHAOS_TARGET=${target} npx vitest run test/chaos/chaos.test.ts`;
       console.log(
         `${size} members: ${[...tally].map(([kind, count]) => `${count} ${kind}`).join(", ")}; ${evidence.operations.length} operations, ` +
           `${revision} revisions, ${evidence.sessions.length} watches, ${evidence.leases.length} leases; ${again}`,

@@ -3,6 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { compareKeys, type KeyState, replay } from "../crash/history.js";
 import { Dice } from "../crash/plan.js";
 import { Cluster } from "../support/cluster.js";
+import { Front } from "../support/front.js";
 import { leaderOf } from "../support/leader.js";
 import { Links } from "../support/links.js";
 import type { Member, Program } from "../support/member.js";
@@ -23,6 +24,8 @@ export interface ChaosRun {
   /** How long faults strike; the preparation and the verdict come on top. */
   readonly forMs: number;
   readonly slowDisk: boolean;
+  /** Clients reach the cluster through gRPC proxies alone, which are killed now and then. */
+  readonly proxies?: boolean;
   readonly flags?: readonly string[];
 }
 
@@ -38,6 +41,7 @@ export interface ChaosReport {
 const watcherCount = 4;
 const holderCount = 4;
 const sdkCount = 2;
+const proxyCount = 2;
 const settleMsMax = 40_000;
 /** The longest lease and what a healthy cluster may take to end it. */
 const leaseEndMsMax = 15_000;
@@ -46,6 +50,7 @@ const leaseEndMsMax = 15_000;
 export async function runChaos(run: ChaosRun): Promise<ChaosReport> {
   const disk = run.slowDisk ? await SlowDisk.create() : undefined;
   const members: Member[] = [];
+  const proxies: Front[] = [];
   const links = new Links(() => new Map(members.map(({ pid, name }) => [pid ?? 0, name])));
   try {
     await using cluster = await Cluster.create({
@@ -56,8 +61,9 @@ export async function runChaos(run: ChaosRun): Promise<ChaosReport> {
     });
     members.push(...cluster.members);
     await Promise.all(members.map((member) => member.start()));
-    return await new Chaos(run, { cluster, links, disk }).happen();
+    return await new Chaos(run, { cluster, links, disk, proxies }).happen();
   } finally {
+    await Promise.all(proxies.map((proxy) => proxy.end("SIGKILL")));
     await links.dispose();
     await disk?.dispose();
   }
@@ -67,6 +73,7 @@ interface World {
   readonly cluster: Cluster;
   readonly links: Links;
   readonly disk: SlowDisk | undefined;
+  readonly proxies: Front[];
 }
 
 interface Place {
@@ -100,7 +107,8 @@ class Chaos {
     const recording = this.#record(places);
     const traffic = Promise.all([this.#ask(places), this.#watch(places), this.#hold(places)]);
     // A client that breaks ends the run at once, and not when the nemesis is done.
-    await Promise.race([this.#nemesis.rage(performance.now() + this.#run.forMs), traffic]);
+    const untilMs = performance.now() + this.#run.forMs;
+    await Promise.race([Promise.all([this.#nemesis.rage(untilMs), this.#killProxies(untilMs)]), traffic]);
     await this.#nemesis.heal();
     const wrong = await this.#recovery();
     this.#stage.stopped = true;
@@ -131,14 +139,29 @@ class Chaos {
     return new Dice(this.#dice.below(2 ** 31));
   }
 
-  #places(): Promise<Place[]> {
-    const { cluster, links } = this.#world;
-    return Promise.all(
+  async #places(): Promise<Place[]> {
+    const { cluster, links, proxies } = this.#world;
+    const places = await Promise.all(
       cluster.members.map(async ({ name, endpoint }) => ({
         name,
         endpoint: await links.inFrontOfClients(endpoint, name),
       })),
     );
+    if (this.#run.proxies !== true) return places;
+    const flags = [`--endpoints=${places.map(({ endpoint }) => endpoint).join(",")}`];
+    while (proxies.length < proxyCount) proxies.push(await Front.start("grpc-proxy", flags));
+    return proxies.map(({ endpoint }, at) => ({ name: `proxy${at + 1}`, endpoint }));
+  }
+
+  async #killProxies(untilMs: number): Promise<void> {
+    const { proxies } = this.#world;
+    if (proxies.length === 0) return;
+    const dice = this.#nextDice();
+    for (; performance.now() < untilMs; await delay(1_000 + dice.below(5_000))) {
+      const proxy = proxies[dice.below(proxies.length)];
+      await proxy?.end("SIGKILL");
+      await proxy?.start();
+    }
   }
 
   #record(places: readonly Place[]): Promise<unknown> {

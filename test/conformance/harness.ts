@@ -3,6 +3,7 @@
  * file share a server per target and keep to their own key prefix; a case that needs a store of its own says `fresh`.
  */
 import { afterAll, beforeAll, describe, it } from "vitest";
+import { isProxied } from "../support/member.js";
 import { chosenTargets, type Flags, type Target, type TargetServer } from "../support/targets.js";
 import { Context, type Origin } from "./context.js";
 
@@ -43,6 +44,12 @@ export function conformance(area: string, define: (test: DefineCase) => void, fl
       else reportUnavailable(target.unavailable);
     });
   }
+}
+
+/** Cases about the pages of a member. A gRPC proxy, etcd's as ours, has none but its own health and metrics: see test/proxy. */
+export function memberConformance(area: string, define: (test: DefineCase) => void, flags: Flags = {}): void {
+  if (isProxied) it.skip(`${area} (not through a proxy, which has pages of its own)`, () => undefined);
+  else conformance(area, define, flags);
 }
 
 function reportUnavailable(reason: string): void {

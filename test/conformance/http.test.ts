@@ -6,7 +6,7 @@ import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/e
 import { scrape } from "../server/metrics/scrape.js";
 import { freePorts } from "../support/free-ports.js";
 import type { Context } from "./context.js";
-import { conformance } from "./harness.js";
+import { memberConformance } from "./harness.js";
 
 interface Reply {
   readonly status: number | undefined;
@@ -60,7 +60,7 @@ function lines(body: string): Set<string> {
   return new Set(body.split("\n").filter((line) => line !== ""));
 }
 
-conformance("HTTP /version", (test) => {
+memberConformance("HTTP /version", (test) => {
   test("names server and cluster version as x.y.z, and since 3.6 the storage version", async (t) => {
     const { status, headers, body } = await get(t, "/version");
     expect(status).toBe(200);
@@ -79,7 +79,7 @@ conformance("HTTP /version", (test) => {
   });
 });
 
-conformance("HTTP /health", (test) => {
+memberConformance("HTTP /health", (test) => {
   test("is 200 with strings and no newline", async (t) => {
     const { status, headers, body } = await get(t, "/health");
     expect([status, body]).toEqual([200, '{"health":"true","reason":""}']);
@@ -111,7 +111,7 @@ conformance("HTTP /health", (test) => {
   }
 });
 
-conformance("HTTP /livez and /readyz", (test) => {
+memberConformance("HTTP /livez and /readyz", (test) => {
   for (const path of ["/livez", "/readyz", "/livez/serializable_read", "/readyz/linearizable_read"]) {
     test(`${path} says ok`, async (t) => {
       const { status, headers, body } = await get(t, path);
@@ -175,7 +175,7 @@ conformance("HTTP /livez and /readyz", (test) => {
   );
 });
 
-conformance("HTTP methods and paths", (test) => {
+memberConformance("HTTP methods and paths", (test) => {
   for (const path of ["/version", "/health", "/livez", "/readyz", "/readyz/linearizable_read"]) {
     test(`${path} takes GET alone`, async (t) => {
       for (const method of ["POST", "PUT", "DELETE"]) {
@@ -232,7 +232,7 @@ function listenerOf(t: Context, flag: string): string {
   return new URL(t.flags[flag] ?? "").host;
 }
 
-conformance("HTTP ports", (test) => {
+memberConformance("HTTP ports", (test) => {
   const [httpUrls, metricsUrls] = ["listen-client-http-urls", "listen-metrics-urls"];
 
   test(
@@ -264,7 +264,7 @@ conformance("HTTP ports", (test) => {
   );
 });
 
-conformance("/debug/vars", (test) => {
+memberConformance("/debug/vars", (test) => {
   test("has the variables of etcd, and is for GET alone", async (t) => {
     const { status, body, headers } = await http(t, "GET", "/debug/vars");
     expect([status, headers["content-type"]]).toEqual([200, "application/json; charset=utf-8"]);
@@ -288,7 +288,7 @@ conformance("/debug/vars", (test) => {
   });
 });
 
-conformance("HTTP access", (test) => {
+memberConformance("HTTP access", (test) => {
   test(
     "host-whitelist: other hosts get 421, the port does not matter, gRPC is not asked",
     async (t) => {
@@ -312,7 +312,7 @@ conformance("HTTP access", (test) => {
   );
 });
 
-conformance("HTTP /metrics", (test) => {
+memberConformance("HTTP /metrics", (test) => {
   test("is Prometheus text, for any method", async (t) => {
     const { status, headers, body } = await get(t, "/metrics");
     expect(status).toBe(200);

@@ -3,6 +3,7 @@
 import { expect } from "vitest";
 import { WatchCreateRequest_FilterType as Filter } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, watchCancelReason } from "../../proto/status.js";
+import { isProxied } from "../support/member.js";
 import { conformance } from "./harness.js";
 import { bytes, FROM_KEY, headerOf } from "./words.js";
 
@@ -104,7 +105,8 @@ conformance("Watch create", (test) => {
     const reply = await t.watchStream().create({ ...t.everything, watchId: -1 });
     const why = "3.5 accepts the id it uses itself for progress of the whole stream; a new server refuses it";
     expect(reply.watchId).toBe(-1n);
-    expect(reply.canceled).toBe(t.differs({ etcd35: false, ours: true, why }));
+    // So does our proxy, which gives the ids itself.
+    expect(reply.canceled).toBe(isProxied || t.differs({ etcd35: false, ours: true, why }));
   });
 
   test("range_end at or below key is refused under id -1", async (t) => {

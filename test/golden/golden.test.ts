@@ -5,13 +5,14 @@
  * - LITECD_GOLDEN_ONLY chooses scenarios by pattern.
  * - LITECD_GOLDEN_RAISE=1 also replays the other scenarios as recorded, and adds those that pass to the set.
  * - LITECD_PART=2/3 replays the second third against etcd, and another third against litecd.
+ * - LITECD_TEST_PROXY=1 puts a gRPC proxy in front of every member.
  * - LITECD_GOLDEN_PROCESSES=1 starts a process for every litectl and every litecd, and not only where that matters.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { litectl, litecd as ours } from "../support/member.js";
+import { asAsked, etcdIn, isProxied, litectl, litecd as ours } from "../support/member.js";
 import { partOf } from "../support/part.js";
 import { differences } from "./differences.js";
 import { faults, mustPass, type Opponent, passAmended, passAsRecorded, raise } from "./ratchet.js";
@@ -29,9 +30,10 @@ const missing = folder === undefined ? "LITECD_GOLDEN" : etcdDirectory === undef
 
 /** The server's command. The members of a cluster have a process each, since some are killed. */
 function serverOf(opponent: Opponent, holds: Lane["holds"]): string {
-  if (opponent === "etcd") return join(etcdDirectory ?? "", "etcd");
-  const litecd = [ours.command, ...ours.args].join(" ");
-  const command = holds === isCluster ? litecd : (residents?.litecd.command ?? litecd);
+  const server = asAsked(opponent === "etcd" ? etcdIn(etcdDirectory ?? "") : ours);
+  const line = [server.command, ...server.args].join(" ");
+  if (opponent === "etcd") return line;
+  const command = holds === isCluster || isProxied ? line : (residents?.litecd.command ?? line);
   // The transcripts were recorded with commands that start faster: no downgrade check may fall between two of them.
   return `${command} --downgrade-check-time=10m`;
 }

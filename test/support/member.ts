@@ -37,6 +37,17 @@ function ours(name: "litecd" | "litectl"): Program {
 export const litecd: Program = ours("litecd");
 export const litectl: Program = ours("litectl");
 
+/** LITECD_TEST_PROXY=1 puts `litecd grpc-proxy` in front of every server that a test starts as a process, litecd or etcd. */
+export const isProxied: boolean = process.env["LITECD_TEST_PROXY"] === "1";
+
+/** The program as tests run it: behind a proxy, if they ask for that. */
+export function asAsked(program: Program): Program {
+  if (!isProxied) return program;
+  const wrapper = fileURLToPath(new URL("behind-proxy.py", import.meta.url));
+  const args = [wrapper, litecd.command, ...litecd.args, "--", program.command, ...program.args];
+  return { name: program.name, command: "python3", args };
+}
+
 /** Our server for tests that neither kill it nor measure it: in the process that stays it starts in a tenth of the time. */
 export const residentLitecd: Program = folder === undefined ? { ...litecd, resident: true } : litecd;
 
@@ -46,7 +57,8 @@ export function inShell({ command, args }: Program): string {
 }
 
 /** Starts a server with these flags. */
-export function launch({ command, args, resident }: Program, flags: readonly string[]): ServerProcess {
+export function launch(program: Program, flags: readonly string[]): ServerProcess {
+  const { command, args, resident } = asAsked(program);
   return resident === true
     ? startResident(flags)
     : spawn(command, [...args, ...flags], { stdio: ["ignore", "ignore", "pipe"] });
@@ -153,6 +165,10 @@ export class Member {
   async ready(msMax: number = readyMsMax): Promise<void> {
     if (this.#running === undefined) throw new Error("the member does not run");
     await readiness(this.#running, msMax);
+    if (isProxied && this.#flags.includes(`--listen-client-urls=http://${this.endpoint}`)) {
+      await readiness(this.#running, msMax, ["a member is well", '"state":"learner"']);
+      await readiness(this.#running, msMax, ["started gRPC proxy"]);
+    }
   }
 
   /** Resolves when the process is gone, by itself or not, with its exit code or the signal that ended it. */
@@ -219,7 +235,7 @@ function run(program: Program, flags: readonly string[]): Running {
   return running;
 }
 
-function readiness(running: Running, msMax: number): Promise<void> {
+function readiness(running: Running, msMax: number, lines: readonly string[] = [readyLine]): Promise<void> {
   return new Promise((resolve, reject) => {
     const settle = (problem?: string): void => {
       clearTimeout(timer);
@@ -228,7 +244,7 @@ function readiness(running: Running, msMax: number): Promise<void> {
       else reject(new Error(`the member ${problem}; its log:\n${running.log}`));
     };
     const look = (): void => {
-      if (running.log.includes(readyLine)) settle();
+      if (lines.some((line) => running.log.includes(line))) settle();
     };
     const timer = setTimeout(() => settle(`was not ready within ${msMax} ms`), msMax);
     running.child.stderr?.on("data", look);

@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import type { ServerConfig } from "../../src/server/config/config.js";
 import { defaultConfig, parseConfig } from "../../src/server/config/parse.js";
 import { startTestServer } from "../../src/server/testing/index.js";
-import { etcdIn, litecd, Member, type Program, residentLitecd } from "./member.js";
+import { etcdIn, isProxied, litecd, Member, type Program, residentLitecd } from "./member.js";
 import { byTurns } from "./part.js";
 import { realEtcdDirectory } from "./real-etcd.js";
 
@@ -96,6 +96,7 @@ function oldName(flag: string): string {
 export function chosenTargets(): readonly Target[] {
   const all = [inProcess, ourProcess, realEtcd];
   const wanted = process.env["LITECD_CONFORMANCE_TARGETS"];
+  if (isProxied && !wanted) return [ourProcess, realEtcd];
   if (wanted === undefined || wanted === "") return [...byTurns([inProcess, ourProcess]), realEtcd];
   return wanted.split(",").map((name) => {
     const target = all.find((candidate) => candidate.name === name.trim());

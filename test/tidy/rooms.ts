@@ -171,10 +171,28 @@ export const rooms: readonly Room[] = [
   { prefix: "src/server/dev/", mayImport: [base, "src/server/config/"] },
   { prefix: "src/server/testing/", mayImport: [base, "src/server/", "src/client/index.ts", "proto/"] },
   // What builds every room and plugs them together sees all of the server.
-  ...["client-ports.ts", "index.ts", "log-output.ts", "main.ts", "member/", "server.ts"].map((file) => ({
+  ...["client-ports.ts", "index.ts", "log-output.ts", "member/", "server.ts"].map((file) => ({
     prefix: `src/server/${file}`,
     mayImport: [base, "src/server/", "proto/"],
   })),
+  { prefix: "src/server/main.ts", mayImport: [base, "src/server/", "src/proxy/main.ts"] },
+  // A server to its clients and a client to its members. Of the server it knows the ports, and nothing that holds data.
+  {
+    prefix: "src/proxy/",
+    mayImport: [
+      base,
+      runtime,
+      "proto/",
+      "src/grpc/",
+      "src/client/",
+      "src/cli/command-line/",
+      "src/explore/members/web-pages.ts",
+      ...["grpc/", "http/", "listen/", "metrics/", "tls/", "watch/", "config/parse.ts"].map(
+        (part) => `src/server/${part}`,
+      ),
+      ...["api/types", "member/security", "replica/waiting"].map((file) => `src/server/${file}.ts`),
+    ],
+  },
   { prefix: "src/single/", mayImport: ["src/cli/main.ts", "src/server/main.ts"] },
 ];
 

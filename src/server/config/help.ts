@@ -27,8 +27,11 @@ export function helpText(): string {
 }
 
 const usage = `Usage: litecd [flags]
+       litecd gateway start [flags]
+       litecd grpc-proxy start [flags]
 
 Starts a member that speaks etcd's API, or with --dev 3 a whole cluster for development.
+The gateway and the gRPC proxy stand in front of members, and have a --help of their own.
 "man litecd" says the same, "litectl --help" is the client.
 `;
 
@@ -138,6 +141,7 @@ export const chapters: readonly Chapter[] = [
 export const examples: readonly (readonly [what: string, command: string])[] = [
   ["A cluster of one", "litecd --data-dir /var/lib/litecd"],
   ["Three members on this machine, to try things out", "litecd --dev 3"],
+  ["A proxy for thousands of clients that watch", "litecd grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379"],
   ["Everything from a file", "litecd --config-file /etc/litecd/litecd.conf.yml"],
   [
     "The first of three members; the others say their own names and addresses",

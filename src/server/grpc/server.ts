@@ -19,7 +19,6 @@ import {
 } from "../../grpc/frames.js";
 import type { FieldMap, Head } from "../../http2/headers.js";
 import type { Stream } from "../../http2/stream.js";
-import type { Services } from "../api/types.js";
 import type { Metrics } from "../metrics/definitions.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
@@ -27,7 +26,6 @@ import { type Arrival, Call, type CallStream } from "./call.js";
 import { Connection, type ConnectionOptions, Entrance, type KeepaliveLimits } from "./connection.js";
 import { defaultLoadLimits, type LoadLimits } from "./connection-load.js";
 import { serve } from "./handlers.js";
-import { methodTable } from "./methods.js";
 import { CallMetrics, type MetricsLevel } from "./metrics.js";
 import { type CallHost, type Method, splitPath } from "./types.js";
 
@@ -41,7 +39,8 @@ export interface RpcLimits {
 }
 
 export interface RpcServerOptions {
-  readonly services: Services;
+  /** By path. */
+  readonly methods: ReadonlyMap<string, Method>;
   readonly metrics: Metrics;
   readonly metricsLevel: MetricsLevel;
   readonly logger: Logger;
@@ -101,7 +100,7 @@ class Http2RpcServer implements RpcServer {
   constructor(options: RpcServerOptions) {
     const { clock, logger, limits, electionTimeoutMs, hasLeader, onFatal } = options;
     this.options = options;
-    this.methods = methodTable(options.services);
+    this.methods = options.methods;
     this.services = new Set([...this.methods.keys()].map((path) => splitPath(path)?.service ?? ""));
     this.metrics = new CallMetrics([...this.methods.values()], options.metrics, options.metricsLevel);
     this.leaderWatch = new LeaderWatch({ clock, electionTimeoutMs, hasLeader });

@@ -52,9 +52,15 @@ export function createHttpHandler(options: HttpHandlerOptions): RequestListener 
   };
 }
 
+/** These endpoints and no others, for everybody. */
+export function serveEndpoints(endpoints: ReadonlyMap<string, Endpoint>, logger: Logger): RequestListener {
+  const options = { logger, paths: "metrics", access: { corsOrigins: [], hostWhitelist: [] } } as const;
+  return (request, response) => void answer({ endpoints, options }, request, response);
+}
+
 interface Routing {
   readonly endpoints: ReadonlyMap<string, Endpoint>;
-  readonly options: HttpHandlerOptions;
+  readonly options: Pick<HttpHandlerOptions, "access" | "gateway" | "logger" | "paths">;
 }
 
 async function answer({ endpoints, options }: Routing, request: IncomingMessage, response: ServerResponse) {
@@ -100,7 +106,7 @@ function describing({ versions, debug, raftStatus }: HttpHandlerOptions): [strin
   ];
 }
 
-function onlyGet(endpoint: Endpoint): Endpoint {
+export function onlyGet(endpoint: Endpoint): Endpoint {
   return (ask) => (ask.method === "GET" ? endpoint(ask) : methodNotAllowed);
 }
 

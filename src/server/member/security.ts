@@ -3,8 +3,10 @@ import { join } from "node:path";
 import { withoutZone } from "../../base/zones.js";
 import type { ServerConfig } from "../config/config.js";
 import { hostOf, isSecureUrl } from "../config/flag-types.js";
+import type { ListenOptions } from "../listen/listen.js";
+import type { Secure } from "../listen/port.js";
 import type { Logger } from "../runtime/logger.js";
-import type { Admission } from "../tls/acceptor.js";
+import { type Admission, RefusalLog, TlsAcceptor } from "../tls/acceptor.js";
 import type { TlsDialer } from "../tls/dialer.js";
 import { defaultDialer, type OpenTlsOptions, openTls } from "../tls/open.js";
 
@@ -19,10 +21,10 @@ export interface Security {
 
 /** Rejects with TlsRefused. */
 export async function openSecurity(config: ServerConfig, logger: Logger): Promise<Security> {
-  return { clients: await clientsOf(config, logger.in("tls")), peers: await peersOf(config, logger.in("tls")) };
+  return { clients: await clientAdmissionOf(config, logger.in("tls")), peers: await peersOf(config, logger.in("tls")) };
 }
 
-async function clientsOf(config: ServerConfig, logger: Logger): Promise<Admission | undefined> {
+export async function clientAdmissionOf(config: ServerConfig, logger: Logger): Promise<Admission | undefined> {
   const { clientTls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls, advertiseClientUrls } = config;
   const listenUrls = [...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
   if (!listenUrls.some(isSecureUrl)) return undefined;
@@ -56,4 +58,22 @@ function hostsOf(urls: readonly string[]): readonly string[] {
   const hosts = urls.map((url) => withoutZone(hostOf(url) ?? "localhost")).filter((host) => host !== "");
   const isLocal = hosts.some((host) => [...loopback, "0.0.0.0", "::"].includes(host));
   return [...new Set([...hosts, ...(isLocal ? loopback : [])])];
+}
+
+/** TLS for the ports of clients. Rejected connections are logged. */
+export function portSecurityOf(
+  admission: Admission | undefined,
+  logger: Logger,
+): Pick<ListenOptions, "onMismatch" | "secure"> {
+  const complaints = new RefusalLog(logger.in("listen"));
+  const onMismatch = (remote: string, error: string): void =>
+    complaints.say("rejected connection on client endpoint", remote, error);
+  return { onMismatch, secure: admission === undefined ? undefined : securing(admission, complaints) };
+}
+
+function securing(admission: Admission, complaints: RefusalLog): Secure {
+  return (protocols, onSecured) => {
+    const acceptor = new TlsAcceptor({ admission, protocols, endpoint: "client", complaints, onSecured });
+    return (socket) => acceptor.accept(socket);
+  };
 }

@@ -1,4 +1,5 @@
 /** A gRPC server over handlers that a test writes, on a port of its own, and a client that shows every header. */
+
 import { once } from "node:events";
 import {
   type ClientHttp2Session,
@@ -11,6 +12,7 @@ import { createServer, type Socket } from "node:net";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { PutRequest, PutResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { Services } from "../../../src/server/api/types.js";
+import { methodTable } from "../../../src/server/grpc/methods.js";
 import { createRpcServer, type RpcServer, type RpcServerOptions } from "../../../src/server/grpc/server.js";
 import { createMetrics, type Metrics } from "../../../src/server/metrics/definitions.js";
 import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
@@ -37,7 +39,7 @@ export async function startRpc(
   const metrics = createMetrics();
   const fatal: unknown[] = [];
   const rpc = createRpcServer({
-    services: withHoles(services),
+    methods: methodTable(withHoles(services)),
     metrics,
     metricsLevel: "basic",
     logger: silentLogger,

@@ -1,0 +1,97 @@
+/**
+ * 10 000 watchers of one key on 1 000 connections, behind our gRPC proxy and behind etcd's, each in front of a real etcd: how fast
+ * events reach them, what the proxy takes for that, and what is left for the member.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { Front, metricAt } from "../test/support/front.js";
+import { Member, type Program } from "../test/support/member.js";
+import { rawClient } from "../test/support/raw-client.js";
+import { memoryOf, processorTimeUs } from "./processes.js";
+import { median, type Row } from "./report.js";
+import { type Progress, rounds } from "./turns.js";
+import { Watchers } from "./watchers.js";
+
+const crowd = { connections: 1_000, streams: 1, watches: 10 };
+const watcherCount = crowd.connections * crowd.streams * crowd.watches;
+const key = Buffer.from("/config/flags");
+const value = Buffer.alloc(256, "v");
+const singleWrites = 20;
+const burstWrites = 200;
+const arrivalMsMax = 120_000;
+
+const figures = [
+  ["10 000 watches made", "ms"],
+  ["one write, until the last watcher has it", "ms"],
+  [`${burstWrites} writes, one after the other: events that arrive`, "events/s"],
+  [`${burstWrites} writes at once: events that arrive`, "events/s"],
+  ["the proxy's processor time for an event, over both", "µs"],
+  ["the proxy's memory after that", "MiB"],
+  ["watches at the member", "watches"],
+  ["the member's processor time, from the first watch on", "ms"],
+] as const;
+
+/** Of our proxy and of etcd's, by turns. */
+export async function proxyRows(programs: readonly [Program, Program], progress: Progress): Promise<Row[]> {
+  const runs: (readonly number[])[][] = [[], []];
+  for (let round = 0; round <= rounds; round += 1) {
+    for (const [at, program] of programs.entries()) {
+      const run = await measure(program, programs[1]);
+      progress(`proxy: ${program.name} ${run.map((figure) => figure.toFixed(1)).join(" ")}`);
+      runs[at]?.push(run);
+    }
+  }
+  return figures.map(([name, unit], at) => ({
+    name,
+    unit,
+    samples: runs.map((all) => all.map((run) => run[at] ?? Number.NaN)),
+  }));
+}
+
+async function measure(program: Program, etcd: Program): Promise<readonly number[]> {
+  await using member = await Member.create(etcd);
+  await member.start();
+  await using proxy = await Front.start("grpc-proxy", [`--endpoints=${member.endpoint}`], program);
+  const writer = rawClient(member.endpoint);
+  const put = (): Promise<unknown> => writer.put({ key, value });
+  const memberUs = processorTimeUs([member.pid ?? 0]);
+  const openedMs = performance.now();
+  const watchers = await Watchers.open(proxy.endpoint, { ...crowd, range: () => ({ key }) });
+  const madeMs = performance.now() - openedMs;
+  try {
+    const delays: number[] = [];
+    for (let write = 0; write < singleWrites; write += 1) delays.push(await spread(watchers, 1, put));
+    const proxyUs = processorTimeUs([proxy.pid]);
+    const inTurnMs = await spread(watchers, burstWrites, async () => {
+      for (let write = 0; write < burstWrites; write += 1) await put();
+    });
+    const atOnceMs = await spread(watchers, burstWrites, () => Promise.all(Array.from({ length: burstWrites }, put)));
+    const events = burstWrites * watcherCount;
+    return [
+      madeMs,
+      median(delays),
+      events / (inTurnMs / 1_000),
+      events / (atOnceMs / 1_000),
+      (processorTimeUs([proxy.pid]) - proxyUs) / (2 * events),
+      memoryOf(proxy.pid).residentMebibytes,
+      await metricAt(`http://${member.endpoint}/metrics`, "etcd_debugging_mvcc_watcher_total"),
+      (processorTimeUs([member.pid ?? 0]) - memberUs) / 1_000,
+    ];
+  } finally {
+    watchers.close();
+    writer.close();
+  }
+}
+
+/** Milliseconds from the first of so many writes until every watcher has all of them. Rejects if events are missing or too many. */
+async function spread(watchers: Watchers, writes: number, write: () => Promise<unknown>): Promise<number> {
+  const beganMs = performance.now();
+  await write();
+  let missing = writes * watcherCount - watchers.take();
+  while (missing > 0 && performance.now() - beganMs < arrivalMsMax) {
+    await delay(1);
+    missing -= watchers.take();
+  }
+  if (missing !== 0)
+    throw new Error(`${writes * watcherCount - missing} events came, and not ${writes * watcherCount}`);
+  return performance.now() - beganMs;
+}

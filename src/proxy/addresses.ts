@@ -1,0 +1,109 @@
+/** Where a proxy listens, and where its members are: from flags or from SRV records. */
+import { readFileSync } from "node:fs";
+import { checkServerIdentity, connect } from "node:tls";
+import { goQuote } from "../base/go.js";
+import { srvRecords } from "../base/srv-records.js";
+import { isSystemError, openFailure, systemText } from "../base/system-errors.js";
+import { discover, parseEndpoint, type SrvRecord } from "../client/transport/endpoint-forms.js";
+import type { Logger } from "../server/runtime/logger.js";
+import { type CommonValues, StartRefused } from "./flags.js";
+
+export interface Address {
+  readonly host: string;
+  readonly port: number;
+}
+
+/** `host:port`, where the host may be empty; undefined for anything else. */
+export function addressOf(text: string): Address | undefined {
+  const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:/[\]]*)):(\d{1,5})$/.exec(text) ?? [];
+  return port === undefined || Number(port) > 65_535
+    ? undefined
+    : { host: bracketed ?? plain ?? "", port: Number(port) };
+}
+
+export function addressText({ host, port }: Address): string {
+  return `${host.includes(":") ? `[${host}]` : host}:${port}`;
+}
+
+/** Go's words for a port that cannot be had; other errors stay what they are. */
+export function listenFailure(address: string, error: unknown): unknown {
+  if (!isSystemError(error)) return error;
+  const texts: Readonly<Record<string, string>> = {
+    EADDRINUSE: "bind: address already in use",
+    EADDRNOTAVAIL: "bind: cannot assign requested address",
+    EACCES: "bind: permission denied",
+  };
+  return new StartRefused(`listen tcp ${address}: ${texts[error.code ?? ""] ?? systemText(error)}`, { cause: error });
+}
+
+/** A member, and its place among the others. */
+export interface Target {
+  readonly endpoint: string;
+  /** Lower ones are used first. */
+  readonly priority: number;
+  readonly weight: number;
+}
+
+/** Those of the SRV records, if a domain is given. Throws StartRefused if there is none. */
+export async function targetsOf(values: CommonValues, logger: Logger): Promise<readonly Target[]> {
+  const { "discovery-srv": domain, "discovery-srv-name": service } = values;
+  if (domain === "") {
+    if (values.endpoints.length === 0) throw new StartRefused("no endpoints found: name the members with --endpoints");
+    return values.endpoints.map((endpoint) => ({ endpoint: readable(endpoint), priority: 0, weight: 0 }));
+  }
+  const records: SrvRecord[] = [];
+  const resolveSrv = async (name: string): Promise<readonly SrvRecord[]> => {
+    const found = await srvRecords(name);
+    records.push(...found);
+    return found;
+  };
+  const accept = values["insecure-discovery"] ? "all" : "tls";
+  const endpoints = await discover(domain, { service, accept, resolveSrv }).catch((cause: Error) => {
+    const hint = accept === "tls" ? "; members without TLS are taken with --insecure-discovery" : "";
+    throw new StartRefused(`${cause.message}${hint}`, { cause });
+  });
+  logger.info("discovered cluster from SRV", { "srv-server": domain, endpoints });
+  return endpoints.map((endpoint) => {
+    const record = records.find(({ name, port }) => endpoint.endsWith(`//${name.replace(/\.$/, "")}:${port}`));
+    return { endpoint, priority: record?.priority ?? 0, weight: record?.weight ?? 0 };
+  });
+}
+
+function readable(endpoint: string): string {
+  try {
+    parseEndpoint(endpoint, false);
+    return endpoint;
+  } catch (cause) {
+    throw new StartRefused(`error parsing endpoint ${goQuote(endpoint)}: expected host:port or a URL`, { cause });
+  }
+}
+
+export function readNamedFile(file: string): Buffer {
+  try {
+    return readFileSync(file);
+  } catch (cause) {
+    throw new StartRefused(openFailure(file, cause), { cause });
+  }
+}
+
+const handshakeMsMax = 5_000;
+
+/** Why a member's certificate is not one for the domain that named it; undefined if it is. DNS alone proves nothing. */
+export function distrust({ host, port }: Address, domain: string, ca: Buffer | undefined): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const socket = connect({
+      host,
+      port,
+      servername: domain,
+      ...(ca === undefined ? {} : { ca }),
+      checkServerIdentity: (_, certificate) => checkServerIdentity(domain, certificate),
+    });
+    const settle = (problem?: string): void => {
+      socket.destroy();
+      resolve(problem);
+    };
+    socket.setTimeout(handshakeMsMax, () => settle("no answer"));
+    socket.on("error", ({ message }: Error) => settle(message));
+    socket.once("secureConnect", () => settle());
+  });
+}

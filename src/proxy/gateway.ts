@@ -1,0 +1,218 @@
+/** `litecd gateway`: passes each connection on to a member, byte for byte, TLS included. */
+import { randomInt } from "node:crypto";
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { networkInterfaces } from "node:os";
+import { formatDuration, goQuote, milliseconds } from "../base/go.js";
+import { parseEndpoint } from "../client/transport/endpoint-forms.js";
+import { listenAt } from "../server/listen/port.js";
+import type { Logger } from "../server/runtime/logger.js";
+import {
+  type Address,
+  addressOf,
+  addressText,
+  distrust,
+  listenFailure,
+  readNamedFile,
+  type Target,
+  targetsOf,
+} from "./addresses.js";
+import { type GatewayValues, StartRefused } from "./flags.js";
+
+export interface Running {
+  /** `host:port`, with the port that was chosen where it was 0. */
+  readonly address: string;
+  close(): Promise<void>;
+}
+
+export interface Remote extends Target {
+  readonly address: Address;
+  /** Until when it is left out. */
+  deadUntilMs: number;
+}
+
+const connectMsMax = 5_000;
+/** At the end, so long the answers that are on their way may take. */
+const drainMs = 2_000;
+/** TCP's own pings find a side that has gone without a word. */
+const keepAlive = { keepAlive: true, keepAliveInitialDelay: 30_000, noDelay: true, allowHalfOpen: true };
+
+/** Rejects with StartRefused. */
+export async function startGateway(values: GatewayValues, logger: Logger): Promise<Running> {
+  const listen = addressOf(values["listen-addr"]);
+  if (listen === undefined) throw new StartRefused(`failed to validate listen address: ${values["listen-addr"]}`);
+  const remotes = await trusted((await targetsOf(values, logger)).map(remoteOf), values, logger);
+  await refuseLoop(listen, remotes);
+  const gateway = new Gateway(remotes, values["retry-delay"], logger);
+  const server = createServer({ ...keepAlive, pauseOnConnect: true }, (client) => void gateway.serve(client));
+  await listenAt(server, listen.host === "" ? { port: listen.port } : listen).catch((error: unknown) => {
+    throw listenFailure(values["listen-addr"], error);
+  });
+  server.on("error", (error) => logger.warn("failed to accept a connection", { error: error.message }));
+  const address = addressText({ ...listen, port: (server.address() as AddressInfo).port });
+  logger.info("ready to proxy client requests", {
+    endpoints: remotes.map((remote) => addressText(remote.address)),
+    address,
+  });
+  return {
+    address,
+    close: async () => {
+      const closed = new Promise((resolve) => server.close(resolve));
+      const cut = setTimeout(() => gateway.cut(), drainMs);
+      gateway.drain();
+      await closed;
+      clearTimeout(cut);
+    },
+  };
+}
+
+function remoteOf(target: Target): Remote {
+  const written = target.endpoint.replace(/^https?:\/\//, "").replace(/\/$/, "");
+  const address = addressOf(written) && addressOf(parseEndpoint(target.endpoint, false).target);
+  if (address === undefined)
+    throw new StartRefused(`error parsing endpoint ${goQuote(target.endpoint)}: expected host:port`);
+  return { ...target, address, deadUntilMs: 0 };
+}
+
+async function trusted(remotes: readonly Remote[], values: GatewayValues, logger: Logger): Promise<readonly Remote[]> {
+  const { "discovery-srv": domain, "trusted-ca-file": caFile } = values;
+  if (domain === "" || values["insecure-discovery"]) return remotes;
+  const ca = caFile === "" ? undefined : readNamedFile(caFile);
+  const problems = await Promise.all(remotes.map(({ address }) => distrust(address, domain, ca)));
+  const kept = remotes.filter(({ endpoint }, at) => {
+    const error = problems[at];
+    if (error !== undefined) logger.warn("failed to validate discovered endpoints", { endpoint, error });
+    return error === undefined;
+  });
+  if (kept.length > 0) return kept;
+  throw new StartRefused(
+    `no endpoints found: no member has a certificate for ${domain} that --trusted-ca-file verifies`,
+  );
+}
+
+/** A gateway that is its own member would call itself until it has no files left. */
+async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<void> {
+  const isEverywhere = ["", "0.0.0.0", "::"].includes(listen.host);
+  const ofMachine = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
+  const own = isEverywhere ? [...ofMachine, "0.0.0.0", "::"] : await ipsOf(listen.host);
+  for (const { address } of remotes.filter((remote) => remote.address.port === listen.port)) {
+    const ip = (await ipsOf(address.host)).find((each) => own.includes(each));
+    if (ip === undefined) continue;
+    const way = `${addressText(address)}->${addressText({ ...address, host: ip })}`;
+    throw new StartRefused(
+      `SRV or endpoint (${way}) should not resolve to the gateway listen addr (${addressText(listen)})`,
+    );
+  }
+}
+
+/** A name that is not known now may be later; connecting tells. */
+async function ipsOf(host: string): Promise<readonly string[]> {
+  return (await lookup(host, { all: true }).catch(() => [])).map(({ address }) => address);
+}
+
+/**
+ * As RFC 2782 has it: the lowest priority, and there by weight, or in turn if none has any. If all are dead all are candidates,
+ * so that a cluster that is back is not kept waiting.
+ */
+export function pick(
+  remotes: readonly Remote[],
+  turn: number,
+  below: (bound: number) => number = randomInt,
+): Remote | undefined {
+  const nowMs = performance.now();
+  const alive = remotes.filter(({ deadUntilMs }) => deadUntilMs <= nowMs);
+  const candidates = alive.length > 0 ? alive : remotes;
+  const lowest = Math.min(...candidates.map(({ priority }) => priority));
+  const first = candidates.filter(({ priority }) => priority === lowest);
+  const total = first.reduce((sum, { weight }) => sum + weight, 0);
+  if (total === 0) return first[turn % first.length];
+  let left = below(total);
+  return first.find(({ weight }) => (left -= weight) < 0);
+}
+
+class Gateway {
+  private readonly remotes: readonly Remote[];
+  private readonly retryDelay: bigint;
+  private readonly logger: Logger;
+  /** Each client, and its member once it has one. */
+  private readonly pairs = new Map<Socket, Socket | undefined>();
+  private turn = 0;
+
+  constructor(remotes: readonly Remote[], retryDelay: bigint, logger: Logger) {
+    this.remotes = remotes;
+    this.retryDelay = retryDelay;
+    this.logger = logger;
+  }
+
+  async serve(client: Socket): Promise<void> {
+    this.pairs.set(client, undefined);
+    client.on("error", ({ message }) => this.logger.debug("a client's connection broke", { error: message }));
+    client.once("close", () => this.pairs.delete(client));
+    const member = await this.dial(client);
+    if (member === undefined || client.destroyed) {
+      member?.destroy();
+      return void client.destroy();
+    }
+    this.pairs.set(client, member);
+    join(client, member);
+    join(member, client);
+  }
+
+  /** Members hear that nothing more will come, and end their side when they have sent what they have. */
+  drain(): void {
+    for (const [client, member] of this.pairs) {
+      if (member === undefined) client.destroy();
+      else {
+        client.unpipe(member).resume();
+        member.end();
+      }
+    }
+  }
+
+  cut(): void {
+    for (const client of this.pairs.keys()) client.destroy();
+  }
+
+  /** Every member is tried once at most. */
+  private async dial(client: Socket): Promise<Socket | undefined> {
+    const turn = this.turn++;
+    for (let left = this.remotes; !client.destroyed; ) {
+      const remote = pick(left, turn);
+      if (remote === undefined) break;
+      left = left.filter((other) => other !== remote);
+      const member = connect({ ...remote.address, ...keepAlive });
+      member.on("error", ({ message }) => this.logger.debug("a member's connection broke", { error: message }));
+      try {
+        await once(member, "connect", { signal: AbortSignal.timeout(connectMsMax) });
+        if (remote.deadUntilMs !== 0) this.logger.info("activated", { address: addressText(remote.address) });
+        remote.deadUntilMs = 0;
+        return member;
+      } catch (error) {
+        member.destroy();
+        this.leaveOut(remote, error as NodeJS.ErrnoException);
+      }
+    }
+    return undefined;
+  }
+
+  private leaveOut(remote: Remote, { name, code, message }: NodeJS.ErrnoException): void {
+    // That this process has run out of files says nothing about the member.
+    if (code === "EMFILE" || remote.deadUntilMs > performance.now()) return;
+    remote.deadUntilMs = performance.now() + milliseconds(this.retryDelay);
+    this.logger.warn("deactivated endpoint", {
+      address: addressText(remote.address),
+      interval: formatDuration(this.retryDelay),
+      error: name === "AbortError" ? "no answer" : message,
+    });
+  }
+}
+
+/** When one side is gone, the other gets what was read from it, if it takes that soon. */
+function join(from: Socket, to: Socket): void {
+  from.pipe(to);
+  from.once("close", () => {
+    to.end(() => to.destroy());
+    setTimeout(() => to.destroy(), drainMs).unref();
+  });
+}

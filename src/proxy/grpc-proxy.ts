@@ -1,0 +1,284 @@
+/** `litecd grpc-proxy`: builds its parts, plugs them together, and opens its ports. */
+import { X509Certificate } from "node:crypto";
+import type { RequestListener } from "node:http";
+import type { Socket } from "node:net";
+import { goQuote, milliseconds } from "../base/go.js";
+import { enterWatch, leaveEvents } from "../client/namespace.js";
+import type { ConnectionSettings, TlsOptions } from "../client/transport/transport.js";
+import { parseConfig } from "../server/config/parse.js";
+import { createRpcServer, type RpcServer } from "../server/grpc/server.js";
+import { createHttpServer, serveOverHttp2 } from "../server/http/server.js";
+import { type Listeners, openListeners } from "../server/listen/listen.js";
+import { clientAdmissionOf, portSecurityOf } from "../server/member/security.js";
+import { createMetrics, type Metrics } from "../server/metrics/definitions.js";
+import { Counter } from "../server/metrics/instruments.js";
+import { systemClock } from "../server/runtime/clock.js";
+import { fileReserve } from "../server/runtime/file-reserve.js";
+import type { Logger } from "../server/runtime/logger.js";
+import type { Admission } from "../server/tls/acceptor.js";
+import { addressOf, listenFailure, readNamedFile, targetsOf } from "./addresses.js";
+import { Cache } from "./cache.js";
+import { Feeds } from "./feeds.js";
+import { type GrpcProxyValues, StartRefused } from "./flags.js";
+import type { Running } from "./gateway.js";
+import { itself, Listing } from "./listing.js";
+import { Members } from "./members.js";
+import { type ProxyParts, proxyMethods } from "./methods.js";
+import { createPages } from "./pages.js";
+import { Renewals } from "./renewals.js";
+import { createWatch } from "./watch.js";
+
+export interface Surroundings {
+  readonly logger: Logger;
+  /** An invariant is broken: the process must end. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Calls under way may take this long after the proxy was told to end. */
+const drainMs = 5_000;
+
+/** Rejects with StartRefused or TlsRefused. It starts whether or not a member answers. */
+export async function startGrpcProxy(values: GrpcProxyValues, surroundings: Surroundings): Promise<Running> {
+  const { logger } = surroundings;
+  check(values);
+  const admission = await admissionOf(values, logger);
+  const settings = settingsOf(values, logger);
+  const endpoints = (await targetsOf(values, logger)).map(({ endpoint }) => endpoint);
+  const syncMs = milliseconds(values["endpoints-auto-sync-interval"]);
+  const members = new Members({ endpoints, settings, syncMs, logger });
+  const metrics = createMetrics();
+  const { feeds, ...parts } = partsOf(values, members, metrics);
+  let listing: Listing | undefined;
+  const advertised = values["advertise-client-url"];
+  const listed = advertised === "" ? undefined : () => listing?.members() ?? [itself(advertised)];
+  const pages = createPages({ members, tls: settings.tls, metrics, hasProfiles: values["enable-pprof"], logger });
+  const rpc = rpcOf({ ...parts, listed }, { ...surroundings, values, metrics, pages });
+  const closeParts = (): void => [parts.cache, parts.renewals, feeds, members].forEach((part) => part.close());
+  const ports = await openPorts({ values, admission, rpc, pages, logger }).catch((error: unknown) => {
+    closeParts();
+    throw error;
+  });
+  logger.info("listening for gRPC proxy client requests", { address: ports.address });
+  await members.start();
+  ports.serve();
+  if (values["resolver-prefix"] !== "") {
+    const { namespace, "resolver-prefix": prefix, "resolver-ttl": ttl } = values;
+    const client = { endpoints, ...(settings.tls === undefined ? {} : { tls: settings.tls }) };
+    listing = new Listing({ client, prefix: namespace + prefix, ttl: Number(ttl), address: advertised, logger });
+  }
+  logger.info("started gRPC proxy", { address: ports.address });
+  return {
+    address: ports.address,
+    close: async () => {
+      await Promise.all([listing?.close(), rpc.close(drainMs), ports.close(drainMs)]);
+      closeParts();
+    },
+  };
+}
+
+function check(values: GrpcProxyValues): void {
+  const { "resolver-prefix": prefix, "resolver-ttl": ttl, "listen-addr": listen, "metrics-addr": metricsUrl } = values;
+  const problems: readonly (readonly [boolean, string])[] = [
+    [prefix !== "" && ttl < 1n, `invalid resolver-ttl ${ttl}`],
+    [prefix === "" && ttl > 0n, 'invalid resolver-prefix ""'],
+    [prefix !== "" && values["advertise-client-url"] === "", 'invalid advertise-client-url ""'],
+    [values["self-signed-cert-validity"] === 0n, "selfSignedCertValidity is invalid,it should be greater than 0"],
+    [addressOf(listen) === undefined, `listen tcp: address ${listen}: expected host:port`],
+    [
+      metricsUrl !== "" && !/^(https?|unixs?):\/\//.test(metricsUrl),
+      `cannot parse ${goQuote(metricsUrl)}: expected http://host:port`,
+    ],
+    [(values.cert === "") !== (values.key === ""), "--cert and --key must both be given, or neither"],
+    [
+      values["experimental-leasing-prefix"] !== "",
+      "--experimental-leasing-prefix is not supported: without it linearizable reads go to a member, and serializable ones are kept",
+    ],
+  ];
+  const [, problem] = problems.find(([isWrong]) => isWrong) ?? [];
+  if (problem !== undefined) throw new StartRefused(problem);
+}
+
+/** TLS for clients is that of a member with the same flags. */
+async function admissionOf(values: GrpcProxyValues, logger: Logger): Promise<Admission | undefined> {
+  const scheme = isSecure(values) ? "https" : "http";
+  const same = ["auto-tls", "cert-file", "key-file", "client-crl-file", "trusted-ca-file", "data-dir"] as const;
+  const versions = ["self-signed-cert-validity", "tls-min-version", "tls-max-version"] as const;
+  // A certificate that the proxy makes is for the hosts of these.
+  const urls = [values["listen-addr"], values["advertise-client-url"].replace(/^\w+:\/\//, "")]
+    .filter((address) => (addressOf(address)?.host ?? "") !== "")
+    .map((address) => `${scheme}://${address}`);
+  const argv = [
+    ...[...same, ...versions].map((name) => `--${name}=${values[name]}`),
+    `--cipher-suites=${values["listen-cipher-suites"].join(",")}`,
+    `--listen-client-urls=${scheme}://localhost:23790`,
+    `--advertise-client-urls=${[`${scheme}://localhost:23790`, ...urls].join(",")}`,
+  ];
+  const parsed = parseConfig({ argv, env: {}, readFile: () => "" });
+  if (parsed.kind === "error") throw new StartRefused(parsed.message);
+  return parsed.kind === "config" ? clientAdmissionOf(parsed.config, logger) : undefined;
+}
+
+function isSecure(values: GrpcProxyValues): boolean {
+  return (
+    values["auto-tls"] ||
+    [values["cert-file"], values["key-file"], values["trusted-ca-file"]].some((file) => file !== "")
+  );
+}
+
+function settingsOf(values: GrpcProxyValues, logger: Logger): ConnectionSettings {
+  const timeMs = milliseconds(values["dial-keepalive-time"]);
+  const { "max-send-bytes": sendMax, "max-recv-bytes": receiveMax } = values;
+  return {
+    tls: memberTlsOf(values),
+    keepAlive: timeMs > 0 && { timeMs, timeoutMs: milliseconds(values["dial-keepalive-timeout"]) },
+    requestBytesMax: sendMax > 0n ? Number(sendMax) : 2 << 20,
+    responseBytesMax: receiveMax > 0n ? Number(receiveMax) : undefined,
+    connectTimeoutMs: 5_000,
+    onConnection: ({ type, endpoint }) => logger.debug("a connection to a member", { endpoint, event: type }),
+    log: ({ level, message, endpoint }) => logger[level](message, { endpoint }),
+  };
+}
+
+function memberTlsOf({
+  cacert,
+  cert,
+  key,
+  "insecure-skip-tls-verify": insecureSkipVerify,
+}: GrpcProxyValues): TlsOptions | undefined {
+  if (cacert === "" && cert === "" && !insecureSkipVerify) return undefined;
+  for (const file of [cacert, key]) if (file !== "") readNamedFile(file);
+  const name = cert === "" ? undefined : commonNameIn(cert);
+  if (name !== undefined) {
+    const why = "a member would take every client of the proxy for this user";
+    throw new StartRefused(`cert has non empty Common Name (${name}): ${cert}: ${why}`);
+  }
+  const pair = cert === "" ? {} : { cert: { file: cert }, key: { file: key } };
+  return { ...(cacert === "" ? {} : { ca: { file: cacert } }), ...pair, insecureSkipVerify };
+}
+
+function commonNameIn(file: string): string | undefined {
+  const pem = readNamedFile(file);
+  try {
+    return /^CN=(.+)$/m.exec(new X509Certificate(pem).subject)?.[1];
+  } catch (cause) {
+    throw new StartRefused(`--cert ${file}: expected a certificate in PEM`, { cause });
+  }
+}
+
+function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
+  const namespace = Buffer.from(values.namespace);
+  const isWhole = namespace.length === 0;
+  const feeds = new Feeds(members, (response) => (isWhole ? undefined : leaveEvents(response, namespace)));
+  const [cache, renewals, sharedEvents] = [new Cache(feeds), new Renewals(members), new Counter()];
+  const watch = createWatch({
+    feeds,
+    sharedEvents,
+    enter: (request) => (isWhole ? request : enterWatch(request, namespace)),
+  });
+  // etcd has them all as gauges, whatever their names say.
+  const gauge = (name: string, help: string, read: () => number): void =>
+    metrics.add({
+      name,
+      help,
+      type: "gauge",
+      instrument: { samples: (labels) => [{ suffix: "", labels, value: read() }] },
+    });
+  gauge("etcd_grpc_proxy_cache_hits_total", "Serializable reads that were answered from the cache.", () => cache.hits);
+  gauge("etcd_grpc_proxy_cache_misses_total", "Serializable reads that a member answered.", () => cache.misses);
+  gauge("etcd_grpc_proxy_cache_keys_total", "Answers in the cache.", () => cache.size);
+  gauge(
+    "etcd_grpc_proxy_watchers_coalescing_total",
+    "Watchers that share the watch of another.",
+    () => feeds.count().sharing,
+  );
+  gauge("litecd_grpc_proxy_member_watches", "Watches at members.", () => feeds.count().feeds);
+  gauge("litecd_grpc_proxy_member_renewal_streams", "Streams of renewals to members.", () => renewals.count);
+  gauge("litecd_grpc_proxy_kept_event_bytes", "Memory for events that are kept for watchers.", () => feeds.keptBytes);
+  const help = "Events that went to a watcher without being sent by a member for it.";
+  metrics.add({ name: "etcd_grpc_proxy_events_coalescing_total", help, type: "counter", instrument: sharedEvents });
+  return {
+    members,
+    feeds,
+    cache,
+    renewals,
+    watch,
+    namespace,
+    keepsOrder: values["experimental-serializable-ordering"],
+  };
+}
+
+interface Serving extends Surroundings {
+  readonly values: GrpcProxyValues;
+  readonly metrics: Metrics;
+  readonly pages: RequestListener;
+}
+
+function rpcOf(parts: ProxyParts, { values, metrics, pages, logger, onFatal }: Serving): RpcServer {
+  return createRpcServer({
+    methods: proxyMethods(parts),
+    metrics,
+    metricsLevel: "basic",
+    logger,
+    clock: systemClock,
+    limits: {
+      requestBytesMax: Math.max(Number(values["max-send-bytes"]), 3.5 * 2 ** 20),
+      concurrentStreamsMax: Math.min(Number(values["max-concurrent-streams"]), 2 ** 32 - 1),
+      keepalive: {
+        clientMinTimeMs: milliseconds(values["grpc-keepalive-min-time"]),
+        intervalMs: milliseconds(values["grpc-keepalive-interval"]),
+        timeoutMs: milliseconds(values["grpc-keepalive-timeout"]),
+      },
+    },
+    electionTimeoutMs: 1_000,
+    hasLeader: () => parts.members.hasLeader(),
+    isLearner: () => false,
+    onOther: (request) => serveOverHttp2(pages, request),
+    onFatal,
+  });
+}
+
+interface PortOptions {
+  readonly values: GrpcProxyValues;
+  readonly admission: Admission | undefined;
+  readonly rpc: RpcServer;
+  readonly pages: RequestListener;
+  readonly logger: Logger;
+}
+
+async function openPorts({
+  values,
+  admission,
+  rpc,
+  pages,
+  logger,
+}: PortOptions): Promise<Listeners & { address: string }> {
+  const { "listen-addr": listen, "metrics-addr": metricsUrl } = values;
+  const http = createHttpServer(pages);
+  const http1 = (socket: Socket): void => http.accept(socket);
+  const reserve = fileReserve({
+    onExcess: () => logger.debug("a connection was refused"),
+    onFull: ({ openFilesMax }) =>
+      logger.warn("too many connections for the limit of open files, further ones are refused", {
+        "open-files-max": openFilesMax,
+      }),
+  });
+  const url = `${admission === undefined ? "http" : "https"}://${listen.replace(/^:/, "0.0.0.0:")}`;
+  const listeners = await openListeners(
+    [
+      { url, http1, http2: (socket) => rpc.accept(socket), hold: true },
+      ...(metricsUrl === "" ? [] : [{ url: metricsUrl, http1 }]),
+    ],
+    { ...portSecurityOf(admission, logger), admit: (socket) => reserve.client(socket) },
+  ).catch((error: NodeJS.ErrnoException & { port?: number }) => {
+    throw listenFailure(metricsUrl.endsWith(`:${error.port}`) ? metricsUrl.replace(/^\w+:\/\//, "") : listen, error);
+  });
+  if (metricsUrl !== "") logger.info("gRPC proxy listening for metrics", { address: listeners.urls[1] });
+  return {
+    ...listeners,
+    address: (listeners.urls[0] ?? url).replace(/^\w+:\/\//, ""),
+    close: (ms) => {
+      http.close();
+      return listeners.close(ms);
+    },
+  };
+}

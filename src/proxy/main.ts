@@ -1,0 +1,77 @@
+/** `litecd gateway` and `litecd grpc-proxy` as programs: they print what they are asked for, or run until they are told to end. */
+import { InputError } from "../base/go.js";
+import { type CommandLine, parseCommandLine, valuesOf } from "../cli/command-line/parse.js";
+import { ListenError } from "../server/listen/port.js";
+import { createLogger, type Logger } from "../server/runtime/logger.js";
+import { boundNewSpace } from "../server/runtime/new-space.js";
+import { type StandardOutput, tellServiceManager } from "../server/runtime/process.js";
+import { TlsRefused } from "../server/tls/files.js";
+import {
+  gatewayFlags,
+  grpcProxyFlags,
+  type ProgramName,
+  programHelp,
+  programs,
+  StartRefused,
+  startUsage,
+} from "./flags.js";
+import type { Running } from "./gateway.js";
+import type { Surroundings } from "./grpc-proxy.js";
+
+/** What the programs need of their process. */
+export interface ProxyWorld {
+  readonly env: Readonly<Record<string, string | undefined>>;
+  readonly stdout: StandardOutput;
+  readonly stderr: StandardOutput;
+  /** From now on signals and uncaught errors are the program's to deal with. */
+  run(logger: Logger): { readonly told: Promise<unknown>; readonly onFatal: (error: unknown) => void };
+}
+
+const exitFailed = 1;
+
+/** Resolves with the exit code. */
+export async function runProxy(name: ProgramName, words: readonly string[], world: ProxyWorld): Promise<number> {
+  const { stdout, stderr } = world;
+  let line: CommandLine;
+  try {
+    line = parseCommandLine(words, programs[name].flags);
+  } catch (error) {
+    if (!(error instanceof InputError)) throw error;
+    stderr.write(`Error: ${error.message}\n${startUsage(name)}`);
+    return exitFailed;
+  }
+  if (line.args[0] === "start" && !line.wantsHelp) return serve(name, line, world);
+  stdout.write(line.args[0] === "start" ? `${programs[name].summary}\n\n${startUsage(name)}` : programHelp(name));
+  return 0;
+}
+
+async function serve(name: ProgramName, { given }: CommandLine, world: ProxyWorld): Promise<number> {
+  const { stderr, env } = world;
+  const level = given.get("debug") === true ? "debug" : "info";
+  const format = stderr.isTTY === true ? "console" : "json";
+  const logger = createLogger({ level, format, write: (text) => void stderr.write(text), now: () => new Date() }, name);
+  const { told, onFatal } = world.run(logger);
+  boundNewSpace();
+  let running: Running;
+  try {
+    running = await start(name, given, { logger, onFatal });
+  } catch (error) {
+    if (!(error instanceof StartRefused || error instanceof TlsRefused || error instanceof ListenError)) throw error;
+    stderr.write(`${error.message}\n`);
+    return exitFailed;
+  }
+  await tellServiceManager("ready", { env, logger });
+  await told;
+  await Promise.all([tellServiceManager("stopping", { env, logger }), running.close()]);
+  logger.info(`the ${name.replace("grpc-", "")} has ended`);
+  return 0;
+}
+
+async function start(name: ProgramName, given: CommandLine["given"], surroundings: Surroundings): Promise<Running> {
+  if (name === "gateway") {
+    const { startGateway } = await import("./gateway.js");
+    return startGateway(valuesOf(gatewayFlags, given), surroundings.logger);
+  }
+  const { startGrpcProxy } = await import("./grpc-proxy.js");
+  return startGrpcProxy(valuesOf(grpcProxyFlags, given), surroundings);
+}

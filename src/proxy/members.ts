@@ -1,0 +1,287 @@
+/**
+ * The members behind a proxy: how each of them is, and the one that calls go to. Calls stay with one member while it is well,
+ * so that a client's revisions do not go back and forth, as they would not without a proxy.
+ */
+import { randomInt } from "node:crypto";
+import { type MemberListResponse, RangeRequest, type ResponseHeader } from "../../proto/gen/etcd/rpc.js";
+import { Code, status, WireError } from "../../proto/status.js";
+import { linkSignals, onAbort, sleep } from "../base/abort.js";
+import { clusterMethods, kvMethods } from "../client/calls/methods.js";
+import { connectGrpc } from "../client/transport/grpc.js";
+import {
+  type Connection,
+  type ConnectionSettings,
+  type Duplex,
+  type Method,
+  TransportError,
+} from "../client/transport/transport.js";
+import { abortError } from "../server/replica/waiting.js";
+import type { Logger } from "../server/runtime/logger.js";
+import { isFromLearner, type Metadata, passedOn } from "./callers.js";
+
+export interface MembersOptions {
+  readonly endpoints: readonly string[];
+  readonly settings: ConnectionSettings;
+  /** How often the cluster's own list replaces the endpoints; never if 0. */
+  readonly syncMs: number;
+  readonly logger: Logger;
+}
+
+export interface Passage {
+  readonly metadata: Metadata;
+  readonly signal: AbortSignal;
+  /** How many of a connection's {@link callsMax} places the call takes; 1 if absent. */
+  readonly places?: number;
+}
+
+/** The best first. */
+const states = ["well", "learner", "leaderless", "unreachable"] as const;
+type State = (typeof states)[number];
+
+/** Calls on one connection. A member bounds what a connection may make it keep, and takes the proxy for one client. */
+export const callsMax = 1_000;
+const probe = { apartMs: 1_000, apartWhenUnwellMs: 250, timeoutMs: 2_000 };
+/** So long a member may be unwell, while another is well, before its calls are broken off: longer than an election. */
+const patienceMs = 3_000;
+/** So long a call waits for any member. */
+const waitMs = 5_000;
+
+/** etcd's Go client knows from this text that a write was not sent. */
+const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection available" };
+
+interface Lane {
+  readonly connection: Connection;
+  taken: number;
+}
+
+class Member {
+  state: State = "unreachable";
+  /** When it was last seen to be well. */
+  wellMs = performance.now();
+  readonly endpoint: string;
+  /** Of its own, so that a long answer does not make the member look dead. */
+  readonly probing: Connection;
+  readonly gone = new AbortController();
+  private readonly settings: ConnectionSettings;
+  private lanes: Lane[] = [];
+
+  constructor(endpoint: string, settings: ConnectionSettings) {
+    this.endpoint = endpoint;
+    this.settings = settings;
+    this.probing = connectGrpc(endpoint, settings);
+  }
+
+  take(places: number): Lane {
+    let lane = this.lanes.find(({ taken }) => taken + places <= callsMax);
+    if (lane === undefined)
+      this.lanes.push((lane = { connection: connectGrpc(this.endpoint, this.settings), taken: 0 }));
+    lane.taken += places;
+    return lane;
+  }
+
+  closeLanes(isDue: (lane: Lane, at: number) => boolean): void {
+    const due = this.lanes.filter(isDue);
+    this.lanes = this.lanes.filter((lane) => !due.includes(lane));
+    for (const { connection } of due) connection.close();
+  }
+
+  close(): void {
+    this.gone.abort();
+    this.probing.close();
+    this.closeLanes(() => true);
+  }
+}
+
+export class Members {
+  /** Of the latest answer to a probe. */
+  header: ResponseHeader | undefined;
+  private readonly options: MembersOptions;
+  private readonly closing = new AbortController();
+  private readonly waiting = new Set<() => void>();
+  private all: Member[];
+  private chosen: Member | undefined;
+  private syncedMs = performance.now();
+
+  /** Throws a TypeError for an endpoint that cannot be read. */
+  constructor(options: MembersOptions) {
+    this.options = options;
+    this.all = [...new Set(options.endpoints)].map((endpoint) => new Member(endpoint, options.settings));
+  }
+
+  /** Resolves when every member was asked once, whatever it said. */
+  async start(): Promise<void> {
+    await Promise.all(this.all.map((member) => this.probe(member, "first")));
+    for (const member of this.all) void this.keepProbing(member);
+  }
+
+  /** Where calls go now. */
+  get endpoint(): string | undefined {
+    return this.choose()?.endpoint;
+  }
+
+  hasLeader(): boolean {
+    return this.all.some(({ state }) => state === "well" || state === "learner");
+  }
+
+  /** Rejects with a WireError. A request is sent again only if it has surely not left. */
+  unary<Req, Res>(method: Method<Req, Res>, request: Req, passage: Passage): Promise<Res> {
+    return this.attempt(passage, async ({ connection }, release) => {
+      try {
+        return await connection.unary(method, request, { ...passage, deadlineMs: undefined });
+      } finally {
+        release();
+      }
+    });
+  }
+
+  /** Resolves when the member that calls go to has all that is committed. One that refuses the read does so after that. */
+  async catchUp(signal: AbortSignal): Promise<void> {
+    const request = RangeRequest.create({ key: Uint8Array.of(0), countOnly: true });
+    await this.unary(kvMethods.range, request, { metadata: withLeader, signal }).catch((error: unknown) => {
+      if (!(error instanceof WireError && asksForToken.includes(error.code))) throw error;
+    });
+  }
+
+  /** The stream holds its place until the signal aborts, which its opener sees to. It fails with a TransportError. */
+  duplex<Req, Res>(method: Method<Req, Res>, passage: Passage): Promise<Duplex<Req, Res>> {
+    return this.attempt(passage, async ({ connection }, release) => {
+      const stream = connection.duplex(method, { ...passage, deadlineMs: undefined });
+      onAbort(passage.signal, release);
+      return stream;
+    });
+  }
+
+  close(): void {
+    this.closing.abort();
+    for (const member of this.all) member.close();
+    this.tellWaiting();
+  }
+
+  private async attempt<Result>(
+    { signal, metadata, places = 1 }: Passage,
+    use: (lane: Lane, release: () => void) => Promise<Result>,
+  ): Promise<Result> {
+    for (const untilMs = performance.now() + waitMs; performance.now() < untilMs; ) {
+      if (signal.aborted) throw abortError(signal);
+      if (this.closing.signal.aborted) break;
+      const member = this.choose();
+      if (member === undefined) {
+        if (metadata["hasleader"] === "true") throw new WireError(status.NoLeader);
+        await this.news(untilMs, signal);
+        continue;
+      }
+      const lane = member.take(places);
+      let held = places;
+      const release = (): void => {
+        lane.taken -= held;
+        held = 0;
+      };
+      try {
+        if (!lane.connection.isReady()) await lane.connection.ready({ timeoutMs: probe.timeoutMs, signal });
+        return await use(lane, release);
+      } catch (error) {
+        release();
+        if (!(error instanceof TransportError) || error.sent || error.grpcStatus !== Code.UNAVAILABLE)
+          throw passedOn(error);
+        if (!signal.aborted) this.found(member, "unreachable", error);
+      }
+    }
+    throw new WireError(noConnection);
+  }
+
+  /** Among equals by chance, so that many proxies spread over the members. */
+  private choose(): Member | undefined {
+    if (this.chosen?.state === "well") return this.chosen;
+    const best = states.find((state) => state !== "unreachable" && this.all.some((member) => member.state === state));
+    if (best === undefined) return undefined;
+    if (this.chosen?.state === best) return this.chosen;
+    const equals = this.all.filter(({ state }) => state === best);
+    this.chosen = equals[randomInt(equals.length)];
+    this.options.logger.info("calls go to a member", { endpoint: this.chosen?.endpoint });
+    return this.chosen;
+  }
+
+  /** Resolves when a member's state has changed, at the time, or at the signal. */
+  private async news(untilMs: number, signal: AbortSignal): Promise<void> {
+    const changed = new AbortController();
+    const wake = (): void => changed.abort();
+    const either = linkSignals(changed.signal, signal);
+    this.waiting.add(wake);
+    await sleep(untilMs - performance.now(), either.signal);
+    this.waiting.delete(wake);
+    either.dispose();
+  }
+
+  private tellWaiting(): void {
+    for (const wake of this.waiting) wake();
+  }
+
+  private async keepProbing(member: Member): Promise<void> {
+    const { signal } = member.gone;
+    for (;;) {
+      await sleep(member.state === "well" ? probe.apartMs : probe.apartWhenUnwellMs, signal);
+      if (signal.aborted) return;
+      await this.probe(member);
+      const isGivenUp = performance.now() - member.wellMs > patienceMs && this.choose()?.state === "well";
+      member.closeLanes(({ taken }, at) => (isGivenUp && member.state !== "well") || (taken === 0 && at > 0));
+    }
+  }
+
+  /** The list of members is read from memory, and refused by a learner and by who has no leader. */
+  private async probe(member: Member, turn?: "first"): Promise<void> {
+    const { timeoutMs } = probe;
+    const { signal } = member.gone;
+    try {
+      await member.probing.ready({ timeoutMs, signal });
+      const wire = { metadata: withLeader, deadlineMs: timeoutMs, signal };
+      const list = await member.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
+      this.header = list.header;
+      this.found(member, "well");
+      this.sync(list);
+    } catch (error) {
+      if (!signal.aborted) this.found(member, stateAfter(error), error, turn);
+    }
+  }
+
+  private found(member: Member, state: State, error?: unknown, turn?: "first"): void {
+    if (state === "well") member.wellMs = performance.now();
+    if (member.state === state && turn === undefined) return;
+    member.state = state;
+    const { logger } = this.options;
+    const { endpoint } = member;
+    if (state === "well") logger.info("a member is well", { endpoint });
+    else logger.warn("a member cannot serve", { endpoint, state, error: error instanceof Error ? error.message : "" });
+    this.tellWaiting();
+  }
+
+  /** One that is not listed stays while it is well: a cluster may advertise addresses that cannot be reached from here. */
+  private sync({ members }: MemberListResponse): void {
+    const { syncMs, settings, logger } = this.options;
+    if (syncMs === 0 || performance.now() - this.syncedMs < syncMs) return;
+    this.syncedMs = performance.now();
+    const listed = new Set(members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs)));
+    const kept = this.all.filter(({ endpoint, state }) => listed.delete(endpoint) || state === "well");
+    const added = [...listed].flatMap((endpoint) => {
+      try {
+        return [new Member(endpoint, settings)];
+      } catch (error) {
+        logger.warn("a member advertises what is no endpoint", { endpoint, error: String(error) });
+        return [];
+      }
+    });
+    for (const member of this.all) if (!kept.includes(member)) member.close();
+    this.all = [...kept, ...added];
+    for (const member of added) void this.keepProbing(member);
+  }
+}
+
+const asksForToken: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
+const withLeader: Metadata = { hasleader: "true" };
+
+/** A member that asks for a token has passed the checks that matter here. */
+function stateAfter(error: unknown): State {
+  if (!(error instanceof TransportError)) return "unreachable";
+  if (isFromLearner(error)) return "learner";
+  if (error.message === status.NoLeader.message) return "leaderless";
+  return asksForToken.includes(error.grpcStatus) ? "well" : "unreachable";
+}

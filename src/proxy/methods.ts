@@ -1,0 +1,225 @@
+/**
+ * Every method of a proxy. Messages go on as the bytes that they came as, unless a namespace changes them. Watches, renewals,
+ * serializable reads and the list of members are the proxy's own business.
+ */
+import { BinaryReader } from "@bufbuild/protobuf/wire";
+import { encoded } from "../../proto/encoded.js";
+import { ElectionDefinition } from "../../proto/gen/etcd/election.js";
+import { HealthDefinition } from "../../proto/gen/etcd/health.js";
+import { LockDefinition } from "../../proto/gen/etcd/lock.js";
+import * as rpc from "../../proto/gen/etcd/rpc.js";
+import { TimesDefinition } from "../../proto/gen/litecd/times.js";
+import { methodsOf } from "../../proto/methods.js";
+import { Code, WireError } from "../../proto/status.js";
+import { linkSignals } from "../base/abort.js";
+import { type Interval, intervalOf } from "../base/keys.js";
+import { EtcdError } from "../client/errors.js";
+import { borderOf } from "../client/namespace.js";
+import type { Method as MemberMethod } from "../client/transport/transport.js";
+import { type Codec, decodeMessage, decodeProblem, verbatim } from "../grpc/frames.js";
+import { type CallContext, Encoded } from "../server/api/types.js";
+import { duplex, type Method, serverStream, unary } from "../server/grpc/types.js";
+import { type Answer, type Cache, writtenBy } from "./cache.js";
+import { callerOf, metadataOf, passedOn } from "./callers.js";
+import { callsMax, type Members } from "./members.js";
+import type { Renewals } from "./renewals.js";
+import type { createWatch } from "./watch.js";
+
+export interface ProxyParts {
+  readonly members: Members;
+  readonly cache: Cache;
+  readonly renewals: Renewals;
+  readonly watch: ReturnType<typeof createWatch>;
+  /** Empty for none. */
+  readonly namespace: Uint8Array;
+  /** Whether a serializable read must be no older than what the proxy has answered before. */
+  readonly keepsOrder: boolean;
+  /** Whom clients are told of; undefined if they are told of the members. */
+  readonly listed: (() => rpc.Member[]) | undefined;
+}
+
+interface Definition {
+  readonly path: string;
+  readonly requestType: Codec<unknown>;
+  readonly responseType: Codec<unknown>;
+  readonly responseStream: boolean;
+}
+
+const kv = methodsOf(rpc.KVDefinition);
+const lease = methodsOf(rpc.LeaseDefinition);
+const cluster = methodsOf(rpc.ClusterDefinition);
+const maintenance = methodsOf(rpc.MaintenanceDefinition);
+const { watch: watchMethod } = methodsOf(rpc.WatchDefinition);
+const others = [rpc.AuthDefinition, LockDefinition, ElectionDefinition, HealthDefinition, TimesDefinition];
+const definitions = [kv, lease, cluster, maintenance, ...others.map((service) => methodsOf(service))].flatMap(
+  (service): Definition[] => Object.values(service),
+);
+
+export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
+  const { watch, renewals, listed, members } = parts;
+  const passing = new Passing(parts);
+  const own = [
+    // Its answers are encoded, whoever asks.
+    duplex(watchMethod, watch as never, watch),
+    duplex(lease.leaseKeepAlive, (requests, context) => renewals.serve(requests, context)),
+    ...(listed === undefined
+      ? []
+      : [
+          unary(cluster.memberList, async () => ({
+            header: members.header ?? rpc.ResponseHeader.create(),
+            members: listed(),
+          })),
+        ]),
+  ];
+  return new Map([...definitions.map((each) => passing.method(each)), ...own].map((method) => [method.path, method]));
+}
+
+/** Streams of these may have megabytes under way each. */
+const bulky = new Set([kv.rangeStream.path, maintenance.snapshot.path]);
+/** What changes keys that its request does not name, or who may read them. */
+const writesAnything =
+  /\/(LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign|Auth(Enable|Disable)|(User|Role)(Delete|ChangePassword|Revoke\w+))$/;
+
+class Passing {
+  private readonly parts: ProxyParts;
+  /** Of all answers about keys, if the order is kept. */
+  private highest = 0;
+
+  constructor(parts: ProxyParts) {
+    this.parts = parts;
+  }
+
+  method(definition: Definition): Method {
+    const { path } = definition;
+    const raw = { path, requestType: verbatim, responseType: verbatim };
+    const route = { ...definition, member: rawMethod(path) };
+    if (definition.responseStream) return serverStream(raw, (bytes, context) => this.stream(route, bytes, context));
+    const handler = async (bytes: Uint8Array, context: CallContext): Promise<Uint8Array> =>
+      (await this.unary(route, this.enter(route, bytes), context)).bytes;
+    return unary(raw, handler, async (bytes, context) => new Encoded([await handler(bytes, context)]));
+  }
+
+  private async unary(route: Route, bytes: Uint8Array, context: CallContext): Promise<Answer> {
+    const { cache, keepsOrder } = this.parts;
+    if (route.path === kv.range.path) {
+      const request = decode(rpc.RangeRequest, bytes);
+      if (!request.serializable) return this.ask(route, bytes, context);
+      const read = { request, bytes, caller: callerOf(context), revisionMin: this.highest };
+      return cache.read(read, () => this.askInOrder(route, bytes, context));
+    }
+    if (keepsOrder && route.path === kv.txn.path && writtenBy(decode(rpc.TxnRequest, bytes)).length === 0) {
+      return this.askInOrder(route, bytes, context);
+    }
+    try {
+      return await this.ask(route, bytes, context);
+    } finally {
+      if (cache.size > 0) cache.written(keysWritten(route.path, bytes));
+    }
+  }
+
+  private async ask(route: Route, request: Uint8Array, context: CallContext): Promise<Answer> {
+    const { members, keepsOrder } = this.parts;
+    const bytes = await members.unary(route.member, request, { metadata: metadataOf(context), signal: context.signal });
+    const revision = route.path.startsWith("/etcdserverpb.KV/") ? revisionIn(bytes) : 0;
+    if (keepsOrder) this.highest = Math.max(this.highest, revision);
+    return { bytes: this.leave(route, bytes), revision };
+  }
+
+  /** For reads only. A member that is behind is asked again when it has caught up. */
+  private async askInOrder(route: Route, request: Uint8Array, context: CallContext): Promise<Answer> {
+    const { highest } = this;
+    const answer = await this.ask(route, request, context);
+    if (answer.revision >= highest) return answer;
+    await this.parts.members.catchUp(context.signal);
+    const again = await this.ask(route, request, context);
+    // Only a store that was restored from a backup is still behind.
+    if (again.revision < highest) this.highest = again.revision;
+    return again;
+  }
+
+  private async *stream(route: Route, bytes: Uint8Array, context: CallContext): AsyncGenerator<Uint8Array> {
+    const request = this.enter(route, bytes);
+    const done = new AbortController();
+    const either = linkSignals(done.signal, context.signal);
+    const { signal } = either;
+    try {
+      const places = bulky.has(route.path) ? callsMax / 8 : 1;
+      const stream = await this.parts.members.duplex(route.member, { metadata: metadataOf(context), signal, places });
+      stream.write(request);
+      stream.end();
+      for await (const response of stream) yield this.leave(route, response);
+    } catch (error) {
+      throw passedOn(error);
+    } finally {
+      done.abort();
+      either.dispose();
+    }
+  }
+
+  private enter({ member, requestType }: Route, bytes: Uint8Array): Uint8Array {
+    const { namespace } = this.parts;
+    const enter = namespace.length === 0 ? undefined : borderOf<unknown, unknown>(member).enter;
+    if (enter === undefined) return bytes;
+    try {
+      const request = enter(decode(requestType, bytes), namespace);
+      return encoded((writer) => requestType.encode(request, writer));
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      throw new WireError({ code: error.grpcStatus as Code, message: error.message }, { cause: error });
+    }
+  }
+
+  private leave({ member, responseType }: Route, bytes: Uint8Array): Uint8Array {
+    const { namespace } = this.parts;
+    const leave = namespace.length === 0 ? undefined : borderOf<unknown, unknown>(member).leave;
+    if (leave === undefined) return bytes;
+    const response = decodeMessage(responseType, bytes);
+    leave(response, namespace);
+    return encoded((writer) => responseType.encode(response, writer));
+  }
+}
+
+interface Route extends Definition {
+  readonly member: MemberMethod<Uint8Array, Uint8Array>;
+}
+
+function rawMethod(path: string): Route["member"] {
+  return { path, kind: "write", leader: "irrelevant", encode: same, decode: same, fromPartial: same };
+}
+
+function same(bytes: Uint8Array): Uint8Array {
+  return bytes;
+}
+
+/** Refuses what is no message as a member does. */
+function decode<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
+  try {
+    return decodeMessage(codec, bytes);
+  } catch (cause) {
+    const message = `grpc: error unmarshalling request: ${decodeProblem(cause)}`;
+    throw new WireError({ code: Code.INTERNAL, message }, { cause });
+  }
+}
+
+function keysWritten(path: string, bytes: Uint8Array): readonly Interval[] | "anything" {
+  switch (path) {
+    case kv.put.path:
+      return [intervalOf(decode(rpc.PutRequest, bytes).key, new Uint8Array())];
+    case kv.deleteRange.path: {
+      const { key, rangeEnd } = decode(rpc.DeleteRangeRequest, bytes);
+      return [intervalOf(key, rangeEnd)];
+    }
+    case kv.txn.path:
+      return writtenBy(decode(rpc.TxnRequest, bytes));
+  }
+  return writesAnything.test(path) ? "anything" : [];
+}
+
+const headerTag = 0x0a;
+
+/** The header is the first field of every answer about keys. */
+function revisionIn(answer: Uint8Array): number {
+  if (answer[0] !== headerTag) return 0;
+  const reader = new BinaryReader(answer.subarray(1));
+  return Number(rpc.ResponseHeader.decode(reader, reader.uint32()).revision);
+}

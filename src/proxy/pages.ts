@@ -1,0 +1,89 @@
+/** What a proxy shows over plain HTTP: its health, its own metrics, and those of the member that it calls. */
+import type { RequestListener } from "node:http";
+import { parseEndpoint } from "../client/transport/endpoint-forms.js";
+import type { TlsOptions } from "../client/transport/transport.js";
+import { readPage } from "../explore/members/web-pages.js";
+import {
+  type Endpoint,
+  errorReply,
+  onlyGet,
+  profileEndpoints,
+  type Reply,
+  serveEndpoints,
+  textReply,
+} from "../server/http/handler.js";
+import type { Metric, Metrics } from "../server/metrics/definitions.js";
+import type { Logger } from "../server/runtime/logger.js";
+import type { Members } from "./members.js";
+import { Rounds } from "./rounds.js";
+
+export interface PagesOptions {
+  readonly members: Members;
+  readonly tls: TlsOptions | undefined;
+  readonly metrics: Metrics;
+  readonly hasProfiles: boolean;
+  readonly logger: Logger;
+}
+
+const healthMsMax = 1_000;
+const metricsMsMax = 5_000;
+const metricsType = { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" };
+const ownNames = /^(?:etcd|litecd)_grpc_proxy_/;
+
+export function createPages(options: PagesOptions): RequestListener {
+  const rounds = new Rounds<Reply>();
+  const health = onlyGet(() => rounds.run("health", () => healthOf(options.members)));
+  const endpoints = new Map<string, Endpoint>([
+    ["/health", health],
+    ["/proxy/health", health],
+    ["/metrics", () => rounds.run("metrics", () => memberMetrics(options))],
+    ["/proxy/metrics", () => ownMetrics(options.metrics)],
+    ...(options.hasProfiles ? profileEndpoints() : []),
+  ]);
+  return serveEndpoints(endpoints, options.logger);
+}
+
+/** Healthy is a proxy through which a linearizable read succeeds. */
+async function healthOf(members: Members): Promise<Reply> {
+  const signal = AbortSignal.timeout(healthMsMax);
+  try {
+    await members.catchUp(signal);
+    return textReply(JSON.stringify({ health: "true", reason: "" }));
+  } catch (error) {
+    const why = signal.aborted || !(error instanceof Error) ? "context deadline exceeded" : error.message;
+    return errorReply(503, JSON.stringify({ health: "false", reason: `RANGE ERROR:${why}` }));
+  }
+}
+
+async function render(metrics: readonly Metric[]): Promise<string> {
+  const { renderMetrics } = await import("../server/metrics/text.js");
+  return renderMetrics(metrics);
+}
+
+async function ownMetrics(metrics: Metrics): Promise<Reply> {
+  const own = metrics.all().filter(({ name }) => ownNames.test(name) || /^grpc_server_|_client_grpc_/.test(name));
+  return textReply(await render(own), metricsType);
+}
+
+/** With what only a proxy has. That of a proxy behind this one is left out, since a name may stand once. */
+async function memberMetrics({ members, tls, metrics }: PagesOptions): Promise<Reply> {
+  const { endpoint } = members;
+  if (endpoint === undefined) return errorReply(502, "no member can be reached; /proxy/metrics has this proxy's own");
+  const { target, secure } = parseEndpoint(endpoint, tls !== undefined);
+  const url = target.startsWith("unix:")
+    ? target.replace("unix", secure ? "unixs" : "unix")
+    : `${secure ? "https" : "http"}://${target}`;
+  const page = await readPage({ url, tls: tls ?? {} }, "/metrics", metricsMsMax).catch((error: Error) => error);
+  if (page instanceof Error) return errorReply(502, `the metrics of ${endpoint} cannot be read: ${page.message}`);
+  const theirs = linesOf(page.text).filter((line) => !isOwn(line));
+  const own = linesOf(await render(metrics.all())).filter(isOwn);
+  return textReply(`${[...theirs, ...own].join("\n")}\n`, metricsType);
+}
+
+function linesOf(text: string): readonly string[] {
+  return text.split("\n").filter((line) => line !== "");
+}
+
+function isOwn(line: string): boolean {
+  return ownNames.test(line.replace(/^# \w+ /, ""));
+}

@@ -1,0 +1,307 @@
+/** The Watch service of a proxy: a client's stream with its own ids, starts and progress, served from shared feeds. */
+import { encoded } from "../../proto/encoded.js";
+import { ResponseHeader, type WatchCreateRequest, type WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { status, watchCancelReason } from "../../proto/status.js";
+import { onAbort } from "../base/abort.js";
+import { after } from "../base/timers.js";
+import { type CallContext, type Duplex, Encoded } from "../server/api/types.js";
+import type { Counter } from "../server/metrics/instruments.js";
+import { abortErrorOr, WakeUp } from "../server/replica/waiting.js";
+import { everyWatcher } from "../server/watch/stream.js";
+import { wireFormOf } from "../server/watch/watcher.js";
+import { type Caller, callerOf } from "./callers.js";
+import { type Batch, type Shape, shapeOf } from "./feed.js";
+import { type Feeds, type News, Subscription } from "./feeds.js";
+
+export interface WatchOptions {
+  readonly feeds: Feeds;
+  /** Makes a client's watch one of the whole store. */
+  readonly enter: (request: WatchCreateRequest) => WatchCreateRequest;
+  /** Counts events that went to a client without a message from a member for them alone. */
+  readonly sharedEvents: Counter;
+}
+
+/** What the watchers of one connection may take together, and what one takes beside its keys. */
+export const connectionBytesMax = 64 << 20;
+const watcherBytes = 2 << 10;
+const tooMany = "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
+/** Answers that wait to be sent before further requests wait, too. */
+const answersMax = 128;
+/** So long events are held back, at most, for a revision that all feeds of a stream have reached. */
+const holdMsMax = 250;
+
+type Answer = WatchResponse | Encoded;
+
+export function createWatch(options: WatchOptions): Duplex<WatchRequest, Answer> {
+  const bytesByConnection = new Map<string, number>();
+  return (requests, context) => new ClientStream({ ...options, bytesByConnection }, context).answers(requests);
+}
+
+interface Shared extends WatchOptions {
+  readonly bytesByConnection: Map<string, number>;
+}
+
+interface Watcher {
+  readonly id: bigint;
+  readonly bytes: number;
+  /** The field with its id, encoded. */
+  readonly idField: Uint8Array;
+  /** Undefined after a compaction: as in etcd the id stays taken until the client cancels it. */
+  subscription: Subscription | undefined;
+}
+
+class ClientStream {
+  private readonly shared: Shared;
+  private readonly context: CallContext;
+  private readonly caller: Caller;
+  private readonly watchers = new Map<bigint, Watcher>();
+  /** Those that may have news, served in turn. */
+  private readonly ready = new Set<Watcher>();
+  private readonly queue: Answer[] = [];
+  private readonly arrived = new WakeUp();
+  private readonly taken = new WakeUp();
+  private header: ResponseHeader | undefined;
+  private nextId = 0n;
+  /** The highest revision that was sent, in an event or as progress, and the highest that may be for now. */
+  private highest = 0;
+  private limit = Infinity;
+  private isProgressDue = false;
+  private failure: { readonly error: unknown } | undefined;
+  private isOver = false;
+
+  constructor(shared: Shared, context: CallContext) {
+    this.shared = shared;
+    this.context = context;
+    this.caller = callerOf(context);
+  }
+
+  async *answers(requests: AsyncIterable<WatchRequest>): AsyncGenerator<Answer> {
+    const { signal } = this.context;
+    const stopListening = onAbort(signal, () => this.fail(abortErrorOr(signal, status.WatchCanceled)));
+    this.read(requests).catch((error: unknown) => this.fail(error));
+    try {
+      for (;;) {
+        if (this.queue.length === 0 && this.failure === undefined) this.fill();
+        const answer = this.queue.shift();
+        if (answer !== undefined) {
+          this.taken.wake();
+          yield answer;
+        } else if (this.failure === undefined) await this.arrived.wait();
+        else throw this.failure.error;
+      }
+    } finally {
+      stopListening();
+      this.isOver = true;
+      for (const watcher of this.watchers.values()) this.remove(watcher);
+      this.taken.wake();
+    }
+  }
+
+  private fail(error: unknown): void {
+    this.failure ??= { error };
+    this.arrived.wake();
+  }
+
+  private say(response: Partial<WatchResponse>): void {
+    this.queue.push({ ...blank, ...response });
+    this.arrived.wake();
+  }
+
+  /** One request after the other, so that their answers keep that order. The watchers outlive the client's side of the stream. */
+  private async read(requests: AsyncIterable<WatchRequest>): Promise<void> {
+    for await (const { requestUnion: request } of requests) {
+      if (request?.$case === "createRequest") await this.create(request.value);
+      else if (request?.$case === "cancelRequest") this.cancel(request.value.watchId);
+      else if (request?.$case === "progressRequest") await this.requestProgress();
+      while (!this.isOver && (this.queue.length >= answersMax || this.isProgressDue)) await this.taken.wait();
+      if (this.isOver) return;
+    }
+  }
+
+  private async create(request: WatchCreateRequest): Promise<void> {
+    const { feeds, enter } = this.shared;
+    const { caller } = this;
+    const shape = shapeOf(enter(request));
+    const answer = await feeds.check(shape, caller, request.startRevision);
+    const { header } = answer;
+    this.header = header;
+    if (answer.canceled) return this.say(answer);
+    const revision = Number(header?.revision ?? 0n);
+    const start = request.startRevision < 0n ? 1 : Number(request.startRevision);
+    const mayShare = start === 0 || start > revision || (await feeds.mayShare(shape, caller, start));
+    if (this.isOver) return;
+    const cancelReason = this.refusalOf(request.watchId, shape);
+    if (cancelReason !== undefined) {
+      return this.say({ header, watchId: everyWatcher, created: true, canceled: true, cancelReason });
+    }
+    const watcher = this.add(request.watchId === 0n ? this.freeId() : request.watchId, shape);
+    const { progressNotify } = request;
+    const onNews = (): void => this.wake(watcher);
+    this.say({ header, watchId: watcher.id, created: true });
+    watcher.subscription = new Subscription(feeds, {
+      shape,
+      caller,
+      start,
+      revision,
+      progressNotify,
+      mayShare,
+      onNews,
+    });
+    onNews();
+  }
+
+  private refusalOf(id: bigint, shape: Shape): string | undefined {
+    if (id === everyWatcher || (id !== 0n && this.watchers.has(id))) return watchCancelReason.duplicateId;
+    const taken = this.shared.bytesByConnection.get(this.context.remote) ?? 0;
+    return taken + bytesOf(shape) > connectionBytesMax ? tooMany : undefined;
+  }
+
+  /** Counts up, past ids that the client chose, and never back. */
+  private freeId(): bigint {
+    while (this.watchers.has(this.nextId)) this.nextId += 1n;
+    return this.nextId++;
+  }
+
+  private add(id: bigint, shape: Shape): Watcher {
+    const watcher = { id, bytes: bytesOf(shape), idField: fieldsOf({ watchId: id }), subscription: undefined };
+    this.watchers.set(id, watcher);
+    this.account(watcher.bytes);
+    return watcher;
+  }
+
+  private remove(watcher: Watcher): void {
+    watcher.subscription?.close();
+    this.watchers.delete(watcher.id);
+    this.ready.delete(watcher);
+    this.account(-watcher.bytes);
+  }
+
+  private account(bytes: number): void {
+    const { bytesByConnection } = this.shared;
+    const { remote } = this.context;
+    const total = (bytesByConnection.get(remote) ?? 0) + bytes;
+    if (total === 0) bytesByConnection.delete(remote);
+    else bytesByConnection.set(remote, total);
+  }
+
+  private cancel(watchId: bigint): void {
+    const watcher = this.watchers.get(watchId);
+    if (watcher === undefined) return;
+    const headers = [this.header, watcher.subscription?.feed.header, this.shared.feeds.members.header];
+    const header = headers.reduce((one, other) => ((other?.revision ?? 0n) > (one?.revision ?? 0n) ? other : one));
+    this.remove(watcher);
+    this.say({ header, watchId, canceled: true });
+  }
+
+  private wake(watcher: Watcher): void {
+    this.ready.add(watcher);
+    this.arrived.wake();
+  }
+
+  private subscriptions(): readonly Subscription[] {
+    return [...this.watchers.values()].flatMap(({ subscription }) => subscription ?? []);
+  }
+
+  /**
+   * Clients resume after the revision that progress names, so it is one that every watcher has reached and that no event has
+   * passed. Feeds advance each by itself: events wait until that revision is known. As in etcd there may be no answer.
+   */
+  private async requestProgress(): Promise<void> {
+    const feeds = new Set(this.subscriptions().map(({ feed }) => feed));
+    if (feeds.size === 0) return;
+    if (feeds.size > 1) this.holdAbove(this.highest);
+    const timer = after(holdMsMax, () => this.holdAbove(Infinity));
+    const answered = await Promise.all([...feeds].map((feed) => feed.progress()));
+    timer.cancel();
+    const subscriptions = this.subscriptions();
+    const revision = subscriptions.reduce((lowest, { feed }) => Math.min(lowest, feed.through), Infinity);
+    const isTrue = subscriptions.length > 0 && revision >= this.highest && !answered.includes(false);
+    this.isProgressDue = isTrue;
+    this.holdAbove(isTrue ? revision : Infinity);
+  }
+
+  private holdAbove(revision: number): void {
+    this.limit = revision;
+    for (const watcher of this.watchers.values()) this.ready.add(watcher);
+    this.arrived.wake();
+  }
+
+  /** Puts the next news into the queue, if there is any. */
+  private fill(): void {
+    for (const watcher of this.ready) {
+      this.ready.delete(watcher);
+      const news = watcher.subscription?.take(this.limit);
+      if (news !== undefined) return this.tell(watcher, news);
+    }
+    if (!this.isProgressDue) return;
+    const revision = this.limit;
+    const subscriptions = this.subscriptions();
+    const header = headerAt(subscriptions[0]?.feed.header, revision);
+    const isReached = subscriptions.every((subscription) => subscription.hasReached(revision));
+    if (isReached && subscriptions.length > 0) this.say({ header, watchId: everyWatcher });
+    this.isProgressDue = false;
+    this.holdAbove(Infinity);
+    this.taken.wake();
+  }
+
+  private tell(watcher: Watcher, news: News): void {
+    const { id: watchId, subscription } = watcher;
+    switch (news.kind) {
+      case "events":
+        this.highest = Math.max(this.highest, news.batches.at(-1)?.last ?? 0);
+        this.queueEvents(watcher, news.batches, news.header);
+        this.ready.add(watcher);
+        return;
+      case "progress":
+        this.highest = Math.max(this.highest, news.revision);
+        return this.say({ header: headerAt(news.header, news.revision), watchId });
+      case "compacted":
+        subscription?.close();
+        watcher.subscription = undefined;
+        return this.say({ ...news.response, watchId });
+      case "failed":
+        return this.fail(news.error);
+    }
+  }
+
+  /** Of a message only the watcher's id is its own; the header and the events are encoded once for all. */
+  private queueEvents({ idField }: Watcher, batches: readonly Batch[], header: ResponseHeader | undefined): void {
+    const head = headerField(header);
+    const pieces: Uint8Array[] = [];
+    for (const batch of batches) {
+      const isShared = told.has(batch);
+      if (!isShared) told.add(batch);
+      for (const [at, events] of batch.parts.entries()) {
+        if (at > 0) this.queue.push(new Encoded([head, idField, fragmentField, ...pieces.splice(0)]));
+        pieces.push(wireFormOf(events));
+        if (isShared) this.shared.sharedEvents.inc(events.length);
+      }
+    }
+    this.queue.push(new Encoded([head, idField, ...pieces]));
+  }
+}
+
+const blank = WatchResponse.create();
+const fragmentField = fieldsOf({ fragment: true });
+const headerFields = new WeakMap<ResponseHeader, Uint8Array>();
+/** Batches that a client has got. */
+const told = new WeakSet<Batch>();
+
+function fieldsOf(fields: Partial<WatchResponse>): Uint8Array {
+  return Uint8Array.from(encoded((writer) => WatchResponse.encode({ ...blank, ...fields }, writer)));
+}
+
+function headerField(header: ResponseHeader = ResponseHeader.create()): Uint8Array {
+  let field = headerFields.get(header);
+  if (field === undefined) headerFields.set(header, (field = fieldsOf({ header })));
+  return field;
+}
+
+function headerAt(header: ResponseHeader | undefined, revision: number): ResponseHeader {
+  return { ...(header ?? ResponseHeader.create()), revision: BigInt(revision) };
+}
+
+/** Its keys are kept as bytes and as the name of the shape. */
+function bytesOf({ id }: Shape): number {
+  return watcherBytes + 2 * id.length;
+}

@@ -1,0 +1,180 @@
+/** Calls through the gRPC proxy: what it keeps, what it joins, for whom, and what it tells of itself. */
+import { hostname } from "node:os";
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { Cluster, quickTicks } from "../support/cluster.js";
+import { onClusterTargets } from "../support/cluster-targets.js";
+import { Front } from "../support/front.js";
+import { type CallExtras, rawClient } from "../support/raw-client.js";
+import { bytes, create, type Stage, startStage, text, watching } from "./stage.js";
+
+const hits = "etcd_grpc_proxy_cache_hits_total";
+
+onClusterTargets("calls through the proxy", (target) => {
+  let stage: Stage;
+  beforeAll(async () => {
+    stage = await startStage(target);
+  });
+  afterAll(() => stage[Symbol.asyncDispose]());
+
+  const read = async (key: string, serializable = true, extras: CallExtras = {}): Promise<string> =>
+    text((await stage.client.range({ key: bytes(key), serializable }, extras)).kvs[0]?.value);
+  /** Reads until the answer is kept. */
+  const warm = async (key: string, extras: CallExtras = {}): Promise<void> => {
+    const before = await stage.atProxy(hits);
+    await expect.poll(() => read(key, true, extras).then(() => stage.atProxy(hits))).toBeGreaterThan(before);
+  };
+  const proxyWith = (...flags: string[]): Promise<Front> =>
+    Front.start("grpc-proxy", [`--endpoints=${stage.member.endpoint}`, ...flags]);
+
+  it("are answered without the member if they are serializable, and never if they are linearizable", async () => {
+    await stage.put("kept", "1");
+    await warm("kept");
+    stage.line.flow({ replies: "hold" });
+    await stage.put("kept", "2");
+    const linearizable = read("kept", false);
+    expect(await read("kept")).toBe("1");
+    stage.line.flow({ replies: "pass" });
+    expect(await linearizable).toBe("2");
+  });
+
+  it("get a new answer when the watch tells of a change, long before the old one is too old", async () => {
+    await stage.put("told", "1");
+    await warm("told");
+    const stream = stage.client.watch();
+    await create(stream, "told/", { key: bytes("told"), rangeEnd: bytes("") });
+    await stage.put("told", "2");
+    await stream.next();
+    expect(await read("told")).toBe("2");
+  });
+
+  it("read what they wrote", async () => {
+    const key = bytes("own");
+    const { ID } = await stage.client.leaseGrant({ TTL: 60n });
+    const requestPut = { $case: "requestPut", value: { key, value: bytes("txn"), lease: ID } } as const;
+    const writes = [
+      ["put", () => stage.client.put({ key, value: bytes("put") })],
+      ["", () => stage.client.deleteRange({ key: bytes("o"), rangeEnd: bytes("p") })],
+      ["txn", () => stage.client.txn({ success: [{ request: requestPut }] })],
+      ["", () => stage.client.leaseRevoke({ ID })],
+    ] as const;
+    for (const [value, write] of writes) {
+      await warm("own");
+      await write();
+      expect(await read("own")).toBe(value);
+    }
+  });
+
+  it("renew leases on one stream, the same lease once for many, and answer each in its order", async () => {
+    const ids = await Promise.all([30n, 40n].map(async (TTL) => (await stage.client.leaseGrant({ TTL })).ID));
+    const renewals = (name: string): Promise<number> => stage.atMember(name, "LeaseKeepAlive");
+    const streams = Array.from({ length: 30 }, () => stage.client.leaseKeepAlive());
+    stage.line.delay(30);
+    for (const stream of streams) for (const ID of [...ids, 77n]) stream.send({ ID });
+    for (const stream of streams) stream.halfClose();
+    for (const stream of streams) expect((await stream.drain()).messages.map(({ TTL }) => TTL)).toEqual([30n, 40n, 0n]);
+    stage.line.delay(0);
+    expect(await renewals("grpc_server_started_total")).toBe(1);
+    expect(await renewals("grpc_server_msg_received_total")).toBeLessThan(45);
+    const after = stage.client.leaseKeepAlive();
+    stage.line.cut();
+    after.send({ ID: ids[0] ?? 0n });
+    expect(await after.next()).toMatchObject({ TTL: 30n });
+  });
+
+  it("stay in a namespace: keys, watches, leases and locks", async () => {
+    await using proxy = await proxyWith("--namespace=team/");
+    const client = stage.connect(proxy.endpoint);
+    const stream = await watching(client, "app/");
+    const { ID: lease } = await client.leaseGrant({ TTL: 60n });
+    await client.put({ key: bytes("app/k"), value: bytes("in"), lease });
+    await stage.put("app/k", "out");
+    expect(await read("team/app/k", false)).toBe("in");
+    expect(text((await stream.next()).events[0]?.kv?.key)).toBe("app/k");
+    const { kvs } = await client.range({ key: Buffer.of(0), rangeEnd: Buffer.of(0) });
+    expect(kvs.map(({ key, value }) => [text(key), text(value)])).toEqual([["app/k", "in"]]);
+    expect((await client.leaseTimeToLive({ ID: lease, keys: true })).keys.map(text)).toEqual(["app/k"]);
+    const { key } = await client.lock({ name: bytes("door"), lease });
+    expect((await stage.direct.range({ key: bytes(`team/${text(key)}`) })).count).toBe(1n);
+    await expect(client.put({})).rejects.toThrow("etcdserver: key is not provided");
+  });
+
+  it("are told of the proxy as the member, or of all that have registered, as etcd's proxies write it", async () => {
+    const { members } = await stage.client.memberList();
+    expect(members).toMatchObject([{ name: hostname(), clientURLs: [stage.proxy.endpoint] }]);
+    const flags = ["--resolver-prefix=proxies", "--resolver-ttl=60"];
+    await using one = await proxyWith(...flags);
+    await using other = await proxyWith(...flags);
+    const client = stage.connect(one.endpoint);
+    const listed = async () => (await client.memberList()).members.flatMap(({ clientURLs }) => clientURLs).toSorted();
+    await expect.poll(listed).toEqual([one.endpoint, other.endpoint].toSorted());
+    const Metadata = JSON.stringify({ name: hostname() });
+    expect(JSON.parse(await read(`proxies/${one.endpoint}`))).toEqual({ Op: 0, Addr: one.endpoint, Metadata });
+    // It ends in order with an answer kept and a watch open.
+    const leaving = stage.connect(other.endpoint);
+    for (let count = 0; count < 3; count += 1) await leaving.range({ key: bytes("k"), serializable: true });
+    await watching(leaving, "k/");
+    expect(await other.end("SIGTERM")).toBe(0);
+    await expect.poll(listed).toEqual([one.endpoint]);
+  });
+
+  it("have health and metrics beside them, and a clear answer when no member is there", async () => {
+    const page = async (path: string): Promise<[number, string]> => {
+      const response = await fetch(`http://${stage.proxy.endpoint}${path}`);
+      return [response.status, await response.text()];
+    };
+    for (const path of ["/health", "/proxy/health"])
+      expect(await page(path)).toEqual([200, '{"health":"true","reason":""}']);
+    expect((await page("/metrics"))[1]).toMatch(/^etcd_server_has_leader 1$[^]*^etcd_grpc_proxy_cache_keys_total /m);
+    expect((await page("/proxy/metrics"))[1]).not.toContain("etcd_server_has_leader");
+    expect((await page("/debug/pprof/"))[0]).toBe(404);
+    stage.line.admit("refuse");
+    stage.line.cut();
+    await expect
+      .poll(() => page("/health"))
+      .toEqual([503, expect.stringContaining("RANGE ERROR:etcdserver: no leader")]);
+    await expect(read("k", false, { metadata: { hasleader: "true" } })).rejects.toThrow("etcdserver: no leader");
+    const waiting = read("kept", false);
+    stage.line.admit("all");
+    expect(await waiting).toBe("2");
+  });
+
+  // The last one here: it turns authentication on.
+  it("give no user what another was allowed: no kept answer, and no shared watch", async () => {
+    const { direct, client } = stage;
+    await stage.put("secret/k", "s");
+    for (const name of ["root", "guest"]) await direct.userAdd({ name, password: "p" });
+    await direct.userGrantRole({ user: "root", role: "root" });
+    await direct.authEnable();
+    const as = async (name: string): Promise<CallExtras> => ({
+      metadata: { token: (await client.authenticate({ name, password: "p" })).token },
+    });
+    const [root, guest] = [await as("root"), await as("guest")];
+    await warm("secret/k", root);
+    await expect(read("secret/k", true, guest)).rejects.toThrow("permission denied");
+    await expect(read("secret/k")).rejects.toThrow("user name is empty");
+    expect(await create(client.watch(root), "secret/")).toMatchObject({ canceled: false });
+    const refused = await create(client.watch(guest), "secret/");
+    expect(refused).toMatchObject({ canceled: true, cancelReason: expect.stringContaining("permission denied") });
+    expect(await create(client.watch(), "secret/")).toMatchObject({ canceled: true });
+    expect((await fetch(`http://${stage.proxy.endpoint}/health`)).status).toBe(200);
+  });
+
+  it("go to another member when theirs hangs, found by asking the cluster, and watches with them", async () => {
+    await using cluster = await Cluster.start({ ...target, size: 3, flags: [...target.flags, ...quickTicks] });
+    const flags = ["--endpoints-auto-sync-interval=1ms", "--experimental-serializable-ordering"];
+    await using proxy = await Front.start("grpc-proxy", [`--endpoints=http://${cluster.member(1).endpoint}`, ...flags]);
+    const client = rawClient(proxy.endpoint);
+    try {
+      const stream = await watching(client, "k/");
+      await expect.poll(() => proxy.log.match(/a member is well/g)?.length).toBe(3);
+      cluster.member(1).signal("SIGSTOP");
+      const put = () =>
+        client.put({ key: bytes("k/1"), value: bytes("v") }, { timeoutMs: 500 }).then(Boolean, () => false);
+      await expect.poll(put).toBe(true);
+      expect(text((await stream.next()).events[0]?.kv?.key)).toBe("k/1");
+      expect((await client.range({ key: bytes("k/1"), serializable: true })).count).toBe(1n);
+    } finally {
+      client.close();
+    }
+  }, 40_000);
+});

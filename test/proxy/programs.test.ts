@@ -1,0 +1,181 @@
+/** `litecd gateway` and `litecd grpc-proxy` as programs: their flags, refusals, TLS and ends, and the gateway's choice of members. */
+import { spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Server } from "node:net";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { describe, expect, it, onTestFinished } from "vitest";
+import { createClient } from "../../src/client/index.js";
+import { pick } from "../../src/proxy/gateway.js";
+import { Rounds } from "../../src/proxy/rounds.js";
+import { Authority } from "../support/certificates.js";
+import { onClusterTargets } from "../support/cluster-targets.js";
+import { startDnsStub } from "../support/dns-stub.js";
+import { freePort } from "../support/free-ports.js";
+import { Front } from "../support/front.js";
+import { etcdIn, litecd, Member, type Program } from "../support/member.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
+
+function run({ command, args }: Program, line: string) {
+  return spawnSync(command, [...args, ...line.split(" ")], { encoding: "utf8", timeout: 15_000 });
+}
+
+/** Says its name and what it heard, when the client has ended its side. */
+async function greeter(name: string, port = 0): Promise<Server & { endpoint: string; port: number }> {
+  const server = createServer({ allowHalfOpen: true }, (socket) => {
+    let heard = "";
+    socket.on("data", (chunk) => (heard += chunk.toString()));
+    socket.on("end", () => socket.end(name + heard)).on("error", () => socket.destroy());
+  });
+  onTestFinished(() => void server.close());
+  await once(server.listen(port, "127.0.0.1"), "listening");
+  const bound = (server.address() as AddressInfo).port;
+  return Object.assign(server, { endpoint: `127.0.0.1:${bound}`, port: bound });
+}
+
+function dial({ endpoint }: Front) {
+  return connect({ host: "127.0.0.1", port: Number(endpoint.split(":")[1]), allowHalfOpen: true });
+}
+
+async function answers(front: Front, count: number): Promise<string> {
+  let all = "";
+  for (let at = 0; at < count; at += 1) all += await text(dial(front).end());
+  return all.split("").toSorted().join("");
+}
+
+/** Names and defaults. */
+function flagsIn(help: string): string[] {
+  return [...help.matchAll(/^ +(?:-h, )?(--\S+).*?(\(default [^ ]*\))?$/gm)].map(
+    ([, name, initial]) => `${name} ${initial}`,
+  );
+}
+
+function remote(endpoint: string, priority: number, weight: number, deadUntilMs = 0) {
+  return { endpoint, priority, weight, deadUntilMs, address: { host: "", port: 0 } };
+}
+
+describe("the programs", () => {
+  it.skipIf(realEtcdDirectory === undefined).each(["gateway", "grpc-proxy"])(
+    "%s has the flags and defaults of etcd's",
+    (name) => {
+      const [ours, theirs] = [litecd, etcdIn(realEtcdDirectory ?? "")].map((program) =>
+        run(program, `${name} start --help`),
+      );
+      expect(flagsIn(ours?.stdout ?? "")).toEqual(flagsIn(theirs?.stdout ?? ""));
+      expect(flagsIn(ours?.stdout ?? "").length).toBeGreaterThan(7);
+      expect(run(litecd, name)).toMatchObject({
+        status: 0,
+        stdout: expect.stringContaining(`litecd ${name} [command]`),
+      });
+    },
+  );
+
+  it.each([
+    ["gateway start --nope", "Error: unknown flag: --nope\nUsage:"],
+    ["gateway start --listen-addr=x", "failed to validate listen address: x"],
+    ["gateway start --endpoints=x", 'error parsing endpoint "x"'],
+    ["gateway start --listen-addr=:9 --endpoints=127.0.0.1:9", "should not resolve to the gateway listen addr (:9)"],
+    ["grpc-proxy start --resolver-prefix=p", "invalid resolver-ttl 0"],
+    ["grpc-proxy start --tls-min-version=x", 'must be one of "TLS1.2", "TLS1.3"'],
+    ["grpc-proxy start --cacert=/no/such", "open /no/such: no such file or directory"],
+    ["grpc-proxy start --experimental-leasing-prefix=p", "is not supported"],
+  ])("refuse %s", (line, words) => {
+    expect(run(litecd, line)).toMatchObject({ status: 1, stderr: expect.stringContaining(words) });
+  });
+
+  it.each(["gateway", "grpc-proxy"])("%s says that its port is taken", async (name) => {
+    const [{ endpoint }, member] = [await greeter(""), await greeter("")];
+    const stderr = expect.stringContaining(`listen tcp ${endpoint}: bind: address already in use\n`);
+    expect(run(litecd, `${name} start --listen-addr=${endpoint} --endpoints=${member.endpoint}`)).toMatchObject({
+      status: 1,
+      stderr,
+    });
+  });
+});
+
+describe("the gateway", () => {
+  it("spreads connections, leaves a dead member out, and tries it again", async () => {
+    const [a, port] = [await greeter("a"), await freePort()];
+    const b = await greeter("b", port);
+    await using front = await Front.start("gateway", [
+      `--endpoints=${a.endpoint},http://${b.endpoint}`,
+      "--retry-delay=300ms",
+    ]);
+    expect(await answers(front, 4)).toBe("aabb");
+    b.close();
+    expect(await answers(front, 4)).toBe("aaaa");
+    await expect.poll(() => front.log).toContain("deactivated endpoint");
+    await greeter("b", port);
+    await expect.poll(() => answers(front, 2)).toBe("ab");
+  });
+
+  it("lets an answer that is due arrive when it is told to end", async () => {
+    const member = await greeter("a");
+    await using front = await Front.start("gateway", [`--endpoints=${member.endpoint}`]);
+    const heard = once(member, "connection").then(([socket]) => once(socket, "data"));
+    const client = dial(front);
+    client.write("!");
+    await heard;
+    expect(await Promise.all([text(client), front.end("SIGTERM")])).toEqual(["a!", 0]);
+  });
+
+  it("takes the members of the lowest priority from SRV records, and none without TLS unless it is told", async () => {
+    const members = [await greeter("a"), await greeter("b")];
+    const records = members.map(({ port }, priority) => ({ target: "localhost", port, priority }));
+    await using names = await startDnsStub(new Map([["_etcd-client._tcp.x.test", records]]));
+    const resolver = `import dns from "node:dns"; dns.setServers(["${names.address}"]);`;
+    const program = {
+      ...litecd,
+      args: ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...litecd.args],
+    };
+    await expect(Front.start("gateway", ["--discovery-srv=x.test"], program)).rejects.toThrow("--insecure-discovery");
+    await using front = await Front.start("gateway", ["--discovery-srv=x.test", "--insecure-discovery"], program);
+    expect(await answers(front, 3)).toBe("aaa");
+    members[0]?.close();
+    expect(await answers(front, 2)).toBe("bb");
+  });
+
+  it("chooses by weight, and among the dead if all are", () => {
+    const remotes = [remote("a", 0, 1), remote("b", 0, 3), remote("c", 1, 9)];
+    expect([0, 1, 2, 3].map((chance) => pick(remotes, 0, () => chance)?.endpoint).join("")).toBe("abbb");
+    expect(pick([remote("a", 0, 0, Infinity)], 0)?.endpoint).toBe("a");
+  });
+});
+
+describe("rounds", () => {
+  it("answer nobody from a run that began before they asked, and all who wait from one", async () => {
+    const rounds = new Rounds<number>();
+    let runs = 0;
+    const ask = (): Promise<number> => rounds.run("k", async () => ++runs);
+    expect(await Promise.all([ask(), ask(), ask()])).toEqual([1, 2, 2]);
+    await expect(rounds.run("k", () => Promise.reject(new Error("no")))).rejects.toThrow("no");
+    expect(await ask()).toBe(3);
+  });
+});
+
+onClusterTargets("TLS in front of a member", ({ program, flags }) => {
+  it("is passed on by the gateway, and ends at the proxy, which asks for certificates and shows one without a name", async () => {
+    const authority = await Authority.create("ca");
+    onTestFinished(() => authority.remove());
+    const ca = authority.caFile;
+    const [served, nameless] = [await authority.issue({ commonName: "server" }), await authority.issue()];
+    const serving = [`--cert-file=${served.certFile}`, `--key-file=${served.keyFile}`, `--trusted-ca-file=${ca}`];
+    await using member = await Member.create(program, [...flags, ...serving, "--client-cert-auth"], "https");
+    await member.start();
+    const toMember = [`--endpoints=https://${member.endpoint}`, `--cacert=${ca}`];
+    const named = Front.start("grpc-proxy", [...toMember, `--cert=${served.certFile}`, `--key=${served.keyFile}`]);
+    await expect(named).rejects.toThrow("cert has non empty Common Name (server)");
+    toMember.push(`--cert=${nameless.certFile}`, `--key=${nameless.keyFile}`);
+    await using proxy = await Front.start("grpc-proxy", [...toMember, ...serving]);
+    await using gateway = await Front.start("gateway", [`--endpoints=${proxy.endpoint}`]);
+    const endpoints = `https://${gateway.endpoint}`;
+    await using client = createClient({ endpoints, tls: { ca: { file: ca }, cert: served.cert, key: served.key } });
+    await client.put("k", "v");
+    await using stranger = createClient({ endpoints, tls: { ca: { file: ca } } });
+    await expect(stranger.get("k")).rejects.toThrow(/certificate/);
+    await using auto = await Front.start("grpc-proxy", [...toMember, "--auto-tls", `--data-dir=${member.directory}`]);
+    const made = { file: join(member.directory, "fixtures/client/cert.pem") };
+    await using trusting = createClient({ endpoints: `https://${auto.endpoint}`, tls: { ca: made } });
+    expect(await trusting.get("k")).toMatchObject({ value: "v" });
+  });
+});

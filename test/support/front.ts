@@ -1,0 +1,82 @@
+/** A gateway or a gRPC proxy, ours or etcd's, as a process that a test starts, ends and starts again on the same port. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { setTimeout as delay } from "node:timers/promises";
+import { freePort } from "./free-ports.js";
+import { litecd, type Program } from "./member.js";
+
+export type FrontKind = "gateway" | "grpc-proxy";
+
+const readyLines = { gateway: "ready to proxy client requests", "grpc-proxy": "started gRPC proxy" };
+const readyMsMax = 20_000;
+
+export class Front {
+  /** "host:port" */
+  readonly endpoint: string;
+  /** The end of what it wrote to stderr. */
+  log = "";
+  readonly #kind: FrontKind;
+  readonly #words: readonly string[];
+  readonly #program: Program;
+  #child: ChildProcess | undefined;
+  #gone: Promise<unknown> = Promise.resolve();
+
+  private constructor(kind: FrontKind, endpoint: string, words: readonly string[], program: Program) {
+    this.#kind = kind;
+    this.endpoint = endpoint;
+    this.#words = words;
+    this.#program = program;
+  }
+
+  /** One that serves. Its starter disposes of it. */
+  static async start(kind: FrontKind, flags: readonly string[], program: Program = litecd): Promise<Front> {
+    const endpoint = `127.0.0.1:${await freePort()}`;
+    const advertise = kind === "gateway" ? [] : [`--advertise-client-url=${endpoint}`];
+    const front = new Front(
+      kind,
+      endpoint,
+      [kind, "start", `--listen-addr=${endpoint}`, ...advertise, ...flags],
+      program,
+    );
+    await front.start();
+    return front;
+  }
+
+  get pid(): number {
+    return this.#child?.pid ?? 0;
+  }
+
+  async start(): Promise<void> {
+    const { command, args } = this.#program;
+    const child = spawn(command, [...args, ...this.#words], { stdio: ["ignore", "ignore", "pipe"] });
+    const killWithUs = (): void => void child.kill("SIGKILL");
+    process.once("exit", killWithUs);
+    this.#child = child;
+    this.#gone = once(child, "close").finally(() => process.off("exit", killWithUs));
+    this.log = "";
+    child.stderr.on("data", (chunk: Buffer) => (this.log = (this.log + chunk.toString()).slice(-65_536)));
+    for (const untilMs = performance.now() + readyMsMax; !this.log.includes(readyLines[this.#kind]); await delay(10)) {
+      if (child.exitCode === null && performance.now() < untilMs) continue;
+      await this.end("SIGKILL");
+      throw new Error(`the ${this.#kind} did not start:\n${this.log}`);
+    }
+  }
+
+  /** Resolves when it is gone, with its exit code. */
+  async end(signal: NodeJS.Signals): Promise<number | null> {
+    this.#child?.kill(signal);
+    await this.#gone;
+    return this.#child?.exitCode ?? null;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.end("SIGKILL");
+  }
+}
+
+/** The sum of a metric over those of its lines that have this text; NaN if there is none. */
+export async function metricAt(url: string, name: string, having = ""): Promise<number> {
+  const lines = (await (await fetch(url)).text()).split("\n");
+  const own = lines.filter((line) => /^\w+/.exec(line)?.[0] === name && line.includes(having));
+  return own.length === 0 ? Number.NaN : own.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
+}
