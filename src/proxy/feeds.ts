@@ -181,7 +181,7 @@ export interface SubscriptionOptions {
 }
 
 /** A reader that is so many batches behind gets them in one message, of at most so many bytes, as a member does it. */
-const backlog = { batchesMin: 8, batchesMax: 1_000, bytesMax: 1 << 20 };
+const backlog = { batchesMin: 8, batchesMax: 256, bytesMax: 256 << 10 };
 
 /** Every event of one watch, once and in order, from whatever feed has it. */
 export class Subscription implements Reader {

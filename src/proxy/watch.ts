@@ -267,18 +267,33 @@ class ClientStream {
   /** Of a message only the watcher's id is its own; the header and the events are encoded once for all. */
   private queueEvents({ idField }: Watcher, batches: readonly Batch[], header: ResponseHeader | undefined): void {
     const head = headerField(header);
-    const pieces: Uint8Array[] = [];
     for (const batch of batches) {
-      const isShared = told.has(batch);
-      if (!isShared) told.add(batch);
-      for (const [at, events] of batch.parts.entries()) {
-        if (at > 0) this.queue.push(new Encoded([head, idField, fragmentField, ...pieces.splice(0)]));
-        pieces.push(wireFormOf(events));
-        if (isShared) this.shared.sharedEvents.inc(events.length);
-      }
+      if (!told.has(batch)) told.add(batch);
+      else for (const { length } of batch.parts) this.shared.sharedEvents.inc(length);
     }
-    this.queue.push(new Encoded([head, idField, ...pieces]));
+    const parts = batches.length === 1 ? (batches[0]?.parts.map(wireFormOf) ?? []) : [joined(batches)];
+    for (const [at, events] of parts.entries()) {
+      this.queue.push(
+        new Encoded(at < parts.length - 1 ? [head, idField, fragmentField, events] : [head, idField, events]),
+      );
+    }
   }
+}
+
+/** Watchers that are behind mostly are so together, and want the same batches one after the other. */
+let lastJoined: { readonly batches: readonly Batch[]; readonly bytes: Uint8Array } | undefined;
+
+/** In one piece: each piece of a long message becomes a frame of its own, which costs its reader more than its bytes do. */
+function joined(batches: readonly Batch[]): Uint8Array {
+  const known = lastJoined?.batches;
+  if (
+    lastJoined === undefined ||
+    known?.length !== batches.length ||
+    known.some((batch, at) => batch !== batches[at])
+  ) {
+    lastJoined = { batches, bytes: Buffer.concat(batches.flatMap(({ parts }) => parts.map(wireFormOf))) };
+  }
+  return lastJoined.bytes;
 }
 
 const blank = WatchResponse.create();

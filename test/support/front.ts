@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
+import { readPage } from "../../src/explore/members/web-pages.js";
 import { freePort } from "./free-ports.js";
 import { litecd, type Program } from "./member.js";
 
@@ -76,7 +77,7 @@ export class Front {
 
 /** The sum of a metric over those of its lines that have this text; NaN if there is none. */
 export async function metricAt(url: string, name: string, having = ""): Promise<number> {
-  const lines = (await (await fetch(url)).text()).split("\n");
+  const lines = (await readPage({ url, tls: {} }, url, readyMsMax)).text.split("\n");
   const own = lines.filter((line) => /^\w+/.exec(line)?.[0] === name && line.includes(having));
   return own.length === 0 ? Number.NaN : own.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
 }
