@@ -1,6 +1,7 @@
 /** Calls through the gRPC proxy: what it keeps, what it joins, for whom, and what it tells of itself. */
 import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, it } from "vitest";
+import { litectl } from "../cli/captured.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { Front } from "../support/front.js";
@@ -115,6 +116,12 @@ onClusterTargets("calls through the proxy", (target) => {
     await watching(leaving, "k/");
     expect(await other.end("SIGTERM")).toBe(0);
     await expect.poll(listed).toEqual([one.endpoint]);
+  });
+
+  it("do not make doctor take the proxy for a cluster that has lost its quorum", async () => {
+    const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", stage.proxy.endpoint]);
+    expect({ exitCode, stdout }).toEqual({ exitCode: 2, stdout: "" });
+    expect(stderr).toContain("is a gRPC proxy, which does not tell who the members are");
   });
 
   it("have health and metrics beside them, and a clear answer when no member is there", async () => {

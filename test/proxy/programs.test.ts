@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
+import { createServer as createTlsServer } from "node:tls";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { pick } from "../../src/proxy/gateway.js";
@@ -41,6 +42,12 @@ async function answers(front: Front, count: number): Promise<string> {
   let all = "";
   for (let at = 0; at < count; at += 1) all += await text(dial(front).end());
   return all.split("").toSorted().join("");
+}
+
+/** litecd with this name server. */
+function askingAt(address: string): Program {
+  const resolver = `import dns from "node:dns"; dns.setServers(["${address}"]);`;
+  return { ...litecd, args: ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...litecd.args] };
 }
 
 /** Names and defaults. */
@@ -123,16 +130,29 @@ describe("the gateway", () => {
     const members = [await greeter("a"), await greeter("b")];
     const records = members.map(({ port }, priority) => ({ target: "localhost", port, priority }));
     await using names = await startDnsStub(new Map([["_etcd-client._tcp.x.test", records]]));
-    const resolver = `import dns from "node:dns"; dns.setServers(["${names.address}"]);`;
-    const program = {
-      ...litecd,
-      args: ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...litecd.args],
-    };
+    const program = askingAt(names.address);
     await expect(Front.start("gateway", ["--discovery-srv=x.test"], program)).rejects.toThrow("--insecure-discovery");
     await using front = await Front.start("gateway", ["--discovery-srv=x.test", "--insecure-discovery"], program);
     expect(await answers(front, 3)).toBe("aaa");
     members[0]?.close();
     expect(await answers(front, 2)).toBe("bb");
+  });
+
+  it("takes of the members in SRV records those that have a certificate for the domain", async () => {
+    const authority = await Authority.create("ca");
+    onTestFinished(() => authority.remove());
+    const records = [];
+    for (const name of ["x.test", "other.test"]) {
+      const { cert, key } = await authority.issue({ commonName: "m", names: [`DNS:${name}`] });
+      const server = createTlsServer({ cert, key }, (socket) => socket.on("error", () => socket.destroy()));
+      onTestFinished(() => void server.close());
+      await once(server.listen(0, "127.0.0.1"), "listening");
+      records.push({ target: "localhost", port: (server.address() as AddressInfo).port });
+    }
+    await using names = await startDnsStub(new Map([["_etcd-client-ssl._tcp.x.test", records]]));
+    const flags = ["--discovery-srv=x.test", `--trusted-ca-file=${authority.caFile}`];
+    await using front = await Front.start("gateway", flags, askingAt(names.address));
+    expect(front.log).toContain(`"ready to proxy client requests","endpoints":["localhost:${records[0]?.port}"]`);
   });
 
   it("chooses by weight, and among the dead if all are", () => {

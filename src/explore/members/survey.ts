@@ -95,6 +95,11 @@ export async function surveyMembers(look: Look): Promise<Survey> {
     return { endpoint, list };
   });
   const { endpoint: first, members } = await firstList(asked);
+  // A proxy lists proxies, which have no ids. To judge them as members would find a cluster without a quorum.
+  if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
+    const help = 'Name a member as the endpoint, or start litecd grpc-proxy with --advertise-client-url "".';
+    throw new Failure(ExitCode.Error, `${first} is a gRPC proxy, which does not tell who the members are\n${help}`);
+  }
   const all = Promise.all(asked);
   const surveyed = await Promise.all(members.toSorted(byName).map((member) => surveyMember(look, member, all)));
   const clusters = (await all).flatMap(({ endpoint, list }) => {
