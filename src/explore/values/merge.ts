@@ -44,7 +44,8 @@ export function merged(base: string, ours: string, theirs: string, names: Sides)
     };
     const [mine, others] = [of("ours"), of("theirs")];
     const isOneSided = group.every(({ side }) => side === next.side);
-    if (isOneSided || mine.join("\n") === others.join("\n")) result.push(...(next.side === "ours" ? mine : others));
+    const isSame = mine.length === others.length && mine.every((line, number) => line === others[number]);
+    if (isOneSided || isSame) result.push(...(next.side === "ours" ? mine : others));
     else {
       conflicts++;
       result.push(marks[0], ...mine, "=======", ...others, marks[1]);

@@ -36,5 +36,7 @@ it("loses no line that only one side has", () => {
       expect(one.conflicts).toBe(other.conflicts);
       if (one.conflicts === 0) expect(one.text).toBe(other.text);
     }),
+    // No line at all is not the same as an empty one.
+    { seed: 1, numRuns: 500, examples: [[["\na", "", "\n"]]] },
   );
 });
