@@ -56,6 +56,8 @@ const inTurns = [
     "cli/utl/restore",
     "console/editing",
     "client/scenarios/security",
+    "client/replaced-history",
+    "proxy/watch",
   ],
   [
     "chaos/chaos",
@@ -72,6 +74,7 @@ const inTurns = [
     "server/workers/threads",
     "certificates/trust",
     "conformance/limits",
+    "proxy/calls",
   ],
   [
     "cluster/members",
@@ -88,6 +91,7 @@ const inTurns = [
     "console/page",
     "conformance/watch-history",
     "server/attacks/memory",
+    "crash/large-store",
   ],
   [
     "cluster/leader-loss",
@@ -100,6 +104,7 @@ const inTurns = [
     "console/reaching",
     "conformance/maintenance",
     "proxy/programs",
+    "package/single-file",
   ],
 ];
 // A file that has moved would be run every time, and nobody would know why CI takes longer.

@@ -20,6 +20,7 @@ jobs:
           - sdk
           - clusters
           - golden
+          - proxy
           - single-file
           - simulator
           - fuzz

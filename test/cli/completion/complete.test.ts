@@ -273,6 +273,7 @@ const free = new Set([
   "arguments...",
   "destination",
   "election-name",
+  "link",
   "lockname",
   "memberName",
   "name",
