@@ -58,6 +58,7 @@ const inTurns = [
     "client/scenarios/security",
     "client/replaced-history",
     "proxy/watch",
+    "weather/lines",
   ],
   [
     "chaos/chaos",
@@ -75,6 +76,7 @@ const inTurns = [
     "certificates/trust",
     "conformance/limits",
     "proxy/calls",
+    "package/runners",
   ],
   [
     "cluster/members",
@@ -92,6 +94,8 @@ const inTurns = [
     "conformance/watch-history",
     "server/attacks/memory",
     "crash/large-store",
+    "examples/programs",
+    "weather/proxies",
   ],
   [
     "cluster/leader-loss",
