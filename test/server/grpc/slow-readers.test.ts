@@ -41,9 +41,10 @@ it("a client that takes some kilobytes at each look gets all, though no write is
   for (let at = 0; at < calls; at += 1) socket.write(call(1 + 2 * at));
   // Slow from the beginning: for who has read fast, the system sets so much aside that it is long before it asks for more.
   const received: Buffer[] = [];
+  // The system asks for more only when a share of what it has set aside is free, which is large where it may set aside 32 MB.
   for (let looks = 0; looks < 12; looks += 1) {
     clock.advance(15_000);
-    received.push(await take(socket, 150_000));
+    received.push(await take(socket, 600_000));
   }
   const whole = calls * answerBytes;
   received.push(await take(socket, whole - Buffer.concat(received).length));
