@@ -5,6 +5,7 @@
 import { constants } from "node:fs";
 import { type FileHandle, lstat, open, readlink, rename, rm, stat } from "node:fs/promises";
 import { dirname, isAbsolute } from "node:path";
+import { syncHandle } from "./disk-sync.js";
 
 /**
  * Lets `work` write a draft, which gets its name when `work` is done. If anything rejects, a file that was there is as it was, and
@@ -19,7 +20,7 @@ export async function writeWhole<T>(name: string | Buffer, suffix: string, work:
   const file = await openPart(part);
   try {
     const result = await work(draftOf(file, part));
-    await file.sync();
+    await syncHandle(file);
     await file.close();
     await rename(part, place);
     await syncFolder(folderOf(place));
@@ -36,7 +37,7 @@ export interface Draft {
   /** Where the bytes are until the file has its name; undefined if they go into a pipe or a device at once. */
   readonly part: Buffer | undefined;
   readonly write: (data: string | Uint8Array) => Promise<void>;
-  /** Makes durable what was written so far. */
+  /** Writes out what was written so far, so that the final sync has little left to do. */
   readonly sync: () => Promise<void>;
 }
 
@@ -56,7 +57,7 @@ async function writeInto<T>(name: Buffer, work: (draft: Draft) => Promise<T>): P
     const hasDisk = (await file.stat()).isBlockDevice();
     const draft = draftOf(file, undefined);
     const result = await work(hasDisk ? draft : { ...draft, sync: () => Promise.resolve() });
-    if (hasDisk) await file.sync();
+    if (hasDisk) await syncHandle(file);
     return result;
   } finally {
     await file.close();
@@ -101,7 +102,7 @@ async function syncFolder(name: Buffer): Promise<void> {
   if (process.platform === "win32") return;
   try {
     await using folder = await open(name, "r");
-    await folder.sync();
+    await syncHandle(folder);
   } catch (error) {
     if (!unsyncedFolders.includes(codeOf(error))) throw error;
   }

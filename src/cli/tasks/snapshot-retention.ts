@@ -1,6 +1,7 @@
 /** The snapshots that `snapshot agent` keeps, and which of them are to go. */
 import { mkdir, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { syncHandle } from "../../base/disk-sync.js";
 import { fileName, textName } from "../../base/file-names.js";
 
 export interface KeptSnapshot {
@@ -77,7 +78,7 @@ export class SnapshotDirectory {
   async sync(): Promise<void> {
     const directory = await open(this.path, "r");
     try {
-      await directory.sync();
+      await syncHandle(directory);
     } finally {
       await directory.close();
     }

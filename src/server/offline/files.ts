@@ -6,6 +6,7 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { join } from "node:path";
+import { syncHandle } from "../../base/disk-sync.js";
 import { logFile } from "../raft-log/log-store.js";
 import { type BaseRow, logBase, logSchema } from "../raft-log/schema.js";
 import { Database, neverWriting } from "../sqlite/database.js";
@@ -74,7 +75,7 @@ export async function copyDatabase({ from, hashCheck, onProgress, prepare }: Cop
   if (to === undefined && hashCheck === "skip") return;
   await using target = to === undefined ? undefined : await open(to, "wx", 0o600);
   const digest = await copyBytes(source, target, { from, databaseBytes, onProgress });
-  await target?.sync();
+  if (target !== undefined) await syncHandle(target);
   if (!isDigested || hashCheck === "skip") return;
   const stored = await bytesAt(source, from, { at: databaseBytes, length: digestBytes });
   if (timingSafeEqual(stored, digest)) return;

@@ -3,7 +3,8 @@
  * log for a torn one and drops its tail in silence; the sentinel notices, because it is written after each append and never
  * leads the log.
  */
-import { closeSync, constants, fstatSync, fsyncSync, openSync, readSync, writeSync } from "node:fs";
+import { closeSync, constants, fstatSync, openSync, readSync, writeSync } from "node:fs";
+import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import type { HardState } from "../raft/types.js";
 import { crc32, decodeId, encodeId, positionMax } from "../sqlite/checksum.js";
@@ -88,7 +89,7 @@ export class Sentinel {
   lower(position: LogPosition, ballot: Ballot): void {
     this.write(position, ballot);
     try {
-      fsyncSync(this.#descriptor);
+      syncDescriptor(this.#descriptor);
     } catch (error) {
       throw asFailure(error, this.path);
     }

@@ -6,6 +6,7 @@ import { readdirSync, renameSync } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
+import { syncHandle } from "../../base/disk-sync.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -317,13 +318,13 @@ class LocalFileWriter implements FileWriter {
     try {
       await this.flush();
       await this.written;
-      await this.file.sync();
+      await syncHandle(this.file);
     } finally {
       await this.file.close();
     }
     const directory = await open(this.options.dir, "r");
     try {
-      await directory.sync();
+      await syncHandle(directory);
     } finally {
       await directory.close();
     }

@@ -1,6 +1,7 @@
 /** One SQLite file: opened with pragmas that are read back, used through prepared statements, stopped by any failure. */
-import { closeSync, fdatasync, fdatasyncSync, openSync } from "node:fs";
+import { closeSync, openSync } from "node:fs";
 import type BetterSqlite3 from "better-sqlite3";
+import { syncData, syncDataAsync } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import { compareVersions } from "../../base/versions.js";
 import { type Access, openSqlite } from "./driver.js";
@@ -68,6 +69,8 @@ export class Database {
   #failed = false;
   /** The file of the write-ahead log, once it was to be synced apart from a commit. */
   #walDescriptor: number | undefined;
+  /** Syncs in flight. If the database is closed meanwhile, the last one closes the descriptor. */
+  #walSyncs = 0;
 
   constructor(options: DatabaseOptions) {
     this.path = options.path;
@@ -187,7 +190,7 @@ export class Database {
     this.#assertUsable();
     if (this.#synchronous === "OFF") return;
     try {
-      fdatasyncSync(this.#openWal());
+      syncData(this.#openWal());
     } catch (error) {
       throw this.#syncFailure(error);
     }
@@ -197,7 +200,12 @@ export class Database {
   syncWalAside(done: (failure?: unknown) => void): void {
     this.#assertUsable();
     if (this.#synchronous === "OFF") return done();
-    fdatasync(this.#openWal(), (error) => done(error === null ? undefined : this.#syncFailure(error)));
+    const descriptor = this.#openWal();
+    this.#walSyncs++;
+    syncDataAsync(descriptor, (error) => {
+      if (--this.#walSyncs === 0 && !this.#connection.open) closeSync(descriptor);
+      done(error === null ? undefined : this.#syncFailure(error));
+    });
   }
 
   #openWal(): number {
@@ -282,7 +290,7 @@ export class Database {
   /** Closes the file. Does nothing after a failure: closing would checkpoint pages that can not be trusted. */
   close(): void {
     if (this.#failed || !this.#connection.open) return;
-    if (this.#walDescriptor !== undefined) closeSync(this.#walDescriptor);
+    if (this.#walDescriptor !== undefined && this.#walSyncs === 0) closeSync(this.#walDescriptor);
     try {
       this.#connection.close();
     } catch (error) {

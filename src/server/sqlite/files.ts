@@ -1,17 +1,8 @@
 /** Files of the data directory: their names, their permissions, and when they are durable. */
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  lstatSync,
-  openSync,
-  readdirSync,
-  realpathSync,
-  rmSync,
-  statSync,
-} from "node:fs";
+import { closeSync, existsSync, lstatSync, openSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
+import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import { StorageRefused } from "./failure.js";
 import { inWords, isSystemError } from "./system-errors.js";
@@ -102,7 +93,7 @@ export function syncDirectory(path: string): void {
 function sync(path: string, flags: "r" | "r+"): void {
   const descriptor = openSync(path, flags);
   try {
-    fsyncSync(descriptor);
+    syncDescriptor(descriptor);
   } finally {
     closeSync(descriptor);
   }

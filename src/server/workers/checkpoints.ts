@@ -2,7 +2,8 @@
  * Brings what is applied to the disk while the member goes on: syncs the write-ahead log of the state, and moves it into the file. Both in
  * small steps, since a large one makes every fsync of the machine wait, those of the log too.
  */
-import { close, fdatasync, openSync } from "node:fs";
+import { close, openSync } from "node:fs";
+import { syncDataAsync } from "../../base/disk-sync.js";
 import { asFailure } from "../sqlite/failure.js";
 
 export interface CheckpointOptions {
@@ -158,7 +159,7 @@ class SyncedFile {
   sync(done: () => void = () => undefined): boolean {
     if (this.syncing || this.closed) return false;
     this.syncing = true;
-    fdatasync(this.descriptor, (error) => {
+    syncDataAsync(this.descriptor, (error) => {
       this.syncing = false;
       if (error !== null) return this.onFailure(asFailure(error, this.path));
       if (this.closed) this.release();

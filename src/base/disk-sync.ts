@@ -1,0 +1,83 @@
+/**
+ * Syncs that survive a power cut. Every sync that durability depends on goes through this module.
+ *
+ * On macOS, fsync and fdatasync stop at the drive's volatile cache; only fcntl(F_FULLFSYNC) flushes it. Node and Deno issue that call
+ * in their sync functions. Bun does not, so there it follows each sync. SQLite's own syncs are covered by `PRAGMA fullfsync`.
+ */
+import { fdatasync, fdatasyncSync, fsyncSync } from "node:fs";
+import type { FileHandle } from "node:fs/promises";
+import { constants } from "node:os";
+
+/** Makes the content and metadata of a file, or the names in a directory, durable. Throws the system's error. */
+export function syncDescriptor(descriptor: number): void {
+  fsyncSync(descriptor);
+  flushDriveCache(descriptor);
+}
+
+/** Like {@link syncDescriptor}, without the metadata that is not needed to read the content. */
+export function syncData(descriptor: number): void {
+  fdatasyncSync(descriptor);
+  flushDriveCache(descriptor);
+}
+
+/**
+ * {@link syncData} in the thread pool. The descriptor must stay open until `done` is called. With Bun on macOS, the calling thread
+ * waits for the flush of the drive's cache, but not for the transfer of the data to the drive.
+ */
+export function syncDataAsync(descriptor: number, done: (error: Error | null) => void): void {
+  fdatasync(descriptor, (error) => done(error ?? tryFlushDriveCache(descriptor)));
+}
+
+/** {@link syncDescriptor} for an open file or directory; it blocks as little as {@link syncDataAsync}. */
+export async function syncHandle(file: FileHandle): Promise<void> {
+  await file.sync();
+  flushDriveCache(file.fd);
+}
+
+/** The part of `bun:ffi` that is used here. */
+interface Ffi {
+  readonly dlopen: (
+    library: string,
+    functions: Readonly<Record<string, { readonly args: readonly string[]; readonly returns: string }>>,
+  ) => { readonly symbols: { fcntl(descriptor: number, command: number): number; __error(): number } };
+  readonly read: { i32(pointer: number, offset: number): number };
+}
+
+/** F_FULLFSYNC in macOS's <sys/fcntl.h>. */
+const fullSyncCommand = 51;
+
+/** File systems without F_FULLFSYNC, such as SMB mounts, return these. The sync before it is all that they offer. */
+const unsupported: readonly string[] = ["ENOTSUP", "EOPNOTSUPP", "ENOTTY", "EINVAL", "ENODEV"];
+
+/** Issues F_FULLFSYNC and returns errno, or 0. Loaded on first use. */
+let fullSync: ((descriptor: number) => number) | undefined;
+
+function flushDriveCache(descriptor: number): void {
+  const error = tryFlushDriveCache(descriptor);
+  if (error !== null) throw error;
+}
+
+function tryFlushDriveCache(descriptor: number): Error | null {
+  if (process.platform !== "darwin" || process.versions["bun"] === undefined) return null;
+  fullSync ??= loadFullSync();
+  let errno = fullSync(descriptor);
+  // A signal interrupted the call before it completed.
+  while (errno === constants.errno.EINTR) errno = fullSync(descriptor);
+  if (errno === 0) return null;
+  const code = Object.entries(constants.errno).find(([, number]) => number === errno)?.[0] ?? "EIO";
+  if (unsupported.includes(code)) return null;
+  const error = new Error(`${code}: cannot flush the drive's cache, fcntl`);
+  return Object.assign(error, { code, errno: -errno, syscall: "fcntl" });
+}
+
+function loadFullSync(): (descriptor: number) => number {
+  const { dlopen, read } = process.getBuiltinModule("bun:ffi") as Ffi;
+  // fcntl is variadic, which the FFI cannot express on arm64. F_FULLFSYNC only takes the two fixed arguments.
+  const { symbols } = dlopen("/usr/lib/libSystem.B.dylib", {
+    fcntl: { args: ["i32", "i32"], returns: "i32" },
+    __error: { args: [], returns: "ptr" },
+  });
+  // The address of this thread's errno. Each thread has its own instance of this module.
+  const errno = symbols["__error"]();
+  return (descriptor) => (symbols.fcntl(descriptor, fullSyncCommand) === -1 ? read.i32(errno, 0) || -1 : 0);
+}
