@@ -2,6 +2,7 @@
  * Options by name, for programs without types: JavaScript takes any name without a word, and a key that was to expire stays, or a wait
  * that was to end does not. A name close to a known one is an error; any other is told once, since programs hand on whole configs.
  */
+import { refuseRangeOption } from "./key-range.js";
 
 /** What a client has to say; the same as its option `log`. */
 type Tell = (entry: { readonly level: "warn"; readonly message: string }) => void;
@@ -57,6 +58,17 @@ export class OptionNames<T extends object> {
     for (const name in options) {
       if (this.names.has(name)) continue;
       this.unknown(name, options as Given, { client, call: called === undefined ? this.call : `${called}()` });
+    }
+  }
+
+  /** Like `check`, for a function that takes a key or a range: also throws for an option that belongs in the range. */
+  checkWithRange(range: unknown, options: T | undefined, client?: object, called?: string): void {
+    if (options === undefined) return;
+    for (const name in options) {
+      if (this.names.has(name)) continue;
+      const call = called === undefined ? this.call : `${called}()`;
+      refuseRangeOption(call, range, [name, (options as Given)[name]]);
+      this.unknown(name, options as Given, { client, call });
     }
   }
 

@@ -1,5 +1,6 @@
 /** Users, roles and permissions. */
 import { Permission_Type, type Permission as WirePermission } from "../../proto/gen/etcd/auth.js";
+import { refuseRangeOptions } from "../base/key-range.js";
 import type { AuthAdmin, AuthStatus, Permission, Role, RoleAdmin, User, UserAdmin, UserLogin } from "./admin-types.js";
 import { type Bytes, type Key, sameBytes } from "./bytes.js";
 import type { Calls } from "./calls/call.js";
@@ -119,16 +120,21 @@ class RoleCalls implements RoleAdmin {
   }
 
   async grant(name: string, permissions: Permission | readonly Permission[], options: CallOptions = {}): Promise<void> {
-    for (const { kind, range } of [permissions].flat()) {
-      const perm = { permType: kinds[kind], ...wireRange(range) };
-      await this.calls.unary(authMethods.roleGrantPermission, { name, perm }, options);
-    }
+    // All are converted first, so that nothing is granted if one of them is invalid.
+    const perms = [permissions].flat().map(({ kind, range, ...others }) => {
+      refuseRangeOptions("a permission", range, others);
+      refuseRangeOptions("roles.grant()", range, options);
+      return { permType: kinds[kind], ...wireRange(range) };
+    });
+    for (const perm of perms) await this.calls.unary(authMethods.roleGrantPermission, { name, perm }, options);
   }
 
   async revoke(name: string, ranges: KeyRange | readonly KeyRange[], options: CallOptions = {}): Promise<void> {
-    for (const range of listed(ranges)) {
-      await this.calls.unary(authMethods.roleRevokePermission, { role: name, ...wireRange(range) }, options);
-    }
+    const requests = listed(ranges).map((range) => {
+      refuseRangeOptions("roles.revoke()", range, options);
+      return { role: name, ...wireRange(range) };
+    });
+    for (const request of requests) await this.calls.unary(authMethods.roleRevokePermission, request, options);
   }
 }
 

@@ -78,35 +78,35 @@ export class KvView<V> implements Kv<V> {
   }
 
   async get(key: Key, options: ReadOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.get.check(options, this);
+    known.get.checkWithRange(key, options, this);
     checkKey(key, "get reads one key; list reads a range");
     return this.one(key, options, "get");
   }
 
   async list(range: KeyRange, options: ListOptions = {}): Promise<RangeResult<V>> {
-    known.list.check(options, this);
+    known.list.checkWithRange(range, options, this);
     const response = await this.range(range, options, "list");
     rememberKeys(this.calls, { revision: response.header?.revision ?? 0n }, response.kvs);
     return rangeResultOf(response, headerOf(response.header), this.codec);
   }
 
   scan(range: KeyRange, options: ScanOptions = {}): Scan<V> {
-    known.scan.check(options, this);
+    known.scan.checkWithRange(range, options, this);
     return startScan({ calls: this.calls, codec: this.codec }, range, options);
   }
 
   async first(range: KeyRange, options: EdgeOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.first.check(options, this);
+    known.first.checkWithRange(range, options, this);
     return this.one(range, edgeOf(options, "asc"), "first");
   }
 
   async last(range: KeyRange, options: EdgeOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.last.check(options, this);
+    known.last.checkWithRange(range, options, this);
     return this.one(range, edgeOf(options, "desc"), "last");
   }
 
   async count(range: KeyRange, options: ReadOptions = {}): Promise<number> {
-    known.count.check(options, this);
+    known.count.checkWithRange(range, options, this);
     return sizeOf((await this.range(range, options, "count")).count);
   }
 
@@ -126,14 +126,14 @@ export class KvView<V> implements Kv<V> {
   }
 
   async bind(key: Key, lease: Binding, options: BindOptions = {}): Promise<PutResult<V>> {
-    known.bind.check(options, this);
+    known.bind.checkWithRange(key, options, this);
     const held = typeof lease === "object" ? [lease] : [];
     const request = bindRequest(key, lease, options);
     return underLeases(held, options, (bound) => this.write(request, options.ifRevision, bound));
   }
 
   async delete(range: KeyRange, options: DeleteOptions = {}): Promise<DeleteResult<V>> {
-    known.delete.check(options, this);
+    known.delete.checkWithRange(range, options, this);
     const { ifRevision: revision } = options;
     if (revision !== undefined) {
       checkKey(range, "ifRevision guards one key, not a range");
@@ -184,22 +184,22 @@ export class KvView<V> implements Kv<V> {
     change: (old: V | undefined) => V | undefined | Promise<V | undefined>,
     options: UpdateOptions = {},
   ): Promise<KeyValue<V> | undefined> {
-    known.update.check(options, this);
+    known.update.checkWithRange(key, options, this);
     return await update({ calls: this.calls, codec: this.codec }, { key, change }, options);
   }
 
   watch(range: KeyRange, options: WatchOptions = {}): Watch<V> {
-    known.watch.check(options, this);
+    known.watch.checkWithRange(range, options, this);
     return startWatch({ calls: this.calls, codec: this.codec }, range, options);
   }
 
   follow(range: KeyRange, options: FollowOptions = {}): AsyncIterable<Snapshot<V> | Delta<V>> {
-    known.follow.check(options, this);
+    known.follow.checkWithRange(range, options, this);
     return startFollow(this, range, options);
   }
 
   history(key: Key, options: HistoryOptions = {}): AsyncIterable<Change<V>> {
-    known.history.check(options, this);
+    known.history.checkWithRange(key, options, this);
     const moments = (revisions: readonly bigint[], bounds: CallOptions): Promise<ReadonlyMap<bigint, Moment>> =>
       momentsOf(this.calls, { range: key, revisions }, bounds);
     return startHistory({ kv: this, moments }, key, options);
@@ -215,7 +215,7 @@ export class KvView<V> implements Kv<V> {
     revisions: readonly RevisionInput[],
     options: CallOptions = {},
   ): Promise<ReadonlyMap<bigint, Moment>> {
-    known.call.check(options, this, "moments");
+    known.call.checkWithRange(range, options, this, "moments");
     return await momentsOf(this.calls, { range, revisions }, options);
   }
 

@@ -1,19 +1,26 @@
 /** Key ranges as etcd's messages have them: a first key and an end, where an end of one zero byte means no end. */
-import { types } from "node:util";
-import { prefixEnd } from "../base/keys.js";
+import { rangeObjectInterval } from "../base/key-range.js";
+import { type Interval, isEmpty, type KeyText, prefixEnd } from "../base/keys.js";
 import { type Bytes, isBytes, type Key, keyBytes, kindOf } from "./bytes.js";
 
-/** One key, everything under a prefix, `from <= key < to` (no upper end without `to`), or everything. */
+/**
+ * One key, everything under a prefix, `from <= key < to` (no upper end without `to`), or everything. A prefix with bounds selects the
+ * keys that satisfy both, which may be none. Any other field is a TypeError.
+ */
 export type KeyRange =
   | Key
   | {
       /** What the keys begin with. */
       readonly prefix: Key;
+      /** Inclusive lower bound: a whole key, including the prefix. None if absent. */
+      readonly from?: Key | undefined;
+      /** Exclusive upper bound: a whole key, including the prefix. None if absent. */
+      readonly to?: Key | undefined;
     }
   | {
-      /** The first key that may be in the range. */
+      /** Inclusive lower bound. */
       readonly from: Key;
-      /** The first key behind the range; no upper end if absent. */
+      /** Exclusive upper bound. None if absent. */
       readonly to?: Key;
     }
   | { readonly all: true };
@@ -26,22 +33,30 @@ export interface WireRange {
 
 const none = new Uint8Array(0);
 const zero = Uint8Array.of(0);
-/** A range without keys. */
-const nowhere: WireRange = { key: Uint8Array.of(1), rangeEnd: Uint8Array.of(1) };
 
 /** Throws a TypeError for what is not a range. */
 export function wireRange(range: KeyRange): WireRange {
   if (isSingleKey(range)) return { key: keyBytes(range), rangeEnd: none };
-  checkRange(range);
-  if ("all" in range) return { key: zero, rangeEnd: zero };
-  if ("prefix" in range) return prefixRange(keyBytes(range.prefix));
-  const from = keyBytes(range.from);
+  const interval = checkedInterval(range);
   // Servers refuse an empty key; the smallest possible one is a zero byte.
-  const key = from.length === 0 ? zero : from;
-  if (range.to === undefined) return { key, rangeEnd: zero };
-  const rangeEnd = keyBytes(range.to);
-  // An empty end, and one of a zero byte, would mean a single key and no end at all. `isBelow` keeps both out.
-  return isBelow(key, rangeEnd) ? { key, rangeEnd } : nowhere;
+  const start = interval.start === "" ? "\0" : interval.start;
+  const { end } = interval;
+  if (isEmpty({ start, end }))
+    return emptyRange("prefix" in range && range.prefix !== undefined ? keyBytes(range.prefix) : none, start);
+  return { key: bytesOf(start), rangeEnd: end === undefined ? zero : bytesOf(end) };
+}
+
+/**
+ * A range without keys. Its own bounds cannot be sent: an empty end means a single key, and a zero byte means no end. It lies inside
+ * the prefix, or else just after the start, where etcd allows it to a user who has permission for those keys.
+ */
+function emptyRange(prefix: Bytes, start: KeyText): WireRange {
+  const point = keyAfter(prefix.length > 0 ? prefix : bytesOf(start));
+  return { key: point, rangeEnd: point };
+}
+
+function bytesOf(key: KeyText): Bytes {
+  return new Uint8Array(Buffer.from(key, "latin1"));
 }
 
 /** True if the range names exactly one key. */
@@ -52,16 +67,13 @@ export function isSingleKey(range: KeyRange): range is Key {
 /** Throws a TypeError for what is not a key, with the text `isRange` if it is a range. */
 export function checkKey(key: KeyRange, isRange: string): asserts key is Key {
   if (isSingleKey(key)) return;
-  checkRange(key);
+  checkedInterval(key);
   throw new TypeError(isRange);
 }
 
-/** Refuses what would be taken for another range than was meant: `{ all: false }` for everything, a Promise for nothing. */
-function checkRange(range: unknown): void {
-  const given = typeof range === "object" && range !== null ? range : {};
-  if ("all" in given ? given.all === true : "prefix" in given || "from" in given) return;
-  const what = given === range && !types.isPromise(range) ? "an object without any of them" : kindOf(range);
-  throw new TypeError(`a range is a key, { prefix }, { from, to } or { all: true }, and not ${what}`);
+function checkedInterval(range: Exclude<KeyRange, Key>): Interval {
+  if (typeof range === "object" && range !== null) return rangeObjectInterval(range, keyBytes);
+  throw new TypeError(`a range is a key, { prefix }, { from, to } or { all: true }, and not ${kindOf(range)}`);
 }
 
 /** The range of a namespace as a range of the whole store. All its keys begin with `prefix`. */
@@ -99,9 +111,4 @@ function isBelow(one: Bytes, other: Bytes): boolean {
 
 function isNoEnd(rangeEnd: Bytes): boolean {
   return rangeEnd.length === 1 && rangeEnd[0] === 0;
-}
-
-function prefixRange(prefix: Bytes): WireRange {
-  if (prefix.length === 0) return { key: zero, rangeEnd: zero };
-  return { key: prefix, rangeEnd: prefixEnd(prefix) };
 }

@@ -32,7 +32,7 @@ import type {
 export const op = {
   /** Reads a key or a range. */
   get: (range: KeyRange, options: OpGetOptions = {}): Op<"range"> => {
-    known.opGet.check(options);
+    known.opGet.checkWithRange(range, options);
     return { kind: "range", range, options };
   },
   /** Writes a key. The value is text or bytes: no codec is applied. */
@@ -49,7 +49,7 @@ export const op = {
   },
   /** Deletes a key or a range. */
   delete: (range: KeyRange, options: OpDeleteOptions = {}): Op<"delete"> => {
-    known.opDelete.check(options);
+    known.opDelete.checkWithRange(range, options);
     return { kind: "delete", range, options };
   },
   /** A transaction inside of the transaction, with guards of its own. */

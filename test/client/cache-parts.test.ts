@@ -69,7 +69,7 @@ describe("the order of keys", () => {
   });
 
   it("names a key of each range that may be read with it", () => {
-    expect([firstKey("a"), firstKey({ prefix: "p" }), firstKey({ from: "f" })]).toEqual(["a", "p", "f"]);
+    expect([firstKey("a"), firstKey({ prefix: "p" }), firstKey({ from: "f" })].map(String)).toEqual(["a", "p", "f"]);
     expect([firstKey({ all: true }), firstKey({ prefix: "" }), firstKey({ from: "" })]).toEqual(["\0", "\0", "\0"]);
   });
 });

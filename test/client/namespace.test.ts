@@ -74,7 +74,7 @@ describe("a range on the wire", () => {
 
   it("is empty if its upper end is below every key, though the wire would read that as all of them", () => {
     for (const to of ["", Uint8Array.of(0), "A", "a"]) {
-      expect(wireRange({ from: "a", to })).toEqual({ key: Uint8Array.of(1), rangeEnd: Uint8Array.of(1) });
+      expect(wireRange({ from: "a", to })).toEqual({ key: keyBytes("a\0"), rangeEnd: keyBytes("a\0") });
       expect(wireRange({ from: Uint8Array.of(0), to: Uint8Array.of(0) })).not.toEqual(wireRange({ all: true }));
     }
   });

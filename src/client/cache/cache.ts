@@ -1,6 +1,6 @@
 /** A copy of a range in memory: reads that no server has to answer, as consistent as the caller wants them. */
 import { onAbort } from "../../base/abort.js";
-import { contains, type Interval, type KeyText } from "../../base/keys.js";
+import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { thrownHere } from "../../base/stacks.js";
 import { after } from "../../base/timers.js";
@@ -41,7 +41,7 @@ const grpc = { cancelled: 1, deadlineExceeded: 4 } as const;
  * caller closes the cache; closing the client ends it too. Rejects as a scan does, or with code "CacheFull".
  */
 export async function createCache<V>(kv: Kv<V>, range: KeyRange, options: CacheOptions<V> = {}): Promise<Cache<V>> {
-  known.create.check(options as CacheOptions, kv);
+  known.create.checkWithRange(range, options as CacheOptions, kv);
   const cache = new RangeCache(kv, checked(range), options);
   await cache.begin();
   return cache;
@@ -66,6 +66,8 @@ class RangeCache<V> implements Cache<V> {
     this.kv = kv;
     this.range = range;
     this.interval = rangeInterval(range);
+    // Servers refuse to watch an empty range, so the cache would fail as soon as it was loaded.
+    if (isEmpty(this.interval) || this.interval.end === "\0") throw new RangeError("the range of the cache is empty");
     this.options = options;
     this.feed = new Feed({ kv, range, options, onBatch: (batch) => this.publish(batch) });
   }
@@ -99,14 +101,14 @@ class RangeCache<V> implements Cache<V> {
   }
 
   async get(key: Key, options: CacheReadOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.read.check(options, this.kv);
+    known.read.checkWithRange(key, options, this.kv);
     this.checkedKey(key);
     await this.freshEnough(options);
     return this.peek(key);
   }
 
   async list(range: KeyRange = this.range, options: CacheReadOptions = {}): Promise<CacheList<V>> {
-    known.read.check(options, this.kv);
+    known.read.checkWithRange(range, options, this.kv);
     this.checkedRange(range);
     await this.freshEnough(options);
     return this.peekList(range);
@@ -129,7 +131,7 @@ class RangeCache<V> implements Cache<V> {
   }
 
   watch(range: KeyRange = this.range, options: CacheWatchOptions = {}): AsyncIterable<CacheBatch<V>> {
-    known.watch.check(options, this.kv);
+    known.watch.checkWithRange(range, options, this.kv);
     this.checkedRange(range);
     return { [Symbol.asyncIterator]: () => this.changes(range, options) };
   }

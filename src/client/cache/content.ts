@@ -1,6 +1,7 @@
 /** What the cache holds: the keys of its range at one revision, in order, within its limits. Synchronous. */
 import { isDeepStrictEqual } from "node:util";
-import { type Interval, intervalOf, type KeyText, keyAfter, keyText, prefixEnd } from "../../base/keys.js";
+import { rangeObjectInterval } from "../../base/key-range.js";
+import { type Interval, isEmpty, type KeyText, keyAfter, keyText } from "../../base/keys.js";
 import {
   EtcdError,
   isEtcdError,
@@ -187,16 +188,12 @@ export function rangeInterval(range: KeyRange): Interval {
     const start = byteKey(range);
     return { start, end: keyAfter(start) };
   }
-  if ("all" in range) return everything;
-  if ("prefix" in range) {
-    const prefix = keyBytes(range.prefix);
-    return intervalOf(prefix, prefixEnd(prefix));
-  }
-  return { start: byteKey(range.from), end: range.to === undefined ? undefined : byteKey(range.to) };
+  return rangeObjectInterval(range, keyBytes);
 }
 
 /** Whether all of `inner` lies in `outer`. */
 export function covers(outer: Interval, inner: Interval): boolean {
+  if (isEmpty(inner)) return true;
   if (inner.start < outer.start) return false;
   return outer.end === undefined || (inner.end !== undefined && inner.end <= outer.end);
 }
@@ -204,9 +201,9 @@ export function covers(outer: Interval, inner: Interval): boolean {
 /** The first key there may be in the range: a user who may read the range may read it. */
 export function firstKey(range: KeyRange): Key {
   if (typeof range === "string" || range instanceof Uint8Array) return range;
-  const first = "all" in range ? "" : "prefix" in range ? range.prefix : range.from;
+  const { start } = rangeInterval(range);
   // The smallest key there can be is one zero byte.
-  return first.length === 0 ? "\0" : first;
+  return start === "" ? "\0" : Buffer.from(start, "latin1");
 }
 
 /** A chunk is split when it has so many entries; large enough that the list of chunks stays short. */

@@ -4,6 +4,8 @@
  */
 // oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
 
+import { rangeObjectInterval, refuseRangeOptions } from "../../base/key-range.js";
+import { contains, type Interval, intervalOf, keyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stacks.js";
 import { conflictPauseMs } from "../../base/timers.js";
@@ -166,7 +168,8 @@ class View<V> implements StmTransaction<V> {
     return found === undefined ? undefined : this.valueOf(key, found);
   }
 
-  async list(range: KeyRange): Promise<StmEntry<V>[]> {
+  async list(range: KeyRange, stray?: object): Promise<StmEntry<V>[]> {
+    refuseRangeOptions("the transaction's list()", range, stray);
     const entries = await this.current.list(range);
     return entries.map(({ keyBytes: exact, value, modRevision }) => ({
       key: textOf(exact),
@@ -390,20 +393,16 @@ function writeOp({ key, value, lease }: Write): Op<"put"> | Op<"delete"> {
 }
 
 function isInRange(range: KeyRange, key: Bytes): boolean {
-  if (typeof range === "string" || range instanceof Uint8Array) return Buffer.compare(keyBytes(range), key) === 0;
-  if ("all" in range) return true;
-  if ("prefix" in range) {
-    const prefix = keyBytes(range.prefix);
-    return prefix.length <= key.length && prefix.every((byte, index) => byte === key[index]);
-  }
-  const tooLow = Buffer.compare(key, keyBytes(range.from)) < 0;
-  return !tooLow && (range.to === undefined || Buffer.compare(key, keyBytes(range.to)) < 0);
+  return contains(rangeInterval(range), keyText(key));
 }
 
-/** Equal for ranges that are written the same way. */
+function rangeInterval(range: KeyRange): Interval {
+  if (typeof range === "string" || range instanceof Uint8Array) return intervalOf(keyBytes(range), new Uint8Array());
+  return rangeObjectInterval(range, keyBytes);
+}
+
+/** Equal for ranges that contain the same keys. */
 function rangeIdentity(range: KeyRange): string {
-  if (typeof range === "string" || range instanceof Uint8Array) return `key ${identityOf(range)}`;
-  if ("all" in range) return "all";
-  if ("prefix" in range) return `prefix ${identityOf(range.prefix)}`;
-  return `from ${identityOf(range.from)} to ${range.to === undefined ? "the end" : identityOf(range.to)}`;
+  const { start, end } = rangeInterval(range);
+  return JSON.stringify([start, end]);
 }

@@ -64,6 +64,11 @@ export async function* mirror(
   options: MirrorOptions = {},
 ): AsyncGenerator<MirrorProgress, void, undefined> {
   known.check(options, from);
+  for (const bound of ["from", "to"]) {
+    const value: unknown = Reflect.get(options, bound);
+    if (typeof value !== "string" && !ArrayBuffer.isView(value)) continue;
+    throw new TypeError(`mirror() has no option "${bound}": it copies all keys under prefix to toPrefix`);
+  }
   const source = from.as(bytes);
   const prefix = keyBytes(options.prefix ?? "");
   const toPrefix = keyBytes(options.toPrefix ?? prefix);

@@ -1,5 +1,6 @@
 /** Keys that are read in pages: their ranges, and values that are not copied. */
-import { type Interval, intervalBelow, intervalOf, keyBytes, keyText } from "../../base/keys.js";
+import { rangeObjectInterval } from "../../base/key-range.js";
+import { type Interval, intervalOf, keyBytes } from "../../base/keys.js";
 import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
 
 /** What keys are read through: a client, or the part of one that a user may read. */
@@ -20,14 +21,10 @@ export function scanRange(prefix: Uint8Array): { readonly all: true } | { readon
   return prefix.length === 0 ? { all: true } : { prefix };
 }
 
-const textOf = (key: string | Uint8Array): string => keyText(typeof key === "string" ? Buffer.from(key) : key);
-
 /** The interval of a range. */
 export function intervalIn(range: KeyRange): Interval {
   if (typeof range === "string" || range instanceof Uint8Array) return intervalOf(Buffer.from(range), new Uint8Array());
-  if ("all" in range) return { start: "", end: undefined };
-  if ("prefix" in range) return intervalBelow(textOf(range.prefix));
-  return { start: textOf(range.from), end: range.to === undefined ? undefined : textOf(range.to) };
+  return rangeObjectInterval(range, (key) => Buffer.from(key));
 }
 
 /** The same for an interval. */

@@ -1,0 +1,70 @@
+/** The meaning of a range object such as `{ prefix, from, to }`: the keys that satisfy all of its fields. */
+import { types } from "node:util";
+import { common, type Interval, intervalBelow, keyText } from "./keys.js";
+
+interface RangeFields<Key> {
+  readonly all?: true;
+  readonly prefix?: Key;
+  readonly from?: Key | undefined;
+  readonly to?: Key | undefined;
+}
+
+const fieldNames: ReadonlySet<string> = new Set(["all", "prefix", "from", "to"]);
+const forms = "a range is a key, { prefix }, { from, to } or { all: true }";
+
+/**
+ * The intersection of a range's fields, which may be empty. Throws a TypeError for an object that is not a range or has an unknown
+ * field. `toBytes` converts a key, and throws for anything else.
+ */
+export function rangeObjectInterval<Key>(range: RangeFields<Key>, toBytes: (key: Key) => Uint8Array): Interval {
+  checkFields(range);
+  const text = (key: Key | undefined): string => keyText(toBytes(key as Key));
+  // The field that defines the range must have a value: `{ prefix: undefined, from }` would otherwise reach far beyond the prefix.
+  const defining = "all" in range ? "all" : "prefix" in range ? "prefix" : "from";
+  const prefix = defining === "prefix" || range.prefix !== undefined ? text(range.prefix) : "";
+  const start = defining === "from" || range.from !== undefined ? text(range.from) : "";
+  return common(intervalBelow(prefix), { start, end: range.to === undefined ? undefined : text(range.to) });
+}
+
+function checkFields(range: object): void {
+  if (types.isPromise(range)) throw new TypeError(`${forms}, and not a Promise`);
+  // `{ all: false }` must not select everything.
+  const isRange = "all" in range ? range.all === true : "prefix" in range || "from" in range;
+  if (!isRange) throw new TypeError(`${forms}, and not an object without any of them`);
+  for (const [name, value] of Object.entries(range)) {
+    if (value === undefined || fieldNames.has(name)) continue;
+    throw new TypeError(
+      `a range has no field ${JSON.stringify(name)}: its fields are prefix, from, to and all, and options are a separate argument`,
+    );
+  }
+}
+
+/** Options with which other clients turn a key into a range. */
+const rangeFlags: ReadonlySet<string> = new Set(["prefix", "withPrefix", "recursive", "recurse", "fromKey", "all"]);
+const rangeBounds: ReadonlySet<string> = new Set(["from", "to", "rangeEnd", "range_end"]);
+
+/**
+ * Throws a TypeError if an option that `call` does not have was meant to select keys, as in `list("a/", { prefix: true })`. Ignoring
+ * it would read or delete other keys than the caller intended.
+ */
+export function refuseRangeOption(call: string, range: unknown, [name, value]: readonly [string, unknown]): void {
+  const isKey = typeof value === "string" || ArrayBuffer.isView(value);
+  const isBound = rangeBounds.has(name) || (name === "prefix" && !isRedundantPrefix(range, value));
+  if (value === true ? !rangeFlags.has(name) : !(isKey && isBound)) return;
+  throw new TypeError(
+    `${call} has no option ${JSON.stringify(name)}: to select several keys, pass a range such as { prefix: "a/" } or { from, to } in place of the key`,
+  );
+}
+
+/** The same for every field of an object that has no range fields of its own. */
+export function refuseRangeOptions(call: string, range: unknown, options: object | undefined): void {
+  for (const option of Object.entries(options ?? {})) refuseRangeOption(call, range, option);
+}
+
+/** Programs may pass a whole configuration as options, including the prefix from which they built the key or the range. */
+function isRedundantPrefix(range: unknown, prefix: unknown): boolean {
+  if (typeof range !== "object" || range === null || ArrayBuffer.isView(range)) return true;
+  const { prefix: own, from } = range as RangeFields<unknown>;
+  const start = own ?? from;
+  return start === prefix || (typeof start === "string" && typeof prefix === "string" && start.startsWith(prefix));
+}
