@@ -3,14 +3,12 @@
  * their pages is in bbolt.ts.
  */
 import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { rm } from "node:fs/promises";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease } from "../../../proto/gen/etcd/lease.js";
-import { firstStateFile } from "../sqlite/files.js";
+import { createScratchDirectory, firstStateFile } from "../sqlite/files.js";
 import { permissionTypes } from "../state/auth.js";
 import { crc32c } from "../state/hash.js";
 import { openStateReader } from "../state/reader.js";
@@ -51,7 +49,7 @@ function refusalOf(error: unknown, path: string): unknown {
  * may have more of them than fit into memory.
  */
 export async function readingBackend<T>(backend: EtcdBackend, work: (reader: StateReader) => T): Promise<T> {
-  const dir = await mkdtemp(join(tmpdir(), "litectl-"));
+  const dir = createScratchDirectory();
   try {
     await convertBackend(backend, { dir, file: firstStateFile });
     const handle = openStateReader({ dir, file: firstStateFile });

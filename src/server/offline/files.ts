@@ -3,17 +3,14 @@
  * checked.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
-import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from "node:fs";
+import { closeSync, existsSync, fstatSync, openSync, readSync, realpathSync, statSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { syncHandle } from "../../base/disk-sync.js";
 import { logFile } from "../raft-log/log-store.js";
-import { type BaseRow, logBase, logSchema } from "../raft-log/schema.js";
-import { Database, neverWriting } from "../sqlite/database.js";
-import { StorageRefused } from "../sqlite/failure.js";
+import { hasWal } from "../sqlite/at-rest.js";
+import { isLink } from "../sqlite/files.js";
 import { applicationId } from "../sqlite/migrations.js";
-import { readUpToDate } from "../sqlite/older-files.js";
-import { withoutTrace } from "../state/inspect.js";
 
 /** Why a file or a directory at rest was not worked on. Nothing was changed. */
 export type OfflineReason =
@@ -128,7 +125,14 @@ const headBytes = 100;
 
 /** Throws OfflineRefused unless the file is a database of litecd, and the system's error if it cannot be opened. */
 export function assertOurFile(path: string): void {
-  if (statSync(path).isDirectory() || !isOurFile(path)) throw new OfflineRefused("damaged", "invalid database");
+  // Before its first checkpoint, a database has its application id only in the WAL. Opening it checks the id in any case.
+  const isOurs = !statSync(path).isDirectory() && (isOurFile(path) || hasWal(path));
+  if (!isOurs || isLog(path)) throw new OfflineRefused("damaged", "invalid database");
+}
+
+/** A member's Raft log, which must not be opened without the directory's lock. */
+function isLog(path: string): boolean {
+  return basename(isLink(path) ? realpathSync(path) : path) === logFile && !hasDigest(statSync(path).size);
 }
 
 /** Throws like {@link isBboltFile}. */
@@ -185,33 +189,4 @@ function headOf(path: string): Buffer {
 /** Whether a directory holds a member's log. */
 export function holdsMember(dir: string): boolean {
   return existsSync(join(dir, logFile));
-}
-
-/** File name of the current state. Throws StorageRefused (`inUse` while the member runs, `notInitialized`) and StorageFailure. */
-export function currentStateFile(dir: string): string {
-  const path = join(dir, logFile);
-  return readUpToDate(path, logSchema, (current) => withoutTrace(current, () => stateFileIn(current, dir)));
-}
-
-function stateFileIn(path: string, dir: string): string {
-  const database = openReadOnly(path);
-  try {
-    const row = database.read(() => {
-      return database.statement<[], BaseRow>("SELECT first_index, prev_term, members, state_file, crc FROM base").get();
-    });
-    if (row === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} holds no member`);
-    return logBase(row).stateFile;
-  } finally {
-    database.close();
-  }
-}
-
-function openReadOnly(path: string): Database {
-  return new Database({
-    path,
-    ...neverWriting,
-    cacheSizeKib: 1024,
-    busyTimeoutMs: 0,
-    schema: logSchema,
-  });
 }

@@ -1,5 +1,4 @@
 /** Work on the data of a member that does not run: leaving it to an older litecd, and defragmentation. */
-import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import {
   compareVersions,
@@ -9,8 +8,7 @@ import {
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
-import { logFile, openLogStore } from "../raft-log/log-store.js";
-import { logSchema } from "../raft-log/schema.js";
+import { openLogDatabase, openLogStore } from "../raft-log/log-store.js";
 import type { LogStore } from "../raft-log/types.js";
 import { StorageRefused } from "../sqlite/failure.js";
 import { removeStrayStateFiles } from "../sqlite/files.js";
@@ -19,7 +17,8 @@ import { readStateFacts } from "../state/inspect.js";
 import { forgetNewerCommands } from "../state/rewrite-log.js";
 import { stateSchema } from "../state/schema.js";
 import { defragState, openState, stateBootstrapOf } from "../state/state.js";
-import { currentStateFile, memberDirectory, OfflineRefused } from "./files.js";
+import { memberDirectory, OfflineRefused } from "./files.js";
+import { currentStateFile } from "./lock.js";
 import { readState } from "./read.js";
 
 /**
@@ -29,15 +28,23 @@ import { readState } from "./read.js";
  */
 export function leaveTo(release: string, dir: string): void {
   if (compareVersions(release, memberVersion) >= 0) return;
-  const log = openLogStore({ dir });
-  const state = join(dir, log.initial.stateFile);
+  leaveLocked(release, dir, () => undefined);
+}
+
+/** Holds the directory's lock from `check`, which gets the path of the state file and may throw, to the last change. */
+function leaveLocked(release: string, dir: string, check: (stateFile: string) => void): void {
+  const database = openLogDatabase({ dir });
+  let log: LogStore | undefined;
   try {
+    const state = currentStateFile(database, dir);
+    check(state);
+    log = openLogStore({ dir }, database);
     forgetNewerCommands(log, readStateFacts(state)?.appliedIndex ?? 0);
+    leaveFileTo(release, state, stateSchema);
+    database.leaveTo(release);
   } finally {
-    log.close();
+    (log ?? database).close();
   }
-  leaveFileTo(release, state, stateSchema);
-  leaveFileTo(release, join(dir, logFile), logSchema);
 }
 
 /** The members' version of the first releases: files can go back to it, and to all that came after it. */
@@ -57,15 +64,13 @@ export function migrateDirectory(dataDir: string, release: string): string {
     const known = `the storage versions ${versionForClients(firstRelease)} to ${serverVersion}`;
     throw new OfflineRefused("unsupported", `litecd's SQLite store has ${known}, and cannot be migrated to ${release}`);
   }
-  if (compareVersions(target, memberVersion) < 0) {
-    assertNotAhead(dir, target, release);
-    leaveTo(target, dir);
-  }
+  if (compareVersions(target, memberVersion) < 0)
+    leaveLocked(target, dir, (state) => assertNotAhead(state, target, release));
   return storageVersionIn(target);
 }
 
-function assertNotAhead(dir: string, target: string, release: string): void {
-  const agreed = readState(join(dir, currentStateFile(dir)), (reader) => reader.clusterVersion());
+function assertNotAhead(stateFile: string, target: string, release: string): void {
+  const agreed = readState(stateFile, (reader) => reader.clusterVersion());
   if (agreed === undefined || compareVersions(agreed, target) <= 0) return;
   const problem = `the cluster's version is ${versionForClients(agreed)}, and no member of ${release} can take part in it`;
   throw new OfflineRefused("unsupported", `${problem}: enable a downgrade first (litectl downgrade enable)`);

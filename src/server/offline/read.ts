@@ -1,23 +1,16 @@
 /** What a snapshot, a state file or a data directory at rest holds. */
 import { existsSync, statSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname } from "node:path";
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { storageVersionIn } from "../../base/versions.js";
-import { readUpToDate } from "../sqlite/older-files.js";
-import { inspectStateFile, withoutTrace } from "../state/inspect.js";
+import { readAtRest } from "../sqlite/at-rest.js";
+import { checkStateFile } from "../state/inspect.js";
 import { openStateReader } from "../state/reader.js";
 import { stateSchema } from "../state/schema.js";
 import type { HashResult, StateReader } from "../state/types.js";
 import { backendStatus, type EtcdBackend, readingBackend, withBackend } from "./etcd.js";
-import {
-  assertOurFile,
-  copyDatabase,
-  currentStateFile,
-  etcdFileOf,
-  isBboltFile,
-  memberDirectory,
-  OfflineRefused,
-} from "./files.js";
+import { assertOurFile, copyDatabase, etcdFileOf, isBboltFile, memberDirectory, OfflineRefused } from "./files.js";
+import { lockDirectoryOf, ReadLock } from "./lock.js";
 
 /** What `snapshot status` says. */
 export interface SnapshotStatus {
@@ -38,9 +31,11 @@ export interface SnapshotStatus {
  */
 export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
   if (!statSync(path).isDirectory() && isBboltFile(path)) return withBackend(path, statusOf);
+  using _lock = lockDirectoryOf(path);
   assertOurFile(path);
-  return readUpToDate(path, stateSchema, (current) => {
-    if (inspectStateFile(current) === undefined) throw damaged(path);
+  return readAtRest({ path, schema: stateSchema }, (current) => {
+    const checked = checkStateFile(current);
+    if (checked.kind === "refused") throw damaged(path, checked.why);
     return reading(current, (reader) => ({
       hash: reader.hashAll(),
       revision: reader.revision(),
@@ -71,42 +66,42 @@ async function statusOf(backend: EtcdBackend): Promise<SnapshotStatus> {
  * directory of a member that does not run. Rejects with what {@link snapshotStatus} does, and WireError FutureRev or Compacted.
  */
 export async function hashKvAt(path: string, revision: number): Promise<HashResult> {
-  const file = statSync(path).isDirectory() ? databaseOf(path) : path;
+  const isDirectory = statSync(path).isDirectory();
+  if (isDirectory && !existsSync(etcdFileOf(path))) {
+    using lock = new ReadLock(memberDirectory(path));
+    return hashStateFile(lock.stateFile(), revision);
+  }
+  const file = isDirectory ? etcdFileOf(path) : path;
   if (isBboltFile(file)) {
     return withBackend(file, (backend) => readingBackend(backend, (reader) => reader.hashKv(revision)));
   }
+  using _lock = lockDirectoryOf(file);
+  return hashStateFile(file, revision);
+}
+
+function hashStateFile(file: string, revision: number): HashResult {
   assertOurFile(file);
   return readState(file, (reader) => reader.hashKv(revision));
 }
 
-/** Reads a state file of any version that this litecd knows. Throws StorageRefused and StorageFailure. */
+/** Reads a state file of any version that this litecd knows. In a data directory, the caller holds the lock. Throws StorageRefused and StorageFailure. */
 export function readState<T>(file: string, work: (reader: StateReader) => T): T {
-  return readUpToDate(file, stateSchema, (current) => reading(current, work));
+  return readAtRest({ path: file, schema: stateSchema }, (current) => reading(current, work));
 }
 
-export function damaged(path: string): OfflineRefused {
-  return new OfflineRefused(
-    "damaged",
-    `snapshot file integrity check failed. ${path} is damaged or no state of litecd`,
-  );
+/** `why` is a clause such as "it is inconsistent: …". */
+export function damaged(path: string, why = "it is damaged or no state file"): OfflineRefused {
+  return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path} cannot be used: ${why}`);
 }
 
 const everyKey = Uint8Array.of(0);
 const countAll = RangeRequest.fromPartial({ key: everyKey, rangeEnd: everyKey, countOnly: true });
 
-function databaseOf(dataDir: string): string {
-  if (existsSync(etcdFileOf(dataDir))) return etcdFileOf(dataDir);
-  const dir = memberDirectory(dataDir);
-  return join(dir, currentStateFile(dir));
-}
-
 function reading<T>(path: string, work: (reader: StateReader) => T): T {
-  return withoutTrace(path, () => {
-    const handle = openStateReader({ dir: dirname(path), file: basename(path) });
-    try {
-      return work(handle.reader);
-    } finally {
-      handle.close();
-    }
-  });
+  const handle = openStateReader({ dir: dirname(path), file: basename(path) });
+  try {
+    return work(handle.reader);
+  } finally {
+    handle.close();
+  }
 }

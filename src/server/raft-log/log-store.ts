@@ -29,7 +29,7 @@ import type { Bootstrap, InitialState, LogBatch, PipelinedLogStore } from "./typ
 
 /** Name of the log in a member's directory. */
 export const logFile = "raft.db";
-const sentinelFile = "raft.sentinel";
+export const sentinelFile = "raft.sentinel";
 const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
 const kinds: readonly EntryKind[] = ["noop", "command", "change"];
 
@@ -48,9 +48,10 @@ export interface LogStoreOptions {
  * Opens a member's log, checks all of it and counts the start. The directory stays locked until close.
  * Throws StorageRefused (`inUse`, `notInitialized`, `unsupportedVersion`) and StorageFailure (`corrupt`, `lostTail`, `io`).
  */
-export function openLogStore(options: LogStoreOptions): PipelinedLogStore {
-  createDirectory(options.dir);
-  const database = openDatabase(options);
+export function openLogStore(
+  options: LogStoreOptions,
+  database: Database = openLogDatabase(options),
+): PipelinedLogStore {
   try {
     return new SqliteLogStore(database, options);
   } catch (error) {
@@ -59,7 +60,9 @@ export function openLogStore(options: LogStoreOptions): PipelinedLogStore {
   }
 }
 
-function openDatabase({ dir, syncsApart, unsafeNoFsync }: LogStoreOptions): Database {
+/** Opens raft.db and so locks the directory, for work that precedes {@link openLogStore}. The store takes the database over. */
+export function openLogDatabase({ dir, syncsApart, unsafeNoFsync }: LogStoreOptions): Database {
+  createDirectory(dir);
   try {
     return new Database({
       path: join(dir, logFile),
@@ -73,8 +76,13 @@ function openDatabase({ dir, syncsApart, unsafeNoFsync }: LogStoreOptions): Data
     });
   } catch (error) {
     if (!(error instanceof StorageRefused) || error.reason !== "inUse") throw error;
-    throw new StorageRefused("inUse", `data directory ${dir} is in use by another litecd process`, { cause: error });
+    throw directoryInUse(dir, error);
   }
+}
+
+export function directoryInUse(dir: string, cause?: unknown): StorageRefused {
+  const holder = "a member, or an offline command such as litectl utl; stop it or wait until it has finished";
+  return new StorageRefused("inUse", `data directory ${dir} is in use by another litecd process: ${holder}`, { cause });
 }
 
 /** The end of a log, and the latest vote. */

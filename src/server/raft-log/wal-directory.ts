@@ -2,11 +2,11 @@
  * A log that lives outside of its member's directory (`--wal-dir`), perhaps on a disk of its own. A symbolic link stands in its
  * usual place: so a later start without the flag finds the log, and so do the offline commands.
  */
-import { existsSync, lstatSync, readlinkSync, symlinkSync, unlinkSync } from "node:fs";
+import { existsSync, readlinkSync, symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { StorageRefused } from "../sqlite/failure.js";
-import { createDirectory, syncDirectory } from "../sqlite/files.js";
-import { logFile } from "./log-store.js";
+import { createDirectory, isLink, syncDirectory } from "../sqlite/files.js";
+import { logFile, openLogDatabase } from "./log-store.js";
 
 export interface LogPlace {
   /** The member's own directory. */
@@ -38,22 +38,28 @@ export function placeLog({ dir, walDir, hasData }: LogPlace): void {
     );
   }
   if (linked === wanted) return createDirectory(dirname(wanted));
-  link(usual, wanted);
+  // A link that leads nowhere any more, or the empty file of a start that was cut off.
+  if (linked !== undefined || existsSync(usual)) removeUnusedLog(dir, linked);
+  linkLog(dir, dirname(wanted));
 }
 
-function link(usual: string, wanted: string): void {
-  createDirectory(dirname(wanted));
-  createDirectory(dirname(usual));
-  // A link that leads nowhere any more, or the empty file of a start that was cut off.
-  if (lstatSync(usual, { throwIfNoEntry: false }) !== undefined) unlinkSync(usual);
-  symlinkSync(wanted, usual);
-  syncDirectory(dirname(usual));
+/** An empty log may be the lock of a restore that has just begun: taking the lock first throws `inUse` then. */
+function removeUnusedLog(dir: string, linked: string | undefined): void {
+  if (linked === undefined) openLogDatabase({ dir }).close();
+  unlinkSync(join(dir, logFile));
+}
+
+/** Creates both directories and the link. Throws EEXIST if `dir` has a log or a link already. */
+export function linkLog(dir: string, walDir: string): void {
+  createDirectory(walDir);
+  createDirectory(dir);
+  symlinkSync(join(resolve(walDir), logFile), join(dir, logFile));
+  syncDirectory(dir);
 }
 
 /** Where a link leads; undefined if there is none. */
 function linkedPlace(usual: string): string | undefined {
-  const isLink = lstatSync(usual, { throwIfNoEntry: false })?.isSymbolicLink() === true;
-  return isLink ? resolve(dirname(usual), readlinkSync(usual)) : undefined;
+  return isLink(usual) ? resolve(dirname(usual), readlinkSync(usual)) : undefined;
 }
 
 function misplaced(is: string, wanted: string): StorageRefused {

@@ -1,7 +1,7 @@
 /** The native driver of SQLite, loaded at its first use: the client does without it. Says what to do if it cannot be loaded. */
 import { createRequire } from "node:module";
 import type BetterSqlite3 from "better-sqlite3";
-import { StorageRefused } from "./failure.js";
+import { asFailure, StorageRefused } from "./failure.js";
 
 type Driver = typeof BetterSqlite3;
 
@@ -37,6 +37,29 @@ export function openSqlite(path: string, access: Access = "readWrite"): BetterSq
     if (isLoadError(error)) throw missingDriver(error);
     throw error;
   }
+}
+
+/**
+ * Takes SQLite's shared lock on a database, without creating a file and without write permission. Returns the function that releases
+ * it, or undefined if another connection holds the exclusive lock. Throws StorageFailure.
+ */
+export function lockShared(path: string): (() => void) | undefined {
+  let connection: BetterSqlite3.Database | undefined;
+  try {
+    connection = openSqlite(path, "readOnly");
+    connection.pragma("busy_timeout = 0");
+    // In this mode SQLite never releases a lock. On Windows, it would take the exclusive one; there the open WAL keeps the shared one.
+    if (process.platform !== "win32") connection.pragma("locking_mode = EXCLUSIVE");
+    connection.pragma("user_version");
+  } catch (error) {
+    // Expected in WAL mode: SQLite has the shared lock, and fails to raise it on a read-only descriptor before it opens the WAL.
+    if (codeOf(error) !== "SQLITE_IOERR_LOCK") {
+      connection?.close();
+      if (String(codeOf(error)).startsWith("SQLITE_BUSY")) return undefined;
+      throw asFailure(error, path);
+    }
+  }
+  return () => void connection?.close();
 }
 
 function loadDriver(): Driver {

@@ -1,5 +1,16 @@
 /** Files of the data directory: their names, their permissions, and when they are durable. */
-import { closeSync, existsSync, lstatSync, openSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  lstatSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  statSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
 import { syncDescriptor } from "../../base/disk-sync.js";
@@ -34,8 +45,48 @@ function numberOf(stateFile: string): number {
 /** Where SQLite keeps a companion of a file, such as `-wal`: beside that which a link leads to. The companion need not be there. */
 export function companionOf(path: string, suffix: string): Buffer {
   // No other path is asked for, since Bun cannot find out the real one where there is no /proc.
-  const file = lstatSync(path).isSymbolicLink() ? realpathSync.native(path, "buffer") : Buffer.from(path);
+  const file = isLink(path) ? realpathSync.native(path, "buffer") : Buffer.from(path);
   return Buffer.concat([file, Buffer.from(suffix)]);
+}
+
+export function isLink(path: string): boolean {
+  return lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
+}
+
+/**
+ * Creates a private directory for a temporary copy of a database; the caller deletes it. Ctrl-C cannot run that cleanup during
+ * synchronous work, so this first deletes the directories of this user's processes that have ended.
+ */
+export function createScratchDirectory(): string {
+  const parent = tmpdir();
+  const created = mkdtempSync(join(parent, `litecd-copy-${process.pid}-`));
+  const { uid } = lstatSync(created);
+  for (const name of listIfPermitted(parent)) {
+    const pid = /^litecd-copy-(\d{1,9})-\w{6}$/.exec(name)?.[1];
+    const path = join(parent, name);
+    const isOwn = pid !== undefined && lstatSync(path, { throwIfNoEntry: false })?.uid === uid;
+    if (isOwn && hasEnded(Number(pid))) rmSync(path, { recursive: true, force: true });
+  }
+  return created;
+}
+
+function listIfPermitted(dir: string): readonly string[] {
+  try {
+    return readdirSync(dir);
+  } catch (error) {
+    // Some systems let users write to the temporary directory, but not list it.
+    if (isSystemError(error) && error.code === "EACCES") return [];
+    throw error;
+  }
+}
+
+function hasEnded(pid: number): boolean {
+  try {
+    return !process.kill(pid, 0);
+  } catch (error) {
+    // The other possible error, EPERM, means that the process exists.
+    return isSystemError(error) && error.code === "ESRCH";
+  }
 }
 
 /** Creates a directory that only its owner may enter, and makes its name durable. Throws {@link StorageRefused}. */

@@ -5,13 +5,23 @@
  * or a filter passes over is found here alone. Small tables are read whole, and SQLite looks at their pages first, since a
  * damaged pointer could hide a row whose checksum is right.
  */
-import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { CheckStep } from "../sqlite/database.js";
 import { StorageFailure } from "../sqlite/failure.js";
-import { follows, wholeSince } from "./history.js";
+import {
+  assertConsistent,
+  checkCounters,
+  checkLease,
+  checkNewestChange,
+  type HistoryBounds,
+  Inconsistent,
+  mustKeepPrevious,
+  readBounds,
+} from "./consistency.js";
+import { follows } from "./history.js";
+import { decodePair, keyOf } from "./key-value.js";
 import type { KeyRef } from "./keys.js";
-import type { StoredRevision } from "./revisions.js";
+import { revisionOf, type StoredRevision } from "./revisions.js";
 import type { StateStore } from "./store.js";
 
 /** About 40 ms for pages and 20 ms for rows. */
@@ -19,10 +29,11 @@ const checkedAtOpenBytesMax = 64 * 1024 * 1024;
 const checkedAtOpenRowsMax = 2000;
 
 /**
- * Looks at a small state as a whole when it is opened, so that nothing damaged is ever served of it. A larger one would hold up the
- * start; there the scrubber looks, and readers at what they meet. Throws StorageFailure `corrupt`.
+ * Checks a state when it is opened: the counters of any state, and a small state as a whole, so that nothing damaged is served.
+ * For a larger one that would delay the start; the scrubber checks it later. Throws StorageFailure `corrupt`.
  */
 export function checkSmallState(store: StateStore): void {
+  reportInconsistency(store, () => store.read(() => checkCounters(store.tables, readBounds(store.tables))));
   if (store.size().allocatedBytes > checkedAtOpenBytesMax) return;
   assertSound(store.quickCheck(), `the pages of ${store.file} do not fit together`);
   const check = new SelfCheck(store);
@@ -54,16 +65,20 @@ export class SelfCheck {
 
   /** The next rows, `rowsMax` at most. To be called inside a read that sees one commit. Throws StorageFailure `corrupt`. */
   step(rowsMax: number): CheckStep {
+    return reportInconsistency(this.#source, () => this.#step(rowsMax, readBounds(this.#source.tables)));
+  }
+
+  #step(rowsMax: number, bounds: HistoryBounds): CheckStep {
     switch (this.#phase) {
       case "tables":
         this.#phase = "moments";
-        return { ...this.#tables(), done: false };
+        return { ...this.#tables(bounds), done: false };
       case "moments":
         return { ...this.#moments(rowsMax), done: false };
       case "keys":
-        return { ...this.#keys(rowsMax), done: false };
+        return { ...this.#keys(rowsMax, bounds), done: false };
       case "changes":
-        return this.#changes(rowsMax);
+        return this.#changes(rowsMax, bounds);
     }
   }
 
@@ -76,11 +91,12 @@ export class SelfCheck {
   }
 
   /** Reading a table checks the checksums of its rows. */
-  #tables(): Omit<CheckStep, "done"> {
+  #tables(bounds: HistoryBounds): Omit<CheckStep, "done"> {
     const { meta, leases, members, removed, marks, alarms, users, roles, permissions } = this.#source.tables;
     // Rows that a damaged page no longer has leave no other trace.
     assertSound(this.#source.quickCheckSmallTables(), "the pages of a small table do not fit together");
     meta.verify();
+    checkCounters(this.#source.tables, bounds);
     const tables = [leases, members, removed, marks, alarms, users, roles, permissions];
     const rows = tables.reduce((sum, table) => sum + table.all().length, 0);
     return { rows, bytes: rows * keyRowBytes };
@@ -95,12 +111,13 @@ export class SelfCheck {
     return { rows: rows.length, bytes: rows.length * keyRowBytes };
   }
 
-  #keys(rowsMax: number): Omit<CheckStep, "done"> {
+  #keys(rowsMax: number, bounds: HistoryBounds): Omit<CheckStep, "done"> {
     const { keys } = this.#source.tables;
     const rows = keys.after(this.#key, rowsMax);
     let bytes = 0;
     for (const row of rows) {
       assertSound(Buffer.compare(row.key, this.#key) > 0, "keys are out of order");
+      checkLease(this.#source.tables, bounds, row);
       bytes += keyRowBytes + this.#newest(row);
       this.#key = row.key;
     }
@@ -110,40 +127,56 @@ export class SelfCheck {
 
   /** Bytes of the change that a key points to, which has to be its own. */
   #newest(row: KeyRow & KeyRef): number {
-    const { keys, revisions } = this.#source.tables;
+    const { keys } = this.#source.tables;
     assertSound(keys.get(row.key)?.id === row.id, "a key is not found where it is");
-    assertSound(row.lease === 0n || keys.isAttached(row.key, row.lease), "a key is missing in the index of its lease");
-    const { kv, deleted } = revisions.get(row.id);
-    const pair = KeyValue.decode(kv);
-    const same =
-      deleted === row.dead &&
-      Buffer.compare(pair.key, row.key) === 0 &&
-      pair.createRevision === row.createRevision &&
-      pair.version === row.version &&
-      pair.lease === row.lease;
-    assertSound(same, `a key does not fit its newest change ${row.id}`);
-    return kv.length;
+    const isIndexed = row.lease === 0n || keys.isAttached(row.key, row.lease);
+    assertConsistent(isIndexed, () => "a key is missing in the index of its lease");
+    return checkNewestChange(this.#source.tables, row).kv.length;
   }
 
-  #changes(rowsMax: number): CheckStep {
-    const { revisions, meta } = this.#source.tables;
-    const whole = wholeSince(this.#source, meta.number("compact_revision") ?? 0);
-    const rows = revisions.after(this.#change, rowsMax);
+  #changes(rowsMax: number, bounds: HistoryBounds): CheckStep {
+    const rows = this.#source.tables.revisions.after(this.#change, rowsMax);
     let bytes = 0;
     for (const row of rows) {
-      if (this.#change >= whole && !follows(row.id, this.#change)) revisions.missing(this.#change + 1n);
-      this.#assertKnown(row);
+      const former = this.#change < bounds.wholeFrom ? bounds.wholeFrom - 1n : this.#change;
+      const isNext = row.id < bounds.wholeFrom || follows(row.id, former);
+      assertConsistent(isNext, () => `its history has a gap before revision ${revisionOf(row.id)}`);
+      bytes += row.kv.length + this.#links(row, bounds);
       this.#change = row.id;
-      bytes += row.kv.length;
     }
     const done = rows.length < rowsMax;
     if (done) this.restart();
     return { rows: rows.length, bytes, done };
   }
 
-  #assertKnown({ id, kv }: StoredRevision): void {
-    const newest = this.#source.tables.keys.get(KeyValue.decode(kv).key);
-    assertSound(newest !== undefined && newest.id >= id, `nothing leads to change ${id}`);
+  /** Compares a change with its key's row and with its predecessor. Returns the bytes of the predecessor. */
+  #links({ id, previous, kv }: StoredRevision & { readonly previous: bigint | null }, bounds: HistoryBounds): number {
+    const { keys, revisions } = this.#source.tables;
+    const { key, version } = decodePair(kv);
+    const change = (): string => `a change of revision ${revisionOf(id)}`;
+    assertConsistent((keys.get(key)?.id ?? 0n) >= id, () => `${change()} is newer than its key's row`);
+    if (previous === null) return 0;
+    const former = revisions.find(previous);
+    const isLinked =
+      former === undefined
+        ? !mustKeepPrevious(bounds, { id, previous, version })
+        : Buffer.compare(keyOf(former.kv), key) === 0;
+    assertConsistent(isLinked, () => `the predecessor of ${change()} is missing`);
+    return former?.kv.length ?? 0;
+  }
+}
+
+/** Rows with valid checksums that contradict each other are not the disk's fault, so the advice is different. */
+function reportInconsistency<T>(store: StateStore, check: () => T): T {
+  try {
+    return check();
+  } catch (error) {
+    if (!(error instanceof Inconsistent)) throw error;
+    const cause = "This member may have been restored from, or have received, a torn snapshot";
+    const advice =
+      "If another member is healthy, replace this member; otherwise restore a backup that passes `litectl snapshot verify`";
+    const message = `${store.file} is inconsistent: ${error.message}. ${cause}. ${advice}`;
+    throw new StorageFailure("corrupt", message, { cause: error });
   }
 }
 

@@ -68,7 +68,7 @@ export function changesSince(
  * From this change on nothing may be missing: of what is compacted only a part is left, and what came from elsewhere may have
  * gaps.
  */
-export function wholeSince({ tables: { meta } }: StateSource, compactRevision: number): bigint {
+export function wholeSince({ tables: { meta } }: Pick<StateSource, "tables">, compactRevision: number): bigint {
   return revisionId(Math.max(compactRevision, meta.number("gaps_until") ?? revisionBeforeWrites) + 1, 0);
 }
 

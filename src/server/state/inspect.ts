@@ -1,14 +1,14 @@
 /** Looks into a state file that no member runs on: a copy that was just made, or a snapshot that came from elsewhere. */
-import { existsSync, rmSync, statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { InvariantError } from "../../base/invariant.js";
 import type { Membership } from "../raft/types.js";
+import { withoutTrace } from "../sqlite/at-rest.js";
 import { Database, neverWriting } from "../sqlite/database.js";
 import { StorageFailure, StorageRefused } from "../sqlite/failure.js";
-import { companionOf } from "../sqlite/files.js";
 import { bringFileUpToDate } from "../sqlite/older-files.js";
+import { checkConsistency, Inconsistent } from "./consistency.js";
 import { stateSchema } from "./schema.js";
 import { MemberTable, MetaTable, membershipOf } from "./small-tables.js";
-import { openTables } from "./store.js";
 
 /** What a state file says of itself. */
 export interface StateFileFacts {
@@ -20,61 +20,60 @@ export interface StateFileFacts {
   readonly sizeBytes: number;
 }
 
-/**
- * Changes whose checksums are verified: all that there are, or about so many of them. A row takes 2 to 3 us, so that a file of
- * any size is looked at in seconds; what was lost on the way here the transfer's own checksum has found before.
- */
-const verifiedChangesMax = 500_000;
-
-/**
- * Checks a file: that it is a state file, that its pages are sound (about a second for a gigabyte) and that the checksums of its
- * changes are right. Undefined if not. Throws StorageRefused (`olderVersion`, `unsupportedVersion`), and StorageFailure if it
- * can not be read.
- */
-export function inspectStateFile(path: string, changesMax = verifiedChangesMax): StateFileFacts | undefined {
-  if (!existsSync(path)) return undefined;
-  try {
-    return checkedFacts(path, changesMax);
-  } catch (error) {
-    if (isUnusable(error)) return undefined;
-    throw error;
-  }
-}
-
-/** A state file that came from elsewhere: what it says, or why this member can not use it. */
+/** A state file that came from elsewhere: its facts, or why it cannot be used. */
 export type Reception =
   | { readonly kind: "sound"; readonly facts: StateFileFacts }
   | { readonly kind: "refused"; readonly why: string };
 
-/** Inspects a file that this member has received, and brings one of an older litecd up to date before. */
+/**
+ * Checks all of a file without changing it: its pages, the checksum of every row, and that its tables hold one consistent state.
+ * Throws StorageRefused (`olderVersion`, `unsupportedVersion`), and StorageFailure if the file cannot be read.
+ */
+export function checkStateFile(path: string): Reception {
+  if (!existsSync(path)) return damaged;
+  try {
+    return withFile(path, (database) => {
+      checkConsistency(database);
+      const facts = factsOf(database);
+      return facts === undefined ? damaged : { kind: "sound", facts };
+    });
+  } catch (error) {
+    if (error instanceof Inconsistent) return { kind: "refused", why: `it is inconsistent: ${error.message}` };
+    if (isUnusable(error)) return damaged;
+    throw error;
+  }
+}
+
+/** The facts of a file that passes {@link checkStateFile}; undefined for any other. */
+export function inspectStateFile(path: string): StateFileFacts | undefined {
+  const checked = checkStateFile(path);
+  return checked.kind === "sound" ? checked.facts : undefined;
+}
+
+/** Checks a file that this process owns, after migrating it if an older litecd wrote it. */
 export function receiveStateFile(path: string): Reception {
   try {
-    const facts = inspectStateFile(path);
-    return facts === undefined ? damaged : { kind: "sound", facts };
+    return checkStateFile(path);
   } catch (error) {
     if (!(error instanceof StorageRefused)) throw error;
     if (error.reason === "unsupportedVersion") return { kind: "refused", why: error.message };
     if (error.reason !== "olderVersion") throw error;
   }
+  return migrateStateFile(path) ? checkStateFile(path) : damaged;
+}
+
+/** Brings a file to the current schema. False if it is damaged or no state file. Throws StorageRefused and StorageFailure. */
+export function migrateStateFile(path: string): boolean {
   try {
     bringFileUpToDate(path, stateSchema);
+    return true;
   } catch (error) {
-    if (isUnusable(error)) return damaged;
+    if (isUnusable(error)) return false;
     throw error;
   }
-  return receiveStateFile(path);
 }
 
 const damaged: Reception = { kind: "refused", why: "it is damaged or no state file" };
-
-function checkedFacts(path: string, changesMax: number): StateFileFacts | undefined {
-  return withFile(path, (database) => {
-    if (!database.quickCheck()) return undefined;
-    const tables = openTables(database);
-    database.read(() => tables.revisions.verify(changesMax));
-    return factsOf(database);
-  });
-}
 
 /** What a file says that was just written from a sound one; undefined if it holds no state. */
 export function readStateFacts(path: string): StateFileFacts | undefined {
@@ -90,18 +89,6 @@ function withFile<T>(path: string, work: (database: Database) => T, older: "refu
       database.close();
     }
   });
-}
-
-/** Reading a file that was left in write-ahead mode makes companions beside it: they are deleted again. */
-export function withoutTrace<T>(path: string, read: () => T): T {
-  const strays = ["-wal", "-shm"]
-    .map((suffix) => companionOf(path, suffix))
-    .filter((companion) => !existsSync(companion));
-  try {
-    return read();
-  } finally {
-    for (const stray of strays) rmSync(stray, { force: true });
-  }
 }
 
 function openFile(path: string, older: "refused" | "read"): Database {

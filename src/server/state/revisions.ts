@@ -14,9 +14,6 @@ export const revisionChangesMax = 2 ** Number(positionBits) - 1;
 /** Changes that are read at once. */
 const packedRunMax = 1024;
 
-/** Places at which a table that is too large to be verified whole is looked at. */
-const verifyRuns = 500;
-
 /** One row of `rev`; its checksum was right when it was read. */
 export interface StoredRevision {
   readonly id: bigint;
@@ -59,7 +56,8 @@ export class RevisionTable {
   readonly #tombstones: Statement<[bigint, bigint], RevisionRow>;
   readonly #dropTombstones: Statement<[bigint, bigint]>;
   readonly #run: Statement<[bigint, bigint, number], RevisionRow>;
-  readonly #extent: Statement<[], [count: bigint, first: bigint | null, last: bigint | null]>;
+  readonly #has: Statement<[bigint], [bigint]>;
+  readonly #last: Statement<[], [bigint | null]>;
 
   constructor(database: Database) {
     this.#path = database.path;
@@ -71,7 +69,8 @@ export class RevisionTable {
     this.#tombstones = database.rawStatement(revisionSql.tombstones);
     this.#dropTombstones = database.statement(revisionSql.dropTombstones);
     this.#run = database.rawStatement(`${revisionSql.since} LIMIT +?`);
-    this.#extent = database.rawStatement("SELECT count(*), min(id), max(id) FROM rev");
+    this.#has = database.rawStatement("SELECT 1 FROM rev WHERE id = ?");
+    this.#last = database.rawStatement("SELECT max(id) FROM rev");
   }
 
   /** Returns the checksum of the pair alone. */
@@ -84,8 +83,21 @@ export class RevisionTable {
 
   /** Throws StorageFailure `corrupt` if there is no such row. */
   get(id: bigint): StoredRevision {
+    return this.find(id) ?? this.missing(id);
+  }
+
+  find(id: bigint): StoredRevision | undefined {
     const row = this.#get.get(id);
-    return row === undefined ? this.missing(id) : this.checked(row);
+    return row === undefined ? undefined : this.checked(row);
+  }
+
+  has(id: bigint): boolean {
+    return this.#has.get(id) !== undefined;
+  }
+
+  /** Id of the newest stored change. */
+  lastId(): bigint | undefined {
+    return this.#last.get()?.[0] ?? undefined;
   }
 
   /** A change that something points to is not there. */
@@ -126,9 +138,9 @@ export class RevisionTable {
     }
   }
 
-  /** The next changes after one, oldest first. */
-  after(id: bigint, rowsMax: number): readonly StoredRevision[] {
-    return this.#run.all(id + 1n, idMax, rowsMax).map((row) => this.checked(row));
+  /** The next changes after one, oldest first, each with the id of the former change of its key. */
+  after(id: bigint, rowsMax: number): readonly (StoredRevision & { readonly previous: bigint | null })[] {
+    return this.#run.all(id + 1n, idMax, rowsMax).map((row) => ({ ...this.checked(row), previous: row[1] }));
   }
 
   /** The first `rowsMax` changes with from <= id < to. */
@@ -154,20 +166,6 @@ export class RevisionTable {
   /** Says how many there were. */
   dropTombstones(first: bigint, before: bigint): number {
     return this.#dropTombstones.run(first, before).changes;
-  }
-
-  /**
-   * Reads rows so that their checksums are looked at: all of them if there are no more than `rowsMax`, else about as many,
-   * in runs that are spread evenly. Throws StorageFailure `corrupt`.
-   */
-  verify(rowsMax: number): void {
-    const [count, first, last] = this.#extent.get() ?? [0n, null, null];
-    if (first === null || last === null) return;
-    const runs = Number(count) <= rowsMax ? 1 : verifyRuns;
-    const stride = (last - first) / BigInt(runs) + 1n;
-    for (let from = first; from <= last; from += stride) {
-      for (const row of this.#run.iterate(from, from + stride, Math.ceil(rowsMax / runs))) this.checked(row);
-    }
   }
 
   /** The row, if its checksum is right; else StorageFailure `corrupt`. */

@@ -263,11 +263,11 @@ describe("a data directory", () => {
     expect(await defrag(dataDir)).toEqual(
       refusal(
         1,
-        `Failed to defragment etcd data[${dataDir}] (data directory ${dataDir}/member is in use by another litecd process)`,
+        `Failed to defragment etcd data[${dataDir}] (data directory ${dataDir}/member is in use by another litecd process: a member, or an offline command such as litectl utl; stop it or wait until it has finished)`,
       ),
     );
     const { exitCode, stderr } = await litectl(["utl", "hashkv", dataDir]);
-    expect([exitCode, stderr]).toEqual([1, expect.stringContaining("in use by another process")]);
+    expect([exitCode, stderr]).toEqual([1, expect.stringContaining("in use by another litecd process")]);
     await run("put", "big", "x".repeat(1_000_000), "--endpoints", endpoint);
     await run("del", "big", "--endpoints", endpoint);
     await run("compaction", "9", "--endpoints", endpoint);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { inspectStateFile, readStateFacts } from "../../../src/server/state/inspect.js";
+import { encodePair } from "../../../src/server/state/key-value.js";
 import { revisionId } from "../../../src/server/state/revisions.js";
 import { StateStore } from "../../../src/server/state/store.js";
 
@@ -15,7 +16,7 @@ beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-inspect-"));
   store = new StateStore({ dir, file: "state-1.db", mode: "create" });
   store.write(() => {
-    const { meta, members, revisions } = store.tables;
+    const { meta, members, revisions, keys } = store.tables;
     meta.putClusterId(2n ** 64n - 1n);
     meta.putNumber("applied_index", 77);
     meta.putNumber("applied_term", 5);
@@ -24,7 +25,9 @@ beforeEach(() => {
       members.put({ id, name: "", peerUrls: [], clientUrls: [], learner: id !== 1n });
     }
     for (let n = 2; n <= 2001; n++) {
-      const kv = Buffer.from(`pair ${n} ${"x".repeat(100)}`);
+      const [key, value] = [Buffer.from(`key ${n}`), Buffer.from(`pair ${n} ${"x".repeat(100)}`)];
+      const kv = encodePair({ key, value, createRevision: n, modRevision: n, version: 1, lease: 0n });
+      keys.insert(key, { id: revisionId(n, 0), createRevision: BigInt(n), version: 1n, lease: 0n });
       revisions.insert({ id: revisionId(n, 0), previous: undefined, deleted: false, kv });
     }
   });
@@ -91,9 +94,9 @@ describe("is refused: a file", () => {
     change("PRAGMA application_id = 7");
     expect(inspectStateFile(copy)).toBeUndefined();
     rmSync(copy);
-    store.write(() => store.tables.meta.putNumber("revision", 2002));
+    store.write(() => store.tables.meta.putNumber("applied_index", 78));
     store.exportTo(copy);
-    expect(inspectStateFile(copy)?.revision).toBe(2002);
+    expect(inspectStateFile(copy)?.appliedIndex).toBe(78);
     change("DELETE FROM meta WHERE k = 'cluster_id'");
     expect(inspectStateFile(copy)).toBeUndefined();
   });
@@ -111,26 +114,5 @@ describe("is refused: a file", () => {
   it("with a damaged page", () => {
     damage(4096 * 3 + 3);
     expect(inspectStateFile(copy)).toBeUndefined();
-  });
-
-  it("that is too large to be verified whole, with damage all over it", () => {
-    change("UPDATE rev SET crc = crc + 1 WHERE (id >> 20) % 3 = 0");
-    expect(inspectStateFile(copy, 600)).toBeUndefined();
-    expect(inspectStateFile(copy, 600_000)).toBeUndefined();
-  });
-});
-
-describe("a file that is too large to be verified whole", () => {
-  it("is looked at in many places, from its first change to its last", () => {
-    const found = [2, 3, 700, 1500, 2001].map((revision) => {
-      change(`UPDATE rev SET crc = crc + 1 WHERE id >> 20 = ${revision}`);
-      const facts = inspectStateFile(copy, 1000);
-      change(`UPDATE rev SET crc = crc - 1 WHERE id >> 20 = ${revision}`);
-      return facts === undefined;
-    });
-    // One of two rows is read, so some of the damage is found and some is not.
-    expect(found[0]).toBe(true);
-    expect(inspectStateFile(copy, 1000)?.revision).toBe(2001);
-    expect(inspectStateFile(copy, 2000)?.revision).toBe(2001);
   });
 });

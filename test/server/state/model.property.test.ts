@@ -1,8 +1,10 @@
 /** Random histories: the machine and a naive model must agree on every answer. */
+import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
 import type { MembershipChange } from "../../../src/server/raft/types.js";
+import { checkStateFile } from "../../../src/server/state/inspect.js";
 import type { Applied, Change, CommandBody, RevisionChanges } from "../../../src/server/state/types.js";
 import { checkpoint, command, leaseIds, rangeRequest } from "./commands.js";
 import { latin1, Model, type ModelOutcome, show, showAnswer, showRange } from "./model.js";
@@ -169,7 +171,11 @@ describe("a random history", () => {
         const model = new Model();
         model.members.set(memberId, "voter");
         try {
-          for (const one of steps) runStep(world, model, one);
+          for (const one of steps) {
+            runStep(world, model, one);
+            if (one.kind === "compactStep")
+              expect(checkStateFile(join(world.dir, world.state.file))).toMatchObject({ kind: "sound" });
+          }
           checkWhole(world, model);
           world.sweep();
           checkWhole(world, model);

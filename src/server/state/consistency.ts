@@ -1,0 +1,220 @@
+/**
+ * Checks that a state file holds one consistent state. A torn snapshot mixes pages of different commits: every page and every row
+ * checksum can be valid while the tables contradict each other.
+ *
+ * The check reads `rev` and the key tables once each, in their stored order, and keeps no rows in memory. Every stored change is
+ * referenced exactly once: by the next change of its key, or by the key's row. Instead of following each reference, the check
+ * compares an order-independent hash of all changes with one of all references.
+ */
+import { crc32, type KeyRow } from "../sqlite/checksum.js";
+import type { Database } from "../sqlite/database.js";
+import { follows, wholeSince } from "./history.js";
+import { decodePair } from "./key-value.js";
+import { type KeyRef, keyColumns, ofBothTables, type StoredKeyRow } from "./keys.js";
+import { type RevisionRow, revisionColumns, revisionId, revisionOf, type StoredRevision } from "./revisions.js";
+import { openTables, type StateTables } from "./store.js";
+
+/** The tables of a state file contradict each other. The message says how, and contains no keys or values. */
+export class Inconsistent extends Error {
+  override readonly name = "Inconsistent";
+}
+
+export function assertConsistent(condition: boolean, problem: () => string): void {
+  if (!condition) throw new Inconsistent(problem());
+}
+
+/** Checks the whole file. Throws {@link Inconsistent}, and StorageFailure `corrupt` for a row with a wrong checksum. */
+export function checkConsistency(database: Database): void {
+  const tables = openTables(database);
+  database.readSnapshot(() => {
+    // Unlike quick_check, this also compares each index with its table.
+    const [verdict] = database.rawStatement<[], [string]>("PRAGMA integrity_check(1)").get() ?? [];
+    assertConsistent(verdict === "ok", () => "its pages or indexes do not fit together");
+    tables.meta.verify();
+    const bounds = readBounds(tables);
+    checkCounters(tables, bounds);
+    checkSmallTables(tables, bounds);
+    const balance = new ReferenceBalance();
+    checkChanges(database, tables, bounds, balance);
+    checkKeys(database, tables, bounds, balance);
+    assertConsistent(balance.isZero(), () => describeImbalance(database));
+  });
+}
+
+/** What `meta` says about the history. */
+export interface HistoryBounds {
+  readonly revision: number;
+  readonly compactRevision: number;
+  /** Revisions up to this one were converted from etcd; 0 if there are none. */
+  readonly convertedRevision: number;
+  /** From this change on, the history has no gaps. */
+  readonly wholeFrom: bigint;
+  /** The first change after the compact revision. */
+  readonly uncompactedFrom: bigint;
+  /** Compaction has deleted the predecessors of all changes before this one. */
+  readonly sweptUntil: bigint;
+}
+
+export function readBounds(tables: StateTables): HistoryBounds {
+  const { meta, compactCursor } = tables;
+  const compactRevision = meta.number("compact_revision") ?? 0;
+  const uncompactedFrom = revisionId(compactRevision + 1, 0);
+  return {
+    revision: meta.number("revision") ?? 1,
+    compactRevision,
+    convertedRevision: meta.number("gaps_until") ?? 0,
+    wholeFrom: wholeSince({ tables }, compactRevision),
+    uncompactedFrom,
+    sweptUntil: compactCursor.get() ?? uncompactedFrom,
+  };
+}
+
+/**
+ * Compares the counters in `meta` with the ends of the other tables, in a few lookups. Every commit changes `meta`, so in a torn
+ * file it is nearly always older or newer than they are.
+ */
+export function checkCounters({ meta, marks, moments, revisions }: StateTables, bounds: HistoryBounds): void {
+  const { revision, compactRevision, wholeFrom, uncompactedFrom, sweptUntil } = bounds;
+  assertConsistent(compactRevision <= revision, () => beyond("the compact revision is", compactRevision, revision));
+  assertConsistent(sweptUntil <= uncompactedFrom, () => "compaction has gone past the compact revision");
+  const last = revisions.lastId() ?? 0n;
+  assertConsistent(revisionOf(last) <= revision, () => beyond("it has a change of", revisionOf(last), revision));
+  const newest = revisionId(revision, 0);
+  assertConsistent(newest < wholeFrom || last >= newest, () => `its newest revision ${revision} has no change`);
+  const timed = moments.newest()?.first ?? 0;
+  assertConsistent(timed <= revision, () => beyond("it has a timestamp of", timed, revision));
+  const applied = meta.number("applied_index") ?? 0;
+  const marked = marks.all().at(-1)?.index ?? 0;
+  assertConsistent(marked <= applied, () => `it has the hash of entry ${marked}, but its applied index is ${applied}`);
+}
+
+function beyond(what: string, found: number, revision: number): string {
+  return `${what} revision ${found}, but its stored revision is ${revision}`;
+}
+
+/** Reading a row checks its checksum. */
+function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBounds): void {
+  const { leases, members, removed, alarms, moments, users, roles, permissions } = tables;
+  leases.all();
+  alarms.all();
+  for (let after: number | undefined = 0; after !== undefined; ) after = moments.after(after, 1000).at(-1)?.first;
+  const gone = new Set(removed.all());
+  assertConsistent(!members.all().some(({ id }) => gone.has(id)), () => "a member is also listed as removed");
+  const known = new Set(roles.all());
+  assertConsistent(
+    permissions.all().every(({ role }) => known.has(role)),
+    () => "a permission belongs to a missing role",
+  );
+  // The root role can be granted without being added. Users converted from etcd are taken as etcd had them.
+  const granted = users.all().every((user) => user.roles.every((role) => role === "root" || known.has(role)));
+  assertConsistent(granted || convertedRevision > 0, () => "a user has a missing role");
+}
+
+function checkChanges(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
+  const { revisions } = tables;
+  const rows = database.rawStatement<[], RevisionRow>(`SELECT ${revisionColumns} FROM rev r ORDER BY r.id`);
+  let former = bounds.wholeFrom - 1n;
+  for (const row of rows.iterate()) {
+    const change = revisions.checked(row);
+    const [id, previous] = row;
+    if (id >= bounds.wholeFrom) {
+      assertConsistent(follows(id, former), () => `its history has a gap before revision ${revisionOf(id)}`);
+      former = id;
+    }
+    const { key, version } = decodePair(change.kv);
+    const keyHash = crc32(key);
+    balance.add(keyHash, id, 1);
+    if (previous === null) continue;
+    const isStored =
+      mustKeepPrevious(bounds, { id, previous, version }) || (id >= bounds.sweptUntil && revisions.has(previous));
+    if (isStored) balance.add(keyHash, previous, -1);
+  }
+}
+
+/** A change, the former change of its key, and the key's version after it (0 for a tombstone). */
+interface Link {
+  readonly id: bigint;
+  readonly previous: bigint;
+  readonly version: bigint;
+}
+
+/** Whether compaction cannot have deleted the predecessor. That of a first version is a tombstone, which is deleted earlier. */
+export function mustKeepPrevious(bounds: HistoryBounds, { id, previous, version }: Link): boolean {
+  return previous >= bounds.uncompactedFrom || (id >= bounds.wholeFrom && version !== 1n);
+}
+
+function checkKeys(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
+  const merged = `${ofBothTables((table) => `SELECT ${keyColumns} FROM ${table} c`)} ORDER BY key`;
+  let former: Uint8Array | undefined;
+  for (const stored of database.rawStatement<[], StoredKeyRow>(merged).iterate()) {
+    const row = tables.keys.checked(stored);
+    const isNext = former === undefined || Buffer.compare(former, row.key) < 0;
+    assertConsistent(isNext, () => "a key is stored twice or out of order");
+    former = row.key;
+    balance.add(crc32(row.key), row.id, -1);
+    checkLease(tables, bounds, row);
+    // A row's checksum ties its other columns to the change's id. Rows of schema versions 1 and 2 have none.
+    if (stored.at(-1) === null) checkNewestChange(tables, row);
+  }
+}
+
+/** etcd tolerates keys whose lease is gone, so keys that were converted from it are exempt. */
+export function checkLease({ leases }: StateTables, { convertedRevision }: HistoryBounds, row: KeyRow): void {
+  if (row.lease === 0n || row.createRevision <= convertedRevision) return;
+  const lease = (): string => BigInt.asUintN(64, row.lease).toString(16);
+  assertConsistent(leases.get(row.lease) !== undefined, () => `a key is attached to the missing lease ${lease()}`);
+}
+
+/** Returns the change that a key's row points to, which must be that key's and agree with the row. */
+export function checkNewestChange({ revisions }: StateTables, row: KeyRow & KeyRef): StoredRevision {
+  const change = revisions.find(row.id);
+  if (change === undefined) throw new Inconsistent(danglingKey(row.id));
+  const pair = decodePair(change.kv);
+  const same =
+    change.deleted === row.dead &&
+    Buffer.compare(pair.key, row.key) === 0 &&
+    pair.createRevision === row.createRevision &&
+    pair.version === row.version &&
+    pair.lease === row.lease;
+  assertConsistent(same, () => `a key does not match its newest change, of revision ${revisionOf(row.id)}`);
+  return change;
+}
+
+function danglingKey(id: bigint): string {
+  return `a key points to a missing change of revision ${revisionOf(id)}`;
+}
+
+/** Runs only for a file that is refused, so it may look up every key. */
+function describeImbalance(database: Database): string {
+  const dangling = ofBothTables(
+    (table) => `SELECT id FROM ${table} c WHERE NOT EXISTS (SELECT 1 FROM rev WHERE id = c.id)`,
+  );
+  const [id] = database.rawStatement<[], [bigint]>(`${dangling} LIMIT 1`).get() ?? [];
+  return id === undefined ? "its keys do not match its history of changes" : danglingKey(id);
+}
+
+const idView = new DataView(new ArrayBuffer(8));
+
+/** A sum of 64 bits of hash over pairs of key and change id. Zero if every pair was added and subtracted equally often. */
+class ReferenceBalance {
+  #low = 0;
+  #high = 0;
+
+  add(keyHash: number, id: bigint, sign: 1 | -1): void {
+    idView.setBigInt64(0, id);
+    const [upper, lower] = [idView.getInt32(0), idView.getInt32(4)];
+    this.#low = (this.#low + sign * mix(mix(mix(keyHash) ^ upper) ^ lower)) | 0;
+    this.#high = (this.#high + sign * mix(mix(mix(~lower) ^ keyHash) ^ upper)) | 0;
+  }
+
+  isZero(): boolean {
+    return this.#low === 0 && this.#high === 0;
+  }
+}
+
+/** The finalizer of MurmurHash3: a bijection in which each input bit affects every output bit. */
+function mix(value: number): number {
+  const first = Math.imul(value ^ (value >>> 16), 0x85ebca6b);
+  const second = Math.imul(first ^ (first >>> 13), 0xc2b2ae35);
+  return second ^ (second >>> 16);
+}

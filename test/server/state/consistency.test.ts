@@ -1,0 +1,139 @@
+/** Torn state files, in which every row has a valid checksum, are refused; sound ones are accepted. */
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
+import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { SelfCheck } from "../../../src/server/state/check.js";
+import { checkStateFile } from "../../../src/server/state/inspect.js";
+import { restoreState, StateLoader } from "../../../src/server/state/restore.js";
+import { StateStore } from "../../../src/server/state/store.js";
+import { bytes, World } from "./world.js";
+
+let world: World;
+beforeEach(() => {
+  world = new World({ youngKeys: { fromPages: 0, keysMax: 3, movedKeys: 2 }, markIntervalEntries: 4 });
+  world.grant(5n);
+  for (const key of ["a", "b", "c", "d", "e", "f"]) world.put(key, "old", { lease: key === "c" ? 5n : 0n });
+  world.del("b");
+  world.put("a", "second");
+});
+afterEach(() => world.close());
+
+const at = (name: string): string => join(world.dir, name);
+
+/** Copies the state with its page layout. */
+function save(name: string): void {
+  const database = new BetterSqlite3(at(world.state.file));
+  database.pragma("wal_checkpoint(TRUNCATE)");
+  database.close();
+  copyFileSync(at(world.state.file), at(name));
+}
+
+/** Writes torn.db: the state after `write`, with the pages of some tables or indexes from before it. */
+function tear(write: () => void, stale: readonly string[]): void {
+  save("old.db");
+  write();
+  save("torn.db");
+  const database = new BetterSqlite3(at("old.db"));
+  const pages = stale.flatMap((name) => database.prepare("SELECT pageno FROM dbstat WHERE name = ?").pluck().all(name));
+  database.close();
+  const [old, torn] = [readFileSync(at("old.db")), readFileSync(at("torn.db"))];
+  for (const page of pages as number[]) old.copy(torn, (page - 1) * 4096, (page - 1) * 4096, page * 4096);
+  writeFileSync(at("torn.db"), torn);
+}
+
+function scrub(file: string): void {
+  const store = new StateStore({ dir: world.dir, file, mode: "beside" });
+  try {
+    const check = new SelfCheck(store);
+    while (!store.readSnapshot(() => check.step(3)).done);
+  } finally {
+    store.close();
+  }
+}
+
+function expectSound(file: string): void {
+  expect(checkStateFile(at(file))).toMatchObject({ kind: "sound" });
+  scrub(file);
+}
+
+const overwrite = (): void => void world.put("a", "new");
+const keyTables = ["cur", "young"];
+
+function leaseNewKey(): void {
+  world.grant(6n);
+  world.put("a", "leased", { lease: 6n });
+}
+
+function compactAll(): void {
+  world.compact(world.reader.revision());
+  world.sweep();
+}
+
+function grantSeveral(): void {
+  for (const id of [10n, 11n, 12n, 13n]) world.grant(id);
+}
+
+describe("a torn file", () => {
+  it.each([
+    ["an old revision", overwrite, ["meta"], "it has a change of revision 10, but its stored revision is 9"],
+    ["old changes", overwrite, ["rev"], "its newest revision 10 has no change"],
+    ["only its keys new", overwrite, ["rev", "meta"], "a key points to a missing change of revision 10"],
+    ["old keys", overwrite, keyTables, "its keys do not match its history"],
+    ["old leases", leaseNewKey, ["lease"], "a key is attached to the missing lease 6"],
+    ["an old lease index", leaseNewKey, ["cur_lease", "young_lease"], "its pages or indexes do not fit"],
+    ["an old compact revision", compactAll, ["meta"], "its history has a gap"],
+    ["keys from before a compaction", compactAll, keyTables, "a key points to a missing change"],
+    ["an old applied index", grantSeveral, ["meta"], "but its applied index is 10"],
+  ])("with %s is refused, and found by the scrubber", (_, write, stale, problem) => {
+    tear(write, stale);
+    expect(checkStateFile(at("torn.db"))).toEqual({ kind: "refused", why: expect.stringContaining(problem) });
+    expect(() => scrub("torn.db")).toThrow(/torn snapshot.*replace this member.*litectl snapshot verify/);
+  });
+
+  it("with a key in both key tables is refused", () => {
+    save("torn.db");
+    const database = new BetterSqlite3(at("torn.db"));
+    database.exec("INSERT INTO cur SELECT * FROM young LIMIT 1");
+    database.close();
+    expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("stored twice") });
+  });
+
+  it("does not start as a member's state", () => {
+    tear(overwrite, ["meta"]);
+    expect(() => world.reopen({ file: "torn.db" })).toThrow("torn.db is inconsistent");
+  });
+});
+
+describe("a sound file is accepted", () => {
+  it("at every step of overlapping compactions, with keys that are created again", () => {
+    for (const key of ["b", "a", "b"]) {
+      world.compact(world.reader.revision());
+      world.put(key, "again");
+      world.del(key);
+      for (let steps = 0; steps < 3; steps++) {
+        world.state.compactStep(2);
+        expectSound(world.state.file);
+      }
+    }
+    world.sweep();
+    expectSound(world.state.file);
+  });
+
+  it("after its revision was bumped", () => {
+    save("bumped.db");
+    restoreState({ dir: world.dir, file: "bumped.db", clusterId: 1n, members: [], bumpRevision: 1000n });
+    expectSound("bumped.db");
+  });
+
+  it("when it was converted from etcd, with gaps and a key whose lease is gone", () => {
+    const loader = new StateLoader({ dir: world.dir, file: "etcd.db" });
+    const pair = { key: bytes("k"), value: bytes("v"), createRevision: 3, modRevision: 7, version: 4, lease: 9n };
+    loader.add([{ kind: "put", position: 2, pair }]);
+    const auth = { enabled: false, revision: 1, users: [], roles: [], permissions: [] };
+    loader.finish({ revision: 20, compactRevision: 5, leases: [], auth });
+    loader.close();
+    restoreState({ dir: world.dir, file: "etcd.db", clusterId: 1n, members: [], bumpRevision: 0n });
+    expectSound("etcd.db");
+  });
+});
