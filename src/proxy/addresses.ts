@@ -4,7 +4,7 @@ import { checkServerIdentity, connect } from "node:tls";
 import { goQuote } from "../base/go.js";
 import { srvRecords } from "../base/srv-records.js";
 import { isSystemError, openFailure, systemText } from "../base/system-errors.js";
-import { discover, parseEndpoint, type SrvRecord } from "../client/transport/endpoint-forms.js";
+import { discover, endpointsIn, parseEndpoint, type SrvRecord } from "../client/transport/endpoint-forms.js";
 import type { Logger } from "../server/runtime/logger.js";
 import { type CommonValues, StartRefused } from "./flags.js";
 
@@ -48,8 +48,10 @@ export interface Target {
 export async function targetsOf(values: CommonValues, logger: Logger): Promise<readonly Target[]> {
   const { "discovery-srv": domain, "discovery-srv-name": service } = values;
   if (domain === "") {
-    if (values.endpoints.length === 0) throw new StartRefused("no endpoints found: name the members with --endpoints");
-    return values.endpoints.map((endpoint) => ({ endpoint: readable(endpoint), priority: 0, weight: 0 }));
+    // Without the credentials that a URL may have: endpoints appear in the log, in errors and on pages.
+    const given = endpointsIn(values.endpoints);
+    if (given.length === 0) throw new StartRefused("no endpoints found: name the members with --endpoints");
+    return given.map((endpoint) => ({ endpoint: readable(endpoint), priority: 0, weight: 0 }));
   }
   const records: SrvRecord[] = [];
   const resolveSrv = async (name: string): Promise<readonly SrvRecord[]> => {

@@ -102,7 +102,8 @@ export class Cache {
   /** Who may read a range may watch it. */
   private keep(key: string, entry: Entry, { request, caller }: Read, answer: Answer): void {
     const onNews = (): void => {
-      if (entry.kept?.subscription.take() !== undefined) this.drop(key);
+      const subscription = entry.kept?.subscription;
+      if (subscription?.take() !== undefined || subscription?.isResuming === true) this.drop(key);
     };
     const { revision } = answer;
     const shape = shapeOf({ key: request.key, rangeEnd: request.rangeEnd });

@@ -11,10 +11,10 @@ import {
 } from "../../proto/gen/etcd/rpc.js";
 import { sleep } from "../base/abort.js";
 import { after } from "../base/timers.js";
-import { streamMethods } from "../client/calls/methods.js";
 import type { Duplex } from "../client/transport/transport.js";
 import { eventBytes } from "../server/watch/watcher.js";
 import { type Caller, isPassing, passedOn, unavailable } from "./callers.js";
+import { Lineage } from "./lineage.js";
 import type { Members } from "./members.js";
 import { Rounds } from "./rounds.js";
 
@@ -51,6 +51,8 @@ export interface FeedHost {
   readonly members: Members;
   /** The feed keeps so many bytes more, or fewer. */
   keeps(feed: Feed, bytes: number): void;
+  /** Readers are on their way to another feed until this settles. */
+  resumes(work: Promise<unknown>): void;
   /** Makes a member's events those of the clients. */
   leave(response: WatchResponse): void;
 }
@@ -74,6 +76,9 @@ export class Feed {
   isLive = false;
   header: ResponseHeader | undefined;
   ending: Ending | undefined;
+  /** True once its stream has broken. It ends after a pause, and takes no new readers meanwhile. */
+  isBroken = false;
+  readonly lineage = new Lineage();
   /** When it last had a reader. */
   readMs = performance.now();
   private readonly host: FeedHost;
@@ -146,7 +151,7 @@ export class Feed {
     let isCreated = false;
     const timer = after(createdMsMax, () => this.end({ kind: "stopped" }));
     try {
-      this.stream = await this.host.members.duplex(streamMethods.watch, { metadata: this.caller.metadata, signal });
+      this.stream = await this.host.members.watch({ metadata: this.caller.metadata, signal });
       const value = { ...this.shape, startRevision: start, watchId: 0n, progressNotify: true };
       this.stream.write({ requestUnion: { $case: "createRequest", value } });
       for await (const response of this.stream) {
@@ -164,14 +169,19 @@ export class Feed {
       if (!isPassing(error)) this.end(isCreated ? failure : { ...failure, caller: this.caller });
     }
     timer.cancel();
-    await sleep(pauseAfterBreakMs, signal);
+    this.isBroken = true;
+    const pause = sleep(pauseAfterBreakMs, signal);
+    if (!signal.aborted && this.readers.size > 0) this.host.resumes(pause);
+    await pause;
     this.end({ kind: "stopped" });
     onCreated(undefined);
   }
 
-  private begin({ header, canceled, cancelReason }: WatchResponse, start: bigint): void {
+  private begin(response: WatchResponse, start: bigint): void {
+    const { header, canceled, cancelReason } = response;
     const revision = Number(header?.revision ?? 0n);
     this.header = header;
+    this.lineage.take(response);
     if (canceled) {
       // The token has expired since its watch was allowed. Only its client can get another.
       this.end({ kind: "failed", error: unavailable(`the watch cannot go on: ${cancelReason}`), caller: this.caller });
@@ -192,6 +202,7 @@ export class Feed {
       return this.end(response.compactRevision > 0n ? { kind: "compacted", response } : { kind: "failed", error });
     }
     this.header = header;
+    this.lineage.take(response);
     if (events.length === 0) return this.takeProgress(response);
     this.host.leave(response);
     this.fragments.push(events);

@@ -5,9 +5,11 @@
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../proto/status.js";
+import { sleep } from "../base/abort.js";
 import { kvMethods } from "../client/calls/methods.js";
-import { type Caller, unavailable } from "./callers.js";
-import { type Batch, batchOf, Feed, type FeedHost, type Reader, revisionOf, type Shape } from "./feed.js";
+import { type Caller, isPassing, unavailable } from "./callers.js";
+import { type Batch, batchOf, type Ending, Feed, type FeedHost, type Reader, revisionOf, type Shape } from "./feed.js";
+import type { Lineage } from "./lineage.js";
 import type { Members } from "./members.js";
 import { Rounds } from "./rounds.js";
 
@@ -17,6 +19,12 @@ const sweepMs = 1_000;
 /** So long a feed outlasts its last reader, who may be on the way back. */
 const lingerMs = 2_000;
 const checkMsMax = 10_000;
+const verifyAgainMs = 250;
+const resuming = { waitMsMax: 1_000, pollMs: 10 };
+
+type Failure = Extract<Ending, { readonly kind: "failed" }>;
+/** "unchecked": the feed never reached a member, or has no readers. */
+type Verdict = { readonly kind: "same" } | { readonly kind: "unchecked" } | Failure;
 
 export class Feeds implements FeedHost {
   readonly members: Members;
@@ -27,6 +35,9 @@ export class Feeds implements FeedHost {
   private readonly checks = new Rounds<WatchResponse>();
   private readonly histories = new Rounds<boolean>();
   private readonly sweeping = setInterval(() => this.sweep(), sweepMs).unref();
+  /** By feed, the verdicts on the lineages of readers that came from other feeds. */
+  private readonly verdicts = new WeakMap<Feed, WeakMap<Lineage, Promise<Verdict>>>();
+  private resumingCount = 0;
   private bytes = 0;
 
   constructor(members: Members, leave: (response: WatchResponse) => void) {
@@ -89,7 +100,7 @@ export class Feeds implements FeedHost {
   best(shape: Shape, revision: number): Feed | undefined {
     let best: Feed | undefined;
     for (const feed of this.byShape.get(shape.id) ?? []) {
-      if (feed.ending !== undefined || feed.from > revision) continue;
+      if (feed.ending !== undefined || feed.isBroken || feed.from > revision) continue;
       if (best === undefined || isAhead(feed, best)) best = feed;
     }
     return best;
@@ -97,6 +108,37 @@ export class Feeds implements FeedHost {
 
   open(shape: Shape, caller: Caller, revision: number): Feed {
     return this.add(new Feed(this, shape, { caller, start: BigInt(revision) }));
+  }
+
+  /** Whether the feed continues this lineage. All who come from one feed share the check. */
+  verify(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
+    const known = this.verdicts.get(feed) ?? new WeakMap<Lineage, Promise<Verdict>>();
+    this.verdicts.set(feed, known);
+    const shared = known.get(origin);
+    if (shared !== undefined) return shared;
+    const verdict = this.compare(feed, origin, caller).then((found) => {
+      if (found.kind === "unchecked" || (found.kind === "failed" && found.caller !== undefined)) known.delete(origin);
+      return found;
+    });
+    known.set(origin, verdict);
+    this.resumes(verdict);
+    return verdict;
+  }
+
+  resumes(work: Promise<unknown>): void {
+    this.resumingCount += 1;
+    // The delay covers the gap between a feed's end and the check of its successor.
+    void work.finally(() => setTimeout(() => (this.resumingCount -= 1), resuming.pollMs).unref());
+  }
+
+  get isResuming(): boolean {
+    return this.resumingCount > 0;
+  }
+
+  /** Resolves when no watch is between two feeds, or after a short time. */
+  async resumed(signal: AbortSignal): Promise<void> {
+    const untilMs = performance.now() + resuming.waitMsMax;
+    while (this.isResuming && !signal.aborted && performance.now() < untilMs) await sleep(resuming.pollMs, signal);
   }
 
   keeps(feed: Feed, bytes: number): void {
@@ -114,6 +156,27 @@ export class Feeds implements FeedHost {
   close(): void {
     clearInterval(this.sweeping);
     for (const feeds of this.byShape.values()) for (const feed of feeds) this.discard(feed);
+  }
+
+  /** Reads once the feed is connected, so that a cluster that is replaced later breaks the feed. */
+  private async compare(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
+    const isCreated = (await feed.created) !== undefined;
+    // Also after the feed's end: a large backlog may have filled it, and would fill the next one, too.
+    while (isCreated && feed.readers.size > 0) {
+      const signal = AbortSignal.timeout(checkMsMax);
+      try {
+        const doubt = await origin.doubt(this.members, feed.shape, { ...caller, signal });
+        if (doubt !== undefined) return { kind: "failed", error: unavailable(`the watch cannot go on: ${doubt}`) };
+        feed.lineage.join(origin);
+        return { kind: "same" };
+      } catch (error) {
+        // Without a member or a quorum the watch waits. For a token that is refused, only its client can get another.
+        const why = `the watch cannot go on: ${error instanceof Error ? error.message : ""}`;
+        if (!signal.aborted && !isPassing(error)) return { kind: "failed", error: unavailable(why), caller };
+      }
+      await sleep(verifyAgainMs, signal);
+    }
+    return { kind: "unchecked" };
   }
 
   private add(feed: Feed): Feed {
@@ -143,7 +206,7 @@ export class Feeds implements FeedHost {
 
   /** Moves readers to the first feed of their shape. That is the oldest live one, so that none is moved back and forth. */
   private merge(feeds: ReadonlySet<Feed>): void {
-    const running = [...feeds].filter(({ ending }) => ending === undefined);
+    const running = [...feeds].filter(({ ending, isBroken }) => ending === undefined && !isBroken);
     const first = running.find(({ isLive }) => isLive);
     for (const feed of running) {
       if (feed === first) continue;
@@ -176,6 +239,8 @@ export interface SubscriptionOptions {
   readonly progressNotify?: boolean;
   /** False if it begins at a feed of its own. */
   readonly mayShare?: boolean;
+  /** True if it serves a client's watch, which may rely on keys that were read before it began. */
+  readonly servesClient?: boolean;
   /** There may be news to take. */
   readonly onNews: () => void;
 }
@@ -191,6 +256,9 @@ export class Subscription implements Reader {
   private readonly feeds: Feeds;
   private readonly options: SubscriptionOptions;
   private isProgressDue = false;
+  /** What it has seen at earlier feeds, until the current one is known to continue that. Nothing is taken meanwhile. */
+  private origin: Lineage | undefined;
+  private failure: Failure | undefined;
 
   constructor(feeds: Feeds, options: SubscriptionOptions) {
     const { shape, caller, start, revision, mayShare = true } = options;
@@ -200,6 +268,12 @@ export class Subscription implements Reader {
     this.next = start === 0 ? revision + 1 : Math.min(start, revision + 1);
     this.feed = (mayShare ? feeds.best(shape, this.next) : undefined) ?? feeds.open(shape, caller, this.next);
     this.feed.readers.add(this);
+    this.sample();
+  }
+
+  /** True while it is not known whether its feed continues what it has taken. */
+  get isResuming(): boolean {
+    return this.origin !== undefined;
   }
 
   wake(news?: "progress"): void {
@@ -209,7 +283,9 @@ export class Subscription implements Reader {
 
   /** What comes next, but no event above the revision `limit`. After "compacted" and "failed" nothing does. */
   take(limit = Infinity): News | undefined {
-    const { feed } = this;
+    const { feed, failure } = this;
+    if (failure !== undefined) return failure;
+    if (this.isResuming) return feed.ending?.kind === "failed" ? this.afterEnd(feed.ending) : undefined;
     if (this.next < feed.from) return this.goOn();
     const from = Math.max(this.next, this.start);
     const batches = within(portionOf(feed.since(from, backlog.batchesMax)), from, limit);
@@ -229,15 +305,19 @@ export class Subscription implements Reader {
 
   /** Whether it has taken everything up to a revision and nothing after it, and not merely because it starts later. */
   hasReached(revision: number): boolean {
-    return this.start <= revision && this.next === revision + 1;
+    return !this.isResuming && this.start <= revision && this.next === revision + 1;
   }
 
   /** Changes to a feed if that has all that is still to be taken. */
   moveTo(feed: Feed): void {
     const own = this.feed;
+    if (this.isResuming) return;
     const hasAll = this.next >= own.from && own.since(this.next, 1).length === 0;
     if (hasAll) this.next = Math.max(this.next, own.through + 1);
-    if (feed.from <= this.next) this.attach(feed);
+    if (feed.from > this.next) return;
+    feed.lineage.join(own.lineage);
+    this.attach(feed);
+    this.sample();
   }
 
   close(): void {
@@ -256,8 +336,34 @@ export class Subscription implements Reader {
 
   private goOn(): undefined {
     const { shape, caller } = this.options;
-    this.attach(this.feeds.best(shape, this.next) ?? this.feeds.open(shape, caller, this.next));
+    this.origin ??= this.feed.lineage;
+    const feed = this.feeds.best(shape, this.next) ?? this.feeds.open(shape, caller, this.next);
+    void this.verify(feed, this.origin);
+    this.attach(feed);
     return undefined;
+  }
+
+  private async verify(feed: Feed, origin: Lineage): Promise<void> {
+    const { caller, onNews } = this.options;
+    const verdict = await this.feeds.verify(feed, origin, caller);
+    if (!feed.readers.has(this)) return;
+    switch (verdict.kind) {
+      case "same":
+        this.origin = undefined;
+        this.sample();
+        return onNews();
+      case "unchecked":
+        return feed.ending?.kind === "failed" ? onNews() : this.goOn();
+      case "failed":
+        if ((verdict.caller ?? caller).id !== caller.id) return this.verify(feed, origin);
+        this.failure = verdict;
+        return onNews();
+    }
+  }
+
+  private sample(): void {
+    const { shape, caller, servesClient } = this.options;
+    if (servesClient === true) this.feed.lineage.sample(this.feeds.members, shape, caller);
   }
 
   private attach(feed: Feed): void {

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
 import { formatDuration, goQuote, milliseconds } from "../base/go.js";
-import { parseEndpoint } from "../client/transport/endpoint-forms.js";
+import { parseEndpoint, withoutSecrets } from "../client/transport/endpoint-forms.js";
 import { listenAt } from "../server/listen/port.js";
 import type { Logger } from "../server/runtime/logger.js";
 import {
@@ -41,7 +41,8 @@ const keepAlive = { keepAlive: true, keepAliveInitialDelay: 30_000, noDelay: tru
 /** Rejects with StartRefused. */
 export async function startGateway(values: GatewayValues, logger: Logger): Promise<Running> {
   const listen = addressOf(values["listen-addr"]);
-  if (listen === undefined) throw new StartRefused(`failed to validate listen address: ${values["listen-addr"]}`);
+  if (listen === undefined)
+    throw new StartRefused(`failed to validate listen address: ${withoutSecrets(values["listen-addr"])}`);
   const remotes = await trusted((await targetsOf(values, logger)).map(remoteOf), values, logger);
   await refuseLoop(listen, remotes);
   const gateway = new Gateway(remotes, values["retry-delay"], logger);

@@ -1,10 +1,11 @@
 /** `litecd grpc-proxy`: builds its parts, plugs them together, and opens its ports. */
-import { X509Certificate } from "node:crypto";
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
 import { goQuote, milliseconds } from "../base/go.js";
 import { enterWatch, leaveEvents } from "../client/namespace.js";
-import type { ConnectionSettings, TlsOptions } from "../client/transport/transport.js";
+import { withoutSecrets } from "../client/transport/endpoint-forms.js";
+import { type SharedTlsOptions, sharedIdentity, TlsIdentity } from "../client/transport/tls.js";
+import type { ConnectionSettings } from "../client/transport/transport.js";
 import { parseConfig } from "../server/config/parse.js";
 import { createRpcServer, type RpcServer } from "../server/grpc/server.js";
 import { createHttpServer, serveOverHttp2 } from "../server/http/server.js";
@@ -16,6 +17,7 @@ import { systemClock } from "../server/runtime/clock.js";
 import { fileReserve } from "../server/runtime/file-reserve.js";
 import type { Logger } from "../server/runtime/logger.js";
 import type { Admission } from "../server/tls/acceptor.js";
+import { commonNameOf } from "../server/tls/names.js";
 import { addressOf, listenFailure, readNamedFile, targetsOf } from "./addresses.js";
 import { Cache } from "./cache.js";
 import { Feeds } from "./feeds.js";
@@ -38,22 +40,23 @@ export interface Surroundings {
 const drainMs = 5_000;
 
 /** Rejects with StartRefused or TlsRefused. It starts whether or not a member answers. */
-export async function startGrpcProxy(values: GrpcProxyValues, surroundings: Surroundings): Promise<Running> {
+export async function startGrpcProxy(given: GrpcProxyValues, surroundings: Surroundings): Promise<Running> {
   const { logger } = surroundings;
+  const values = withoutCredentials(given);
   check(values);
   const admission = await admissionOf(values, logger);
-  const settings = settingsOf(values, logger);
+  const settings = await settingsOf(values, logger);
   const endpoints = (await targetsOf(values, logger)).map(({ endpoint }) => endpoint);
   const syncMs = milliseconds(values["endpoints-auto-sync-interval"]);
   const members = new Members({ endpoints, settings, syncMs, logger });
   const metrics = createMetrics();
-  const { feeds, ...parts } = partsOf(values, members, metrics);
+  const parts = partsOf(values, members, metrics);
   let listing: Listing | undefined;
   const advertised = values["advertise-client-url"];
   const listed = advertised === "" ? undefined : () => listing?.members() ?? [itself(advertised)];
   const pages = createPages({ members, tls: settings.tls, metrics, hasProfiles: values["enable-pprof"], logger });
   const rpc = rpcOf({ ...parts, listed }, { ...surroundings, values, metrics, pages });
-  const closeParts = (): void => [parts.cache, parts.renewals, feeds, members].forEach((part) => part.close());
+  const closeParts = (): void => [parts.cache, parts.renewals, parts.feeds, members].forEach((part) => part.close());
   const ports = await openPorts({ values, admission, rpc, pages, logger }).catch((error: unknown) => {
     closeParts();
     throw error;
@@ -74,6 +77,12 @@ export async function startGrpcProxy(values: GrpcProxyValues, surroundings: Surr
       closeParts();
     },
   };
+}
+
+/** Credentials in a URL have no effect, and would reach the log and the list of members. */
+function withoutCredentials(values: GrpcProxyValues): GrpcProxyValues {
+  const urls = ["advertise-client-url", "metrics-addr", "listen-addr"] as const;
+  return { ...values, ...Object.fromEntries(urls.map((name) => [name, withoutSecrets(values[name])])) };
 }
 
 function check(values: GrpcProxyValues): void {
@@ -125,44 +134,45 @@ function isSecure(values: GrpcProxyValues): boolean {
   );
 }
 
-function settingsOf(values: GrpcProxyValues, logger: Logger): ConnectionSettings {
+async function settingsOf(values: GrpcProxyValues, logger: Logger): Promise<ConnectionSettings> {
+  const log: ConnectionSettings["log"] = ({ level, message, endpoint }) => logger[level](message, { endpoint });
   const timeMs = milliseconds(values["dial-keepalive-time"]);
   const { "max-send-bytes": sendMax, "max-recv-bytes": receiveMax } = values;
   return {
-    tls: memberTlsOf(values),
+    tls: await memberTlsOf(values, log),
     keepAlive: timeMs > 0 && { timeMs, timeoutMs: milliseconds(values["dial-keepalive-timeout"]) },
     requestBytesMax: sendMax > 0n ? Number(sendMax) : 2 << 20,
     responseBytesMax: receiveMax > 0n ? Number(receiveMax) : undefined,
     connectTimeoutMs: 5_000,
     onConnection: ({ type, endpoint }) => logger.debug("a connection to a member", { endpoint, event: type }),
-    log: ({ level, message, endpoint }) => logger[level](message, { endpoint }),
+    log,
   };
 }
 
-function memberTlsOf({
-  cacert,
-  cert,
-  key,
-  "insecure-skip-tls-verify": insecureSkipVerify,
-}: GrpcProxyValues): TlsOptions | undefined {
+/** All connections to members share one identity, so that a certificate is checked whenever it is loaded. */
+async function memberTlsOf(
+  values: GrpcProxyValues,
+  log: ConnectionSettings["log"],
+): Promise<SharedTlsOptions | undefined> {
+  const { cacert, cert, key, "insecure-skip-tls-verify": insecureSkipVerify } = values;
   if (cacert === "" && cert === "" && !insecureSkipVerify) return undefined;
-  for (const file of [cacert, key]) if (file !== "") readNamedFile(file);
-  const name = cert === "" ? undefined : commonNameIn(cert);
-  if (name !== undefined) {
-    const why = "a member would take every client of the proxy for this user";
-    throw new StartRefused(`cert has non empty Common Name (${name}): ${cert}: ${why}`);
-  }
+  for (const file of [cacert, cert, key]) if (file !== "") readNamedFile(file);
   const pair = cert === "" ? {} : { cert: { file: cert }, key: { file: key } };
-  return { ...(cacert === "" ? {} : { ca: { file: cacert } }), ...pair, insecureSkipVerify };
-}
-
-function commonNameIn(file: string): string | undefined {
-  const pem = readNamedFile(file);
-  try {
-    return /^CN=(.+)$/m.exec(new X509Certificate(pem).subject)?.[1];
-  } catch (cause) {
-    throw new StartRefused(`--cert ${file}: expected a certificate in PEM`, { cause });
-  }
+  const tls = { ...(cacert === "" ? {} : { ca: { file: cacert } }), ...pair, insecureSkipVerify };
+  const identity = new TlsIdentity(tls, log, (own) => {
+    const name = commonNameOf(own);
+    if (name === undefined) return;
+    const why = "a member would take every client of the proxy for this user";
+    throw new Error(`cert has non empty Common Name (${name}): ${cert}: ${why}`);
+  });
+  await identity.material().catch((cause: Error) => {
+    const flags: Readonly<Record<string, string>> = { "tls.ca": "--cacert", "tls.cert": "--cert", "tls.key": "--key" };
+    throw new StartRefused(
+      cause.message.replaceAll(/tls\.(?:ca|cert|key)(?= \()/g, (name) => flags[name] ?? name),
+      { cause },
+    );
+  });
+  return { ...tls, [sharedIdentity]: identity };
 }
 
 function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
@@ -230,7 +240,7 @@ function rpcOf(parts: ProxyParts, { values, metrics, pages, logger, onFatal }: S
       },
     },
     electionTimeoutMs: 1_000,
-    hasLeader: () => parts.members.hasLeader(),
+    hasLeader: () => parts.members.mayHaveLeader(),
     isLearner: () => false,
     onOther: (request) => serveOverHttp2(pages, request),
     onFatal,

@@ -3,10 +3,17 @@
  * so that a client's revisions do not go back and forth, as they would not without a proxy.
  */
 import { randomInt } from "node:crypto";
-import { type MemberListResponse, RangeRequest, type ResponseHeader } from "../../proto/gen/etcd/rpc.js";
+import {
+  type MemberListResponse,
+  RangeRequest,
+  type ResponseHeader,
+  type WatchRequest,
+  type WatchResponse,
+} from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/abort.js";
-import { clusterMethods, kvMethods } from "../client/calls/methods.js";
+import { clusterMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/methods.js";
+import { withoutSecrets } from "../client/transport/endpoint-forms.js";
 import { connectGrpc } from "../client/transport/grpc.js";
 import {
   type Connection,
@@ -15,6 +22,7 @@ import {
   type Method,
   TransportError,
 } from "../client/transport/transport.js";
+import { CheckedProgress, statusMsMax } from "../client/watch/checked-progress.js";
 import { abortError } from "../server/replica/waiting.js";
 import type { Logger } from "../server/runtime/logger.js";
 import { isFromLearner, type Metadata, passedOn } from "./callers.js";
@@ -98,6 +106,9 @@ export class Members {
   private readonly options: MembersOptions;
   private readonly closing = new AbortController();
   private readonly waiting = new Set<() => void>();
+  private readonly cutOffListeners = new Set<() => void>();
+  /** When a member last responded to a probe, with or without a leader. */
+  private reachedMs = performance.now();
   private all: Member[];
   private chosen: Member | undefined;
   private syncedMs = performance.now();
@@ -119,12 +130,22 @@ export class Members {
     return this.choose()?.endpoint;
   }
 
-  hasLeader(): boolean {
-    return this.all.some(({ state }) => state === "well" || state === "learner");
+  /** False only if members report that there is none. Clients give up on "no leader", and retry when a member is unreachable. */
+  mayHaveLeader(): boolean {
+    const has = (wanted: State): boolean => this.all.some(({ state }) => state === wanted);
+    return has("well") || has("learner") || !has("leaderless");
+  }
+
+  /** Calls the listener after each probe while no member has been reachable for some time. Returns a function that removes it. */
+  onCutOff(listener: () => void): () => void {
+    this.cutOffListeners.add(listener);
+    return () => void this.cutOffListeners.delete(listener);
   }
 
   /** Rejects with a WireError. A request is sent again only if it has surely not left. */
-  unary<Req, Res>(method: Method<Req, Res>, request: Req, passage: Passage): Promise<Res> {
+  async unary<Req, Res>(method: Method<Req, Res>, request: Req, passage: Passage): Promise<Res> {
+    // Every client concludes from this error that a write was not applied. Streams never get it for this reason: they would end for good.
+    if (passage.metadata["hasleader"] === "true" && this.choose() === undefined) throw new WireError(status.NoLeader);
     return this.attempt(passage, async ({ connection }, release) => {
       try {
         return await connection.unary(method, request, { ...passage, deadlineMs: undefined });
@@ -151,6 +172,16 @@ export class Members {
     });
   }
 
+  /** As {@link duplex}, for a watch stream whose progress can be trusted whatever the member's version. */
+  watch(passage: Passage): Promise<Duplex<WatchRequest, WatchResponse>> {
+    return this.attempt(passage, async ({ connection }, release) => {
+      const stream = connection.duplex(streamMethods.watch, { ...passage, deadlineMs: undefined });
+      onAbort(passage.signal, release);
+      const wire = { ...passage, deadlineMs: statusMsMax };
+      return new CheckedProgress(stream, { status: () => connection.unary(maintenanceMethods.status, {}, wire) });
+    });
+  }
+
   close(): void {
     this.closing.abort();
     for (const member of this.all) member.close();
@@ -166,7 +197,8 @@ export class Members {
       if (this.closing.signal.aborted) break;
       const member = this.choose();
       if (member === undefined) {
-        if (metadata["hasleader"] === "true") throw new WireError(status.NoLeader);
+        // A client that requires a leader prefers another endpoint to a wait.
+        if (metadata["hasleader"] === "true") break;
         await this.news(untilMs, signal);
         continue;
       }
@@ -222,6 +254,8 @@ export class Members {
       await sleep(member.state === "well" ? probe.apartMs : probe.apartWhenUnwellMs, signal);
       if (signal.aborted) return;
       await this.probe(member);
+      if (this.all.some(({ state }) => state !== "unreachable")) this.reachedMs = performance.now();
+      else if (performance.now() - this.reachedMs > patienceMs) for (const listener of this.cutOffListeners) listener();
       const isGivenUp = performance.now() - member.wellMs > patienceMs && this.choose()?.state === "well";
       member.closeLanes(({ taken }, at) => (isGivenUp && member.state !== "well") || (taken === 0 && at > 0));
     }
@@ -259,7 +293,9 @@ export class Members {
     const { syncMs, settings, logger } = this.options;
     if (syncMs === 0 || performance.now() - this.syncedMs < syncMs) return;
     this.syncedMs = performance.now();
-    const listed = new Set(members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs)));
+    const listed = new Set(
+      members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs.map(withoutSecrets))),
+    );
     const kept = this.all.filter(({ endpoint, state }) => listed.delete(endpoint) || state === "well");
     const added = [...listed].flatMap((endpoint) => {
       try {

@@ -21,12 +21,14 @@ import { type CallContext, Encoded } from "../server/api/types.js";
 import { duplex, type Method, serverStream, unary } from "../server/grpc/types.js";
 import { type Answer, type Cache, writtenBy } from "./cache.js";
 import { callerOf, metadataOf, passedOn } from "./callers.js";
+import type { Feeds } from "./feeds.js";
 import { callsMax, type Members } from "./members.js";
 import type { Renewals } from "./renewals.js";
 import type { createWatch } from "./watch.js";
 
 export interface ProxyParts {
   readonly members: Members;
+  readonly feeds: Feeds;
   readonly cache: Cache;
   readonly renewals: Renewals;
   readonly watch: ReturnType<typeof createWatch>;
@@ -100,10 +102,15 @@ class Passing {
   }
 
   private async unary(route: Route, bytes: Uint8Array, context: CallContext): Promise<Answer> {
-    const { cache, keepsOrder } = this.parts;
+    const { cache, feeds, keepsOrder } = this.parts;
     if (route.path === kv.range.path) {
       const request = decode(rpc.RangeRequest, bytes);
-      if (!request.serializable) return this.ask(route, bytes, context);
+      if (!request.serializable) {
+        const answer = await this.ask(route, bytes, context);
+        // A client's cache compares this revision with its watch. If the cluster was restored, the watch must end first.
+        if (feeds.isResuming) await feeds.resumed(context.signal);
+        return answer;
+      }
       const read = { request, bytes, caller: callerOf(context), revisionMin: this.highest };
       return cache.read(read, () => this.askInOrder(route, bytes, context));
     }

@@ -1,7 +1,7 @@
 /** What a proxy shows over plain HTTP: its health, its own metrics, and those of the member that it calls. */
 import type { RequestListener } from "node:http";
 import { parseEndpoint } from "../client/transport/endpoint-forms.js";
-import type { TlsOptions } from "../client/transport/transport.js";
+import { type SharedTlsOptions, sharedIdentity } from "../client/transport/tls.js";
 import { readPage } from "../explore/members/web-pages.js";
 import {
   type Endpoint,
@@ -19,7 +19,7 @@ import { Rounds } from "./rounds.js";
 
 export interface PagesOptions {
   readonly members: Members;
-  readonly tls: TlsOptions | undefined;
+  readonly tls: SharedTlsOptions | undefined;
   readonly metrics: Metrics;
   readonly hasProfiles: boolean;
   readonly logger: Logger;
@@ -73,7 +73,10 @@ async function memberMetrics({ members, tls, metrics }: PagesOptions): Promise<R
   const url = target.startsWith("unix:")
     ? target.replace("unix", secure ? "unixs" : "unix")
     : `${secure ? "https" : "http"}://${target}`;
-  const page = await readPage({ url, tls: tls ?? {} }, "/metrics", metricsMsMax).catch((error: Error) => error);
+  const loaded = await tls?.[sharedIdentity]?.material();
+  const page = await readPage({ url, tls: { ...tls, ...loaded?.pems } }, "/metrics", metricsMsMax).catch(
+    (error: Error) => error,
+  );
   if (page instanceof Error) return errorReply(502, `the metrics of ${endpoint} cannot be read: ${page.message}`);
   const theirs = linesOf(page.text).filter((line) => !isOwn(line));
   const own = linesOf(await render(metrics.all())).filter(isOwn);

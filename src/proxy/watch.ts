@@ -9,7 +9,7 @@ import type { Counter } from "../server/metrics/instruments.js";
 import { abortErrorOr, WakeUp } from "../server/replica/waiting.js";
 import { everyWatcher } from "../server/watch/stream.js";
 import { wireFormOf } from "../server/watch/watcher.js";
-import { type Caller, callerOf } from "./callers.js";
+import { type Caller, callerOf, metadataOf, unavailable } from "./callers.js";
 import { type Batch, type Shape, shapeOf } from "./feed.js";
 import { type Feeds, type News, Subscription } from "./feeds.js";
 
@@ -78,6 +78,11 @@ class ClientStream {
   async *answers(requests: AsyncIterable<WatchRequest>): AsyncGenerator<Answer> {
     const { signal } = this.context;
     const stopListening = onAbort(signal, () => this.fail(abortErrorOr(signal, status.WatchCanceled)));
+    // A client that requires a leader wants to notice a partition, and resumes here or at another endpoint.
+    const stopMonitoring =
+      metadataOf(this.context)["hasleader"] === "true"
+        ? this.shared.feeds.members.onCutOff(() => this.fail(unavailable("no member is reachable")))
+        : undefined;
     this.read(requests).catch((error: unknown) => this.fail(error));
     try {
       for (;;) {
@@ -91,6 +96,7 @@ class ClientStream {
       }
     } finally {
       stopListening();
+      stopMonitoring?.();
       this.isOver = true;
       for (const watcher of this.watchers.values()) this.remove(watcher);
       this.taken.wake();
@@ -126,6 +132,11 @@ class ClientStream {
     const { header } = answer;
     this.header = header;
     if (answer.canceled) return this.say(answer);
+    if (request.startRevision < -1n) {
+      // Old members accept such a watch, and the SDK uses that to check their progress. Ours needs no check, which the refusal shows.
+      const cancelReason = status.Compacted.message;
+      return this.say({ header, watchId: everyWatcher, created: true, canceled: true, cancelReason });
+    }
     const revision = Number(header?.revision ?? 0n);
     const start = request.startRevision < 0n ? 1 : Number(request.startRevision);
     const mayShare = start === 0 || start > revision || (await feeds.mayShare(shape, caller, start));
@@ -145,6 +156,7 @@ class ClientStream {
       revision,
       progressNotify,
       mayShare,
+      servesClient: true,
       onNews,
     });
     onNews();

@@ -9,7 +9,16 @@ import { Code } from "../../../proto/status.js";
 import { withoutZone } from "../../base/zones.js";
 import { silent } from "../options.js";
 import type { EndpointUrl } from "./endpoint-forms.js";
-import { type Explanation, explainHandshake, explainHangUp, HandshakeError, secure, TlsIdentity } from "./tls.js";
+import {
+  type Explanation,
+  explainHandshake,
+  explainHangUp,
+  HandshakeError,
+  type SharedTlsOptions,
+  secure,
+  sharedIdentity,
+  TlsIdentity,
+} from "./tls.js";
 import { type ConnectionSettings, type TlsOptions, TransportError } from "./transport.js";
 
 /** How long a server may take to answer the question which protocol it speaks. */
@@ -67,10 +76,10 @@ class TlsConnector implements SocketConnector {
   private readonly identity: TlsIdentity;
   private readonly attempts = new Set<AttemptState>();
 
-  constructor(tls: TlsOptions, host: string, settings: ConnectionSettings) {
+  constructor(tls: SharedTlsOptions, host: string, settings: ConnectionSettings) {
     this.tls = tls;
     this.host = host;
-    this.identity = new TlsIdentity(tls, settings.log);
+    this.identity = tls[sharedIdentity] ?? new TlsIdentity(tls, settings.log);
   }
 
   attempt(): Attempt {

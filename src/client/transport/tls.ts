@@ -25,19 +25,28 @@ interface Material {
   readonly ca: Buffer | undefined;
   /** The client's certificate, if it has one. */
   readonly own: X509Certificate | undefined;
+  /** What `context` was made of. */
+  readonly pems: PemBytes;
 }
+
+/** Options with this property use that identity for every connection, instead of each loading the files by itself. */
+export const sharedIdentity: unique symbol = Symbol("sharedIdentity");
+export type SharedTlsOptions = TlsOptions & { readonly [sharedIdentity]?: TlsIdentity };
 
 /** The certificates of one client, read for the first handshake. */
 export class TlsIdentity {
   private readonly tls: TlsOptions;
   private readonly log: (entry: LogEntry) => void;
+  private readonly vet: (own: X509Certificate) => void;
   private good: (Material & { readonly stamp: string }) | undefined;
   private checkedMs = 0;
   private loading: Promise<Material> | undefined;
   private lastWarning: string | undefined;
 
-  constructor(tls: TlsOptions, log: (entry: LogEntry) => void) {
+  /** `vet` throws for a client certificate that must not be used. */
+  constructor(tls: TlsOptions, log: (entry: LogEntry) => void, vet: (own: X509Certificate) => void = () => {}) {
     this.tls = tls;
+    this.vet = vet;
     this.log = log;
   }
 
@@ -57,6 +66,7 @@ export class TlsIdentity {
       // Taken before the files are read, so that a change in between is noticed the next time.
       const stamp = await stampOf(this.tls);
       const current = good?.stamp === stamp ? good : { ...materialOf(this.tls, await readAll(this.tls)), stamp };
+      if (current !== good && current.own !== undefined) this.vet(current.own);
       this.good = current;
       this.checkedMs = nowMs;
       this.lastWarning = undefined;
@@ -122,7 +132,8 @@ function unreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
 }
 
 /** Throws an error that names the option if anything is missing or does not fit. With a useless `ca`, Node would trust its own roots. */
-function materialOf(tls: TlsOptions, { ca, cert, key }: PemBytes): Material {
+function materialOf(tls: TlsOptions, pems: PemBytes): Material {
+  const { ca, cert, key } = pems;
   if ((cert === undefined) !== (key === undefined)) {
     throw new Error(`tls.${cert === undefined ? "cert" : "key"} is missing: a client certificate needs both`);
   }
@@ -135,7 +146,7 @@ function materialOf(tls: TlsOptions, { ca, cert, key }: PemBytes): Material {
     // As in Go, any certificate in the file is trusted, even an intermediate one or the server's own.
     allowPartialTrustChain: true,
   });
-  return { context, ca, own };
+  return { context, ca, own, pems };
 }
 
 /** The certificate. Throws if the key does not belong to it. */

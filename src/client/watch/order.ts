@@ -16,8 +16,8 @@ export class Bookmark {
   /** Events below are repeats on the current stream. */
   private floor: bigint;
   /**
-   * Revision of the last answer to a progress request. Old servers could send it ahead of events they still held, so it
-   * counts only once the next answer has come: by then those events have arrived.
+   * Revision of the last answer to a progress request. As a precaution against servers that send it ahead of events and are
+   * not recognized by checked-progress.ts, it counts only once the next answer has come.
    */
   private unverified: bigint | undefined;
   private streamStart = 0n;
@@ -25,6 +25,8 @@ export class Bookmark {
   private early: boolean;
   /** The highest revision the server has shown on the current stream. */
   private seen = 0n;
+  /** The highest revision that was passed on, in an event or as progress. */
+  private reported = 0n;
 
   /**
    * `start` is the first revision wanted; 0n leaves it to the first `created`. "early" is for watches that want
@@ -91,8 +93,18 @@ export class Bookmark {
     const repeats =
       revisionOf(events[0]) >= this.floor ? 0 : events.findIndex((each) => revisionOf(each) >= this.floor);
     this.floor = last;
+    this.reported = last;
     this.advance(last + 1n);
     return repeats === 0 ? response : { ...response, events: events.slice(repeats) };
+  }
+
+  /** A progress message that does not go back. One that was held for a check may follow later events, see checked-progress.ts. */
+  inOrder(progress: WatchResponse): WatchResponse {
+    const { header } = progress;
+    if (header === undefined) return progress;
+    if (header.revision < this.reported) return { ...progress, header: { ...header, revision: this.reported } };
+    this.reported = header.revision;
+    return progress;
   }
 
   /** True if after this message the watch has everything the server had when it sent it. */

@@ -60,10 +60,13 @@ export class Past {
     for (let index = events.length - 1; index >= 0; index--) {
       const event = events[index];
       if (event?.type !== Event_EventType.PUT || event.kv === undefined) continue;
-      const { key, modRevision, value } = event.kv;
-      this.add({ key: kept(key), modRevision, value: remembered(value) });
-      return;
+      return this.takeKey(event.kv);
     }
+  }
+
+  /** Remembers a key with its value, as the wire has it. */
+  takeKey({ key, modRevision, value }: KeyValue): void {
+    this.add({ key: kept(key), modRevision, value: remembered(value) });
   }
 
   add(mark: Mark): void {

@@ -293,8 +293,9 @@ export class WatchSession implements Watcher {
     return startRevision > revision + 1n && this.bookmark?.resume === startRevision;
   }
 
-  private onProgress(response: rpc.WatchResponse, coverage: Coverage): void {
+  private onProgress(progress: rpc.WatchResponse, coverage: Coverage): void {
     if (coverage === "unclear") return;
+    const response = this.bookmark?.inOrder(progress) ?? progress;
     this.state = "live";
     const { deliver, askProgress } = this.options;
     const asked = this.progressWaiters.answer(response.header?.revision ?? 0n);

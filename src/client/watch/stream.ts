@@ -2,17 +2,18 @@
  * One gRPC stream that carries watchers, and is opened again whenever it breaks: each watcher then starts from where it
  * stands. See watch.ts for how streams are shared.
  */
-import type { ResponseHeader, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { linkSignals } from "../../base/abort.js";
 import { Attempts } from "../calls/attempts.js";
 import type { Calls } from "../calls/call.js";
-import { streamMethods } from "../calls/methods.js";
+import { maintenanceMethods, streamMethods } from "../calls/methods.js";
 import { CallScope } from "../calls/scope.js";
 import { isEtcdError, statusName } from "../errors.js";
 import type { MonotonicClock } from "../options.js";
 import type { Endpoint } from "../transport/endpoints.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
+import { CheckedProgress, statusMsMax } from "./checked-progress.js";
 import { Past } from "./past.js";
 import { StreamWatchers } from "./stream-watchers.js";
 import type { ReadRange, StreamOptions, Watcher } from "./watcher.js";
@@ -193,7 +194,10 @@ export class WatchStream {
   /** One gRPC stream from its opening to its end, which is always an error. */
   private async runOnce(attempts: Attempts, endpoint: Endpoint, onAnswer: () => void): Promise<void> {
     const limits = this.messages === "whole" ? { responseBytesMax: wholeBytesMax } : {};
-    const duplex = await this.parts.calls.duplex(streamMethods.watch, attempts, endpoint, limits);
+    const duplex = new CheckedProgress(await this.parts.calls.duplex(streamMethods.watch, attempts, endpoint, limits), {
+      status: () => this.statusAt(endpoint),
+      onTokenRefused: () => attempts.dropToken(),
+    });
     let first = true;
     let term: bigint | undefined;
     try {
@@ -218,6 +222,16 @@ export class WatchStream {
       duplex.cancel();
     }
     throw new TransportError("the server ended the watch stream", { grpcStatus: Code.UNAVAILABLE, sent: true });
+  }
+
+  /** On the connection that carries streams: another one to the same address may lead to another member. */
+  private async statusAt(endpoint: Endpoint): Promise<StatusResponse> {
+    const { context } = this.parts.calls;
+    const { status } = maintenanceMethods;
+    const options = { ...this.parts.options, requireLeader: false };
+    const metadata = context.metadata(status, await context.token(status.path), options);
+    const wire = { metadata, deadlineMs: statusMsMax, signal: this.closer.signal };
+    return endpoint.connection("streams").unary(status, {}, wire);
   }
 
   /**

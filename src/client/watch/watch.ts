@@ -12,7 +12,8 @@
  * One position a watch. A `Bookmark` (order.ts) has the revision that the watch needs next, and keeps it over broken
  * streams. It moves behind every event that is passed on, and behind the revision of a progress message if that
  * certainly speaks for this watcher; it never moves back. A watch from "now" reads the store's revision first, so that
- * its start is a fixed revision before any stream can break.
+ * its start is a fixed revision before any stream can break. Old versions of etcd report progress ahead of events; `CheckedProgress`
+ * (checked-progress.ts) holds it back.
  *
  * A position means something in one history only. Before watchers go on after an outage, their stream makes sure that the store still
  * has what they have seen (`Past`, past.ts), and ends those whose history was replaced with a HistoryReplacedError.

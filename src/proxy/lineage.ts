@@ -1,0 +1,103 @@
+/**
+ * What a feed has seen of the store's history. A client checks for a restore when its stream breaks (client/watch/past.ts). A proxy
+ * that resumes a watch by itself hides the break, so it makes the same check, and ends the client's stream if in doubt.
+ */
+import { Event_EventType } from "../../proto/gen/etcd/kv.js";
+import { RangeRequest, type RangeResponse, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { Code, WireError } from "../../proto/status.js";
+import { kvMethods } from "../client/calls/methods.js";
+import { EtcdError, statusName } from "../client/errors.js";
+import { contradictsPast, Past } from "../client/watch/past.js";
+import type { ReadRange } from "../client/watch/watcher.js";
+import { type Caller, isFromLearner } from "./callers.js";
+import type { Members, Passage } from "./members.js";
+
+/** The newest key of a range is looked for among so many. */
+const sampleKeysMax = 1_000n;
+const sampleMsMax = 10_000;
+
+const replaced = "the cluster has a different history than before, as after a restore from a backup";
+
+export class Lineage {
+  private past = new Past();
+  private clusterId = 0n;
+  private isSampling = false;
+  private isSampled = false;
+  /** True if clients may have read a newer put in the range than `past` has. */
+  private isPartial = false;
+  private hasPut = false;
+
+  /** Takes a response of the member, before a namespace is removed from its keys. */
+  take(response: WatchResponse): void {
+    this.clusterId ||= response.header?.clusterId ?? 0n;
+    this.past.takeEvents(response);
+    this.hasPut ||= response.events.some(({ type }) => type === Event_EventType.PUT);
+  }
+
+  join(other: Lineage): void {
+    const marks = [...new Set([...this.past.marks, ...other.past.marks])];
+    const past = new Past();
+    past.heardOf(this.past.revision);
+    past.heardOf(other.past.revision);
+    // A past retains the marks that were added last, and the newest are those that a backup lacks.
+    for (const mark of marks.toSorted((a, b) => Number(a.modRevision - b.modRevision))) past.add(mark);
+    this.past = past;
+    this.clusterId ||= other.clusterId;
+    this.isSampled ||= other.isSampled;
+    this.isPartial ||= other.isPartial;
+    this.hasPut ||= other.hasPut;
+  }
+
+  /** Once, in the background: remembers the newest key of the range, which clients know from a read and not from an event. */
+  sample(members: Members, range: ReadRange, { metadata }: Caller): void {
+    if (this.isSampled || this.isSampling) return;
+    this.isSampling = true;
+    const failed = (error: unknown): void => {
+      // A broken connection also breaks the feed, whose successor is sampled instead.
+      if (!(error instanceof WireError) || error.code !== Code.UNAVAILABLE) this.isPartial = true;
+    };
+    void this.readNewest(members, range, { metadata, signal: AbortSignal.timeout(sampleMsMax) })
+      .then(() => (this.isSampled = true), failed)
+      .finally(() => (this.isSampling = false));
+  }
+
+  /** Why the cluster may not continue this history; undefined if it does. Rejects with a WireError if a read fails. */
+  async doubt(members: Members, { key }: ReadRange, passage: Passage): Promise<string | undefined> {
+    if (this.isPartial && !this.hasPut)
+      return "the proxy has seen too little of the range to rule out a restore from a backup";
+    // The feed may still receive events, which a read that was sent earlier need not include.
+    const past = new Past();
+    past.join(this.past);
+    const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
+      members.unary(kvMethods.range, RangeRequest.create(request), passage).catch(asClientError);
+    try {
+      const [{ header }, isOther] = await Promise.all([read({ key, countOnly: true }), contradictsPast(past, read)]);
+      const isOtherCluster = this.clusterId !== 0n && header?.clusterId !== this.clusterId;
+      return isOther || isOtherCluster || (header?.revision ?? 0n) < past.revision ? replaced : undefined;
+    } catch (error) {
+      // A learner serves no linearizable reads, to the proxy or to its clients.
+      if (error instanceof WireError && isFromLearner(error)) return undefined;
+      throw error;
+    }
+  }
+
+  private async readNewest(members: Members, { key, rangeEnd }: ReadRange, passage: Passage): Promise<void> {
+    const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
+      members.unary(kvMethods.range, RangeRequest.create({ ...request, serializable: true }), passage);
+    const keysOnly = rangeEnd.length > 0;
+    const { kvs, more } = await read({ key, rangeEnd, keysOnly, limit: sampleKeysMax });
+    this.isPartial ||= more;
+    if (kvs.length === 0) return;
+    const newest = kvs.reduce((one, other) => (other.modRevision > one.modRevision ? other : one));
+    const [whole] = keysOnly ? (await read({ key: newest.key })).kvs : [newest];
+    if (whole !== undefined) this.past.takeKey(whole);
+  }
+}
+
+/** `contradictsPast` draws conclusions from these two errors, and rethrows what is not an EtcdError. */
+function asClientError(error: unknown): never {
+  if (!(error instanceof WireError)) throw error;
+  const code = statusName(error.message);
+  if (code !== "Compacted" && code !== "FutureRev") throw error;
+  throw new EtcdError(error.message, { code, grpcStatus: error.code, outcome: "not-applied" });
+}
