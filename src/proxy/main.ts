@@ -1,6 +1,7 @@
 /** `litecd gateway` and `litecd grpc-proxy` as programs: they print what they are asked for, or run until they are told to end. */
 import { InputError } from "../base/go.js";
 import { type CommandLine, parseCommandLine, valuesOf } from "../cli/command-line/parse.js";
+import { endpointsIn } from "../client/transport/endpoint-forms.js";
 import { ListenError } from "../server/listen/port.js";
 import { createLogger, type Logger } from "../server/runtime/logger.js";
 import { boundNewSpace } from "../server/runtime/new-space.js";
@@ -23,8 +24,11 @@ export interface ProxyWorld {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stdout: StandardOutput;
   readonly stderr: StandardOutput;
-  /** From now on signals and uncaught errors are the program's to deal with. */
-  run(logger: Logger): { readonly told: Promise<unknown>; readonly onFatal: (error: unknown) => void };
+  /** From now on signals and uncaught errors are the program's to deal with. `shownWords` is the command line for the log. */
+  run(
+    logger: Logger,
+    shownWords: readonly string[],
+  ): { readonly told: Promise<unknown>; readonly onFatal: (error: unknown) => void };
 }
 
 const exitFailed = 1;
@@ -37,20 +41,24 @@ export async function runProxy(name: ProgramName, words: readonly string[], worl
     line = parseCommandLine(words, programs[name].flags);
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
-    stderr.write(`Error: ${error.message}\n${startUsage(name)}`);
+    stderr.write(`Error: ${error.message.replace(/"(\w+:\/\/)?.*@/s, '"$1***@')}\n${startUsage(name)}`);
     return exitFailed;
   }
-  if (line.args[0] === "start" && !line.wantsHelp) return serve(name, line, world);
+  if (line.args[0] === "start" && !line.wantsHelp) return serve(name, { ...line, words }, world);
   stdout.write(line.args[0] === "start" ? `${programs[name].summary}\n\n${startUsage(name)}` : programHelp(name));
   return 0;
 }
 
-async function serve(name: ProgramName, { given }: CommandLine, world: ProxyWorld): Promise<number> {
+async function serve(
+  name: ProgramName,
+  { given, words }: CommandLine & { readonly words: readonly string[] },
+  world: ProxyWorld,
+): Promise<number> {
   const { stderr, env } = world;
   const level = given.get("debug") === true ? "debug" : "info";
   const format = stderr.isTTY === true ? "console" : "json";
   const logger = createLogger({ level, format, write: (text) => void stderr.write(text), now: () => new Date() }, name);
-  const { told, onFatal } = world.run(logger);
+  const { told, onFatal } = world.run(logger, words.map(withoutCredentials));
   boundNewSpace();
   let running: Running;
   try {
@@ -65,6 +73,12 @@ async function serve(name: ProgramName, { given }: CommandLine, world: ProxyWorl
   await Promise.all([tellServiceManager("stopping", { env, logger }), running.close()]);
   logger.info(`the ${name.replace("grpc-", "")} has ended`);
   return 0;
+}
+
+/** A word of the command line without the user, password and query of the URLs in it. */
+function withoutCredentials(word: string): string {
+  const [, flag = "", value = ""] = /^(--?[\w-]+=)?(.*)$/s.exec(word) ?? [];
+  return /@|:\/\//.test(value) ? flag + endpointsIn([value.replaceAll('"', "")]).join(",") : word;
 }
 
 async function start(name: ProgramName, given: CommandLine["given"], surroundings: Surroundings): Promise<Running> {

@@ -202,9 +202,9 @@ interface ProxyStart {
 async function proxy(world: World, { name, words, unread }: ProxyStart): Promise<void> {
   const { runProxy } = await import("../proxy/main.js");
   let hasRun = false;
-  const run = (logger: Logger) => {
+  const run = (logger: Logger, shownWords: readonly string[]) => {
     hasRun = true;
-    logger.info("Running: ", { args: ["litecd", name, ...words], version: litecdVersion });
+    logger.info("Running: ", { args: ["litecd", name, ...shownWords], version: litecdVersion });
     const onFatal = endOnBugs(world, logger, "the program cannot go on and ends at once");
     const signal = untilTold(world, unread, (told) => logger.info("received a signal", { signal: told.name }));
     return { told: aborted(signal), onFatal };

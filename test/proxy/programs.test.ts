@@ -90,6 +90,14 @@ describe("the programs", () => {
     expect(run(litecd, line)).toMatchObject({ status: 1, stderr: expect.stringContaining(words) });
   });
 
+  it.each(["gateway", "grpc-proxy"] as const)("%s logs no password of an endpoint URL", async (name) => {
+    const { endpoint } = await greeter("");
+    await using front = await Front.start(name, [`--endpoints=http://ada:hush,hush@${endpoint}`]);
+    expect(front.log).toContain(endpoint);
+    expect(front.log).not.toContain("hush");
+    expect(run(litecd, `${name} start --endpoints=http://ada:hush"@${endpoint}`).stderr).not.toContain("hush");
+  });
+
   it.each(["gateway", "grpc-proxy"])("%s says that its port is taken", async (name) => {
     const [{ endpoint }, member] = [await greeter(""), await greeter("")];
     const stderr = expect.stringContaining(`listen tcp ${endpoint}: bind: address already in use\n`);

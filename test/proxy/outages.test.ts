@@ -1,0 +1,62 @@
+/** The gRPC proxy when its member is away or replaced, and when its certificate changes. */
+import { copyFileSync, rmSync } from "node:fs";
+import { expect, it, onTestFinished } from "vitest";
+import { createCache } from "../../src/client/cache/index.js";
+import { createClient } from "../../src/client/index.js";
+import { take } from "../client/watching.js";
+import { Authority } from "../support/certificates.js";
+import { onClusterTargets } from "../support/cluster-targets.js";
+import { Front } from "../support/front.js";
+import { Member } from "../support/member.js";
+import { create, startStage } from "./stage.js";
+
+onClusterTargets("outages behind the proxy", (target) => {
+  it("do not hide a replaced history from a watch that saw no event, although the revision has grown", async () => {
+    await using stage = await startStage(target);
+    await using client = createClient({ endpoints: stage.proxy.endpoint, requireLeader: false });
+    await stage.put("c/a", "lost");
+    await using cache = await createCache(client, { prefix: "c/" });
+    await using watch = client.watch({ prefix: "c/" }, { from: cache.revision + 1n });
+    await watch.requestProgress();
+    await cache.catchUp();
+    stage.line.admit("refuse");
+    await stage.member.stop();
+    rmSync(stage.member.dataDir, { recursive: true });
+    await stage.member.start();
+    await using direct = createClient({ endpoints: stage.member.endpoint });
+    for (const key of ["c/a", "other", "other"]) await direct.put(key, "restored");
+    stage.line.admit("all");
+    await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("restored");
+    await expect(take(watch, 1)).rejects.toMatchObject({ name: "HistoryReplacedError" });
+  });
+
+  it('end a watch that requires a leader with an error that clients retry, not with "no leader"', async () => {
+    await using stage = await startStage(target);
+    const stream = stage.client.watch({ metadata: { hasleader: "true" } });
+    await create(stream, "w/");
+    await stage.member.stop();
+    await expect(stream.next()).rejects.toThrow("no member is reachable");
+  });
+
+  it("do not make it load a certificate with a common name", async () => {
+    const authority = await Authority.create("ca");
+    onTestFinished(() => authority.remove());
+    const [named, own] = [await authority.issue({ commonName: "root" }), await authority.issue()];
+    const serving = [`--cert-file=${named.certFile}`, `--key-file=${named.keyFile}`, "--client-cert-auth"];
+    const flags = [...target.flags, ...serving, `--trusted-ca-file=${authority.caFile}`];
+    await using member = await Member.create(target.program, flags, "https");
+    await member.start();
+    const endpoints = `https://${member.endpoint}`;
+    await using root = createClient({ endpoints, tls: { ca: authority.ca, cert: named.cert, key: named.key } });
+    await root.raw.auth.userAdd({ name: "root", options: { noPassword: true } });
+    await root.raw.auth.userGrantRole({ user: "root", role: "root" });
+    await root.raw.auth.authEnable({});
+    const files = [`--cacert=${authority.caFile}`, `--cert=${own.certFile}`, `--key=${own.keyFile}`];
+    await using proxy = await Front.start("grpc-proxy", [`--endpoints=${endpoints}`, ...files]);
+    copyFileSync(named.certFile, own.certFile);
+    copyFileSync(named.keyFile, own.keyFile);
+    await using anonymous = createClient({ endpoints: proxy.endpoint });
+    await expect(anonymous.get("secret")).rejects.toThrow(/user name is empty|permission denied/);
+    await expect.poll(() => proxy.log).toContain("cert has non empty Common Name (root)");
+  });
+});
