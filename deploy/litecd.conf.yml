@@ -127,5 +127,5 @@
 #downgrade-check-time: 5000000000  # Time between checks of a downgrade; 0 never.
 
 # ---- Unsafe, for recovery and experiments ----
-#force-new-cluster: false  # Keep the data, forget all other members.
+#force-new-cluster: false  # Keep the data and remove all other members. Applies once; refused while they have a quorum.
 #unsafe-no-fsync: false  # Do not wait for the disk. Loses data when the power fails.

@@ -125,6 +125,7 @@ export const rooms: readonly Room[] = [
       runtime,
       raftTypes,
       "src/grpc/",
+      "src/server/raft-log/origin.ts",
       "src/server/replica/types.ts",
       "src/server/tls/",
       "src/server/listen/",

@@ -64,6 +64,8 @@ export interface ClusterViewAnswer {
   serverVersion: string;
   /** Ids that must not come back. */
   removed: bigint[];
+  /** The history that the responding member's data belongs to; a joining member adopts it. Absent if unknown. */
+  origin?: string | undefined;
 }
 
 export interface MemberRecord {
@@ -618,7 +620,7 @@ export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
 };
 
 function createBaseClusterViewAnswer(): ClusterViewAnswer {
-  return { clusterId: 0n, members: [], clusterVersion: "", serverVersion: "", removed: [] };
+  return { clusterId: 0n, members: [], clusterVersion: "", serverVersion: "", removed: [], origin: undefined };
 }
 
 export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
@@ -647,6 +649,9 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
         writer.fixed64(v);
       }
       writer.join();
+    }
+    if (message.origin !== undefined) {
+      writer.uint32(50).string(message.origin);
     }
     return writer;
   },
@@ -714,6 +719,14 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
 
             break;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.origin = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -736,6 +749,7 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
     message.clusterVersion = object.clusterVersion ?? "";
     message.serverVersion = object.serverVersion ?? "";
     message.removed = object.removed?.map((e) => BigInt(e)) || [];
+    message.origin = object.origin ?? undefined;
     return message;
   },
 };

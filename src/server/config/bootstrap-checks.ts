@@ -14,6 +14,8 @@ export interface ClusterView {
   readonly clusterVersion: string;
   /** Ids of removed members, which must not come back. */
   readonly removed: readonly bigint[];
+  /** The history that the member's data belongs to; absent if unknown. */
+  readonly origin?: string | undefined;
 }
 
 export interface ViewedMember {

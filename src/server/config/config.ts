@@ -178,7 +178,7 @@ export interface ServerConfig {
   readonly strictReconfigCheck: boolean;
   /** Most learners at a time; 1 by default. */
   readonly learnersMax: number;
-  /** Keep the data of this member and forget all others; false by default. */
+  /** Keep the data and remove all other members. Ignored if the previous start had it too; false by default. */
   readonly forceNewCluster: boolean;
 
   /** Bytes that the state file may grow to; 0 is the default of 2 GiB, below 0 there is no limit. */

@@ -189,7 +189,11 @@ const upkeep = {
 } as const;
 
 const unsafe = {
-  "force-new-cluster": toggle(false, "now", "Keep the data, forget all other members."),
+  "force-new-cluster": toggle(
+    false,
+    "now",
+    "Keep the data and remove all other members. Applies once; refused while they have a quorum.",
+  ),
   "unsafe-no-fsync": toggle(false, "now", "Do not wait for the disk. Loses data when the power fails."),
 } as const;
 

@@ -17,11 +17,15 @@ import {
   otherPeerUrls,
 } from "../config/bootstrap-checks.js";
 import type { ServerConfig } from "../config/config.js";
+import { contradictedFlags } from "../config/contradicted-flags.js";
 import { withFounders } from "../discovery/founders.js";
+import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
+import { peerAddressesIn } from "../state/rewrite-log.js";
 import type { Member } from "../state/types.js";
+import type { Durable } from "../workers/threaded.js";
 
 /** Asks the member at a peer URL, whose id is not known yet. Rejects if there is no answer within `timeoutMs`. */
 export type AskStranger = (
@@ -46,6 +50,8 @@ export interface BootstrapPlan {
   readonly bootstrap: Bootstrap;
   /** The members that a joiner talks to until it has learnt the membership; none for a founder. */
   readonly firstPeers: readonly FirstPeer[];
+  /** The origin of the cluster that a joiner enters, if a member reported one. */
+  readonly origin?: string | undefined;
 }
 
 export interface FirstPeer {
@@ -122,7 +128,9 @@ async function join(options: BootstrapOptions): Promise<BootstrapPlan> {
   if (typeof identity === "string") throw new BootstrapRefused(identity);
   const createdSeconds = nowSeconds(options.clock);
   const bootstrap: Bootstrap = { kind: "join", identity, membership: { voters: [], learners: [] }, createdSeconds };
-  return { bootstrap, firstPeers: othersIn(seen, identity.memberId) };
+  const knowing = seen.filter(({ members }) => members.some(({ id }) => id === identity.memberId));
+  const origin = knowing.map((view) => view.origin).find(isValidOrigin);
+  return { bootstrap, firstPeers: othersIn(seen, identity.memberId), origin };
 }
 
 /** The other members, according to all views that have this one. */
@@ -195,7 +203,7 @@ function askAll({ config, ask }: BootstrapOptions, timeoutMs: number): Map<strin
 }
 
 /** The result of the work; undefined as soon as the signal aborts. */
-function orUndefined<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+export function orUndefined<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     const stopListening = onAbort(signal, () => resolve(undefined));
     work.then(resolve, reject).finally(stopListening);
@@ -219,4 +227,16 @@ function foundersOf({ initialCluster, initialClusterToken }: ServerConfig): read
 
 function nowSeconds(clock: Clock): number {
   return Math.floor(clock.wallMs() / 1000);
+}
+
+/** For a member with data. Call this before the core takes over the log's entries. */
+export function warnOfContradictedFlags(config: ServerConfig, logger: Logger, { initial, state }: Durable): void {
+  const warnings = contradictedFlags(config, {
+    ...initial.identity,
+    members: state.reader.members(),
+    logged: peerAddressesIn(initial.entries),
+    founders: initial.founders ?? [],
+    removedCount: state.reader.removedMembers().length,
+  });
+  for (const { message, fields } of warnings) logger.warn(message, fields);
 }

@@ -7,7 +7,6 @@ import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { DurableMode } from "../runtime/process.js";
 import { removeStrayStateFiles } from "../sqlite/files.js";
-import { forceNewCluster } from "../state/rewrite-log.js";
 import { openState, type StateOptions, stateBootstrapOf } from "../state/state.js";
 import type { State } from "../state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../workers/inline.js";
@@ -58,17 +57,6 @@ export async function closeDurable({ log, state }: Durable): Promise<void> {
   await new Promise<void>((resolve) => state.close(resolve));
 }
 
-/** Makes this member the only one of its cluster; returns the ids of the others. Throws StorageRefused or StorageFailure. */
-export function forgetOthers(options: DurableOptions): readonly bigint[] {
-  const { log, state } = openStores(options);
-  try {
-    return forceNewCluster(log, state.reader);
-  } finally {
-    state.close();
-    log.close();
-  }
-}
-
 function openInline(options: DurableOptions): Durable {
   const { log, state } = openStores(options);
   const shared = { ...options, dataDir: options.dir, order: new SerialWork() };
@@ -80,7 +68,8 @@ interface Stores {
   readonly state: State;
 }
 
-function openStores(options: DurableOptions): Stores {
+/** Opens log and state in this thread; the caller closes both. Throws StorageRefused or StorageFailure. */
+export function openStores(options: DurableOptions): Stores {
   const log = openLogStore(options);
   try {
     return { log, state: openState({ ...stateOptions(options, log.initial), onFailure: options.onFatal }) };

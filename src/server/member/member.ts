@@ -11,6 +11,7 @@ import { leaveTo } from "../offline/maintain.js";
 import { peerUrlAsker } from "../peer/connection.js";
 import { startPeers } from "../peer/peers.js";
 import type { PeerNetwork } from "../peer/types.js";
+import { memberOrigin, writeOriginRecord } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import { placeLog } from "../raft-log/wal-directory.js";
 import { diskSpace, dropBallast } from "../replica/ballast.js";
@@ -30,15 +31,17 @@ import type { WatchHub } from "../watch/hub.js";
 import type { Durable } from "../workers/threaded.js";
 import type { AppliedBatch } from "../workers/types.js";
 import { assembleMember, createCore, type FirstElectionOptions, hurryFirstElection } from "./assemble.js";
-import { type BootstrapOptions, bootstrapMember, type FirstPeer, firstPeersOf, hasData } from "./bootstrap.js";
-import { versionRefusal } from "./cluster-version.js";
 import {
-  closeDurable,
-  type DurableOpener,
-  type DurableOptions,
-  forgetOthers,
-  prepareDurable,
-} from "./data-directory.js";
+  type BootstrapOptions,
+  bootstrapMember,
+  type FirstPeer,
+  firstPeersOf,
+  hasData,
+  warnOfContradictedFlags,
+} from "./bootstrap.js";
+import { versionRefusal } from "./cluster-version.js";
+import { closeDurable, type DurableOpener, type DurableOptions, prepareDurable } from "./data-directory.js";
+import { forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
 import type { Security } from "./security.js";
 
@@ -87,7 +90,7 @@ export class MemberRemoved extends Error {
 
 /**
  * Opens the data directory, or founds or joins a cluster in it, and listens for the other members. Rejects with
- * BootstrapRefused, StorageRefused, StorageFailure, PeerUrlError, the system's error for a port in use, or the signal's reason.
+ * BootstrapRefused, ForceRefused, StorageRefused, StorageFailure, PeerUrlError, the system's error for a port in use, or the signal's reason.
  */
 export async function openMember(given: MemberOptions): Promise<Member> {
   const options = { ...given, onFatal: freeingBallast(given) };
@@ -96,8 +99,10 @@ export async function openMember(given: MemberOptions): Promise<Member> {
   try {
     warnIfRemoved(options, opened.durable);
     assertVersion(opened.durable);
+    warnOfContradictedFlags(options.config, options.logger, opened.durable);
+    const origin = settleOrigin(options, opened);
     const removals = removalsOf(opened.durable);
-    peers = await listenForPeers(options, opened.durable, removals);
+    peers = await listenForPeers(options, opened.durable, removals, origin);
     const member = assemble(options, opened, peers);
     removals.isRemoved = (id) => member.replica.isRemoved(id);
     return member;
@@ -127,6 +132,12 @@ function warnIfRemoved({ logger }: MemberOptions, { initial, state }: Durable): 
 function assertVersion({ state: { reader } }: Durable): void {
   const refusal = versionRefusal(memberVersion, reader.clusterVersion());
   if (refusal !== undefined && (refusal.isBehind || reader.members().length > 1)) throw refusal;
+}
+
+/** Updates origin.json for this start, and returns the member's origin. */
+function settleOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }: Opened): string | undefined {
+  if (joinedOrigin !== undefined) writeOriginRecord(dir, { origin: joinedOrigin });
+  return memberOrigin(recordForceFlag(dir, config.forceNewCluster), durable.initial);
 }
 
 /** Which members are turned away because they were removed. */
@@ -183,6 +194,8 @@ interface Opened {
   readonly dir: string;
   /** The members that a joiner talks to until it has learnt the membership. */
   readonly firstPeers: readonly FirstPeer[];
+  /** The origin of the cluster that this member joins with this start. */
+  readonly joinedOrigin?: string | undefined;
 }
 
 async function openDirectory(options: MemberOptions): Promise<Opened> {
@@ -205,11 +218,7 @@ async function openDirectory(options: MemberOptions): Promise<Opened> {
 
 /** Opens a directory with data. The identity comes from the disk, whatever the flags say. */
 async function reopen(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
-  const { config, logger } = options;
-  if (config.forceNewCluster) {
-    const forgotten = forgetOthers(durableOptions(options, dir));
-    logger.warn("this member is the only one of its cluster from now on", { "forgotten-members": forgotten });
-  }
+  if (options.config.forceNewCluster) await forceOnce(bootstrapOptions(options), durableOptions(options, dir));
   const durable = await opener.open(durableOptions(options, dir));
   // A member that joined and stopped before it had learnt the membership has to ask for it again.
   const knowsMembers = durable.state.reader.members().length > 0;
@@ -219,8 +228,8 @@ async function reopen(options: MemberOptions, opener: DurableOpener, dir: string
 
 /** Founds a cluster or joins one, and creates the data. */
 async function begin(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
-  const { bootstrap, firstPeers } = await bootstrapMember(bootstrapOptions(options));
-  return { durable: await opener.open(durableOptions(options, dir, bootstrap)), dir, firstPeers };
+  const { bootstrap, firstPeers, origin: joinedOrigin } = await bootstrapMember(bootstrapOptions(options));
+  return { durable: await opener.open(durableOptions(options, dir, bootstrap)), dir, firstPeers, joinedOrigin };
 }
 
 function bootstrapOptions({ config, logger, signal, security }: MemberOptions): BootstrapOptions {
@@ -246,14 +255,17 @@ const frameOverheadBytes = mebibyte;
 
 function listenForPeers(
   { config, logger, metrics, security, reserve }: MemberOptions,
-  { initial, state }: Durable,
+  durable: Durable,
   removals: Removals,
+  origin: string | undefined,
 ): Promise<PeerNetwork> {
+  const { initial, state } = durable;
   const { memberId } = initial.identity;
   // A joining member is not in its own state before its first snapshot.
   const ownRecord = () => state.reader.members().find(({ id }) => id === memberId);
   return startPeers({
     ...initial.identity,
+    ...peerAdmission(durable, origin),
     listenUrls: config.listenPeerUrls,
     reusePort: config.socketReusePort,
     tls: security.peers,

@@ -8,6 +8,7 @@ import { compareVersions, serverVersion } from "../../base/versions.js";
 import { clusterIdOf, memberIdOf } from "../config/bootstrap-checks.js";
 import type { InitialMember } from "../config/config.js";
 import { openLogStore } from "../raft-log/log-store.js";
+import { restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
 import { placeLog } from "../raft-log/wal-directory.js";
 import { StorageFailure } from "../sqlite/failure.js";
 import { createDirectory, firstStateFile, syncDirectory } from "../sqlite/files.js";
@@ -90,7 +91,8 @@ async function restoreInto(dir: string, options: RestoreOptions): Promise<Restor
   else await withBackend(snapshot, (backend) => convert(backend, { dir, file: firstStateFile, onProgress }));
   const { identity, members } = newCluster(options);
   try {
-    restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
+    const digest = restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
+    writeOriginRecord(dir, { origin: restoredOrigin(digest) });
   } catch (error) {
     if (error instanceof StorageFailure && error.reason === "corrupt") throw damaged(snapshot);
     throw error;

@@ -5,6 +5,7 @@ import { litecdVersion } from "../../base/versions.js";
 import { statusFields, statusIn } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
 import type { MemberId } from "../raft/types.js";
+import { isForcedOrigin } from "../raft-log/origin.js";
 
 /**
  * Version of what members say to each other. It rises with the first release that sends something an older one could
@@ -22,6 +23,8 @@ export interface Hello {
   readonly serverVersion: string;
   /** Where the caller itself can be called; none if it does not say. */
   readonly peerUrls: readonly string[];
+  /** The history that the caller's data belongs to; absent if the caller has none on record. */
+  readonly origin?: string | undefined;
 }
 
 /** What a member says of itself when it calls another. */
@@ -30,10 +33,11 @@ export interface Greeting {
   readonly from: MemberId;
   readonly to: MemberId;
   readonly peerUrls: readonly string[];
+  readonly origin?: string | undefined;
 }
 
 /** Why a member does not let another in. */
-export type RefusalKind = "protocol" | "cluster" | "removed" | "target" | "frame";
+export type RefusalKind = "protocol" | "cluster" | "origin" | "removed" | "target" | "frame";
 
 export interface Refusal {
   readonly kind: RefusalKind;
@@ -46,6 +50,9 @@ export interface Gate {
   readonly clusterId: bigint;
   readonly memberId: MemberId;
   readonly isRemoved: (id: MemberId) => boolean;
+  readonly origin?: string | undefined;
+  /** Whether a caller that sends no origin is certainly not a member. */
+  readonly isStranger?: ((id: MemberId) => boolean) | undefined;
 }
 
 const keys = {
@@ -55,10 +62,11 @@ const keys = {
   protocol: "litecd-protocol",
   version: "litecd-version",
   urls: "litecd-peer-urls",
+  origin: "litecd-origin",
   refusal: "litecd-refusal",
 } as const;
 
-const refusalKinds: readonly RefusalKind[] = ["protocol", "cluster", "removed", "target", "frame"];
+const refusalKinds: readonly RefusalKind[] = ["protocol", "cluster", "origin", "removed", "target", "frame"];
 
 /** The headers of a member's call to another; without a greeting, those of a caller that is not a member. */
 export function helloHeaders(greeting?: Greeting): Record<string, string> {
@@ -72,6 +80,7 @@ export function helloHeaders(greeting?: Greeting): Record<string, string> {
           [keys.from]: greeting.from.toString(16),
           [keys.to]: greeting.to.toString(16),
           [keys.urls]: greeting.peerUrls.map(encodeURIComponent).join(","),
+          ...(greeting.origin === undefined ? {} : { [keys.origin]: greeting.origin }),
         }),
   };
 }
@@ -85,6 +94,7 @@ export function readHello(headers: FieldMap): Hello {
     protocol: Number.isSafeInteger(protocol) ? protocol : undefined,
     serverVersion: headers[keys.version] ?? "unknown",
     peerUrls: urls(headers),
+    origin: headers[keys.origin],
   };
 }
 
@@ -111,7 +121,20 @@ export function refusalOf(hello: Hello, gate: Gate): Refusal | undefined {
   if (to !== gate.memberId) {
     return { kind: "target", reason: `it looks for ${to.toString(16)}, this member is ${gate.memberId.toString(16)}` };
   }
-  return undefined;
+  return originRefusal(from, hello.origin, gate);
+}
+
+/** Members of earlier versions, and data that they wrote, have no origin and are accepted. Both sides log the reason. */
+function originRefusal(from: MemberId, theirs: string | undefined, gate: Gate): Refusal | undefined {
+  const { origin: ours, memberId, isStranger } = gate;
+  if (ours === undefined || theirs === ours) return undefined;
+  if (theirs === undefined && isStranger?.(from) !== true) return undefined;
+  const origins = `member ${from.toString(16)} has origin ${theirs ?? "unknown"}, member ${memberId.toString(16)} has ${ours}`;
+  const remedy =
+    isForcedOrigin(ours) || isForcedOrigin(theirs)
+      ? "--force-new-cluster has split the cluster; stop the members of one side, and add them to the other with empty data directories"
+      : "restore every member from the same snapshot with the same --bump-revision, or remove one and add it with an empty data directory";
+  return { kind: "origin", reason: `the members started from different data (${origins}): ${remedy}` };
 }
 
 /** What ends the call of a member that is turned away. */

@@ -177,7 +177,13 @@ export class PeerHost {
     if (from === undefined && question.kind?.$case !== "clusterView") {
       return call.finish({ code: Code.PERMISSION_DENIED, message: "a stranger may only ask for the cluster view" });
     }
-    call.finishWith(Answer, await listener.answer(from, question));
+    call.finishWith(Answer, this.withOrigin(await listener.answer(from, question)));
+  }
+
+  /** A joining member takes its origin from the cluster view. */
+  private withOrigin(answer: Answer): Answer {
+    if (answer.kind?.$case !== "clusterView") return answer;
+    return { kind: { $case: "clusterView", value: { ...answer.kind.value, origin: this.options.gate.origin } } };
   }
 
   /** The caller, if it is a member and speaks to this one. */
@@ -213,7 +219,13 @@ export class PeerHost {
     if (this.lastRefusals.size >= streamsPerConnectionMax) this.lastRefusals.clear();
     this.lastRefusals.set(caller, refusal.reason);
     const { from, serverVersion } = hello;
-    this.options.logger.warn("turned a member away", { member: from, reason: refusal.reason, version: serverVersion });
+    // A mismatch of origins never resolves without an operator.
+    const level = refusal.kind === "origin" ? "error" : "warn";
+    this.options.logger[level]("turned a member away", {
+      member: from,
+      reason: refusal.reason,
+      version: serverVersion,
+    });
   }
 }
 

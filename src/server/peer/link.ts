@@ -196,7 +196,8 @@ export class Link {
 
   private headers() {
     const { gate, ownUrls } = this.context;
-    return helloHeaders({ clusterId: gate.clusterId, from: gate.memberId, to: this.id, peerUrls: ownUrls() });
+    const { clusterId, memberId: from, origin } = gate;
+    return helloHeaders({ clusterId, from, to: this.id, peerUrls: ownUrls(), origin });
   }
 
   private openLane(name: LaneName): Lane {

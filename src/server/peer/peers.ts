@@ -19,8 +19,8 @@
  * A lane that breaks dials again at once, then with growing pauses, and at once again when the other member calls. A
  * link counts as connected while both lanes have a stream and both members hear each other.
  *
- * A caller must be of the same cluster and not removed from it. It need not be known here: this member may lag behind
- * the change that added it, which is also why callers say where they can be called themselves.
+ * A caller must have the same cluster id and origin, and not be removed. It need not be known here: this member may lag
+ * behind the change that added it, which is also why callers say where they can be called themselves.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -62,12 +62,13 @@ class Room implements PeerNetwork {
   private isClosed = false;
 
   constructor(options: PeerOptions) {
-    const { clusterId, memberId, isRemoved, ownUrls, clock, random, electionMs, observer } = options;
+    const { clusterId, memberId, origin, isStranger, ownUrls, clock, random, electionMs, observer } = options;
     this.options = options;
     this.listener = options.listener;
     this.pingMs = electionMs / pingsPerElection;
     this.lastPingMs = clock.monotonicMs();
-    const gate = { clusterId, memberId, isRemoved };
+    const isRemoved = (id: MemberId): boolean => this.isForgotten(id) || options.isRemoved(id);
+    const gate = { clusterId, memberId, origin, isRemoved, isStranger };
     const logger = options.logger.in("peer");
     const listener = (): PeerListener | undefined => (this.isClosed ? undefined : this.listener);
     const dialer = options.tls?.dialer ?? defaultDialer(logger);
@@ -128,7 +129,7 @@ class Room implements PeerNetwork {
 
   setMembers(others: readonly PeerAddress[]): void {
     if (this.isClosed) return;
-    this.book.setMembers(others);
+    this.book.setMembers(others.filter(({ id }) => !this.isForgotten(id)));
     this.relink();
     this.host.cutRemoved();
   }
@@ -160,6 +161,10 @@ class Room implements PeerNetwork {
     this.links.clear();
     this.host.close();
     await Promise.all([this.ports?.close(), ...this.closing]);
+  }
+
+  private isForgotten(id: MemberId): boolean {
+    return this.options.forgotten?.has(id) === true;
   }
 
   /** Another member has opened a stream. A link that is up is left alone, whatever URLs the caller names. */

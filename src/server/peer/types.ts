@@ -46,6 +46,12 @@ export interface PeerOptions {
   readonly electionMs: number;
   /** Whether this member has been removed from the cluster, as far as is known here. */
   readonly isRemoved: (id: MemberId) => boolean;
+  /** The history that this member's data belongs to (raft-log/origin.ts). Callers with another origin are refused. */
+  readonly origin?: string | undefined;
+  /** Members that `--force-new-cluster` removed. They count as removed and are never dialled, whatever the state says. */
+  readonly forgotten?: ReadonlySet<MemberId>;
+  /** Whether a caller that sends no origin is certainly not a member of this cluster. */
+  readonly isStranger?: (id: MemberId) => boolean;
   /** May be given later (`PeerNetwork.attach`). */
   readonly listener?: PeerListener;
   /** Undefined: nothing is served with TLS, and other members' certificates are checked against Node's own list of roots. */

@@ -2,6 +2,7 @@
 import { invariant } from "../../base/invariant.js";
 import type { StoredPermission, StoredUser } from "./auth.js";
 import { compact } from "./compact.js";
+import { hashAll } from "./hash.js";
 import { encodePair, type Pair, tombstonePair } from "./key-value.js";
 import { revisionChangesMax, revisionId } from "./revisions.js";
 import type { StoredLease } from "./small-tables.js";
@@ -29,12 +30,18 @@ export interface RestoreStateOptions {
   readonly bumpRevision: bigint;
 }
 
+/** Identifies the content of a restored state, independently of the file's layout and of how far physical compaction has come. */
+export interface RestoredDigest {
+  readonly revision: number;
+  readonly hash: number;
+}
+
 /**
  * Makes the state of a snapshot that of a new cluster, durably: same keys, leases and users, other members. It stands for entry 1
  * of term 1 afterwards, as a founder's does. Alarms go: they speak of members that are no more. Throws RevisionLimit,
  * StorageRefused and StorageFailure.
  */
-export function restoreState(options: RestoreStateOptions): void {
+export function restoreState(options: RestoreStateOptions): RestoredDigest {
   const store = new StateStore({ dir: options.dir, file: options.file, mode: "existing" });
   try {
     const revision = store.read(() => store.tables.meta.number("revision") ?? 1);
@@ -44,9 +51,17 @@ export function restoreState(options: RestoreStateOptions): void {
       );
     }
     store.writeDurably(() => rewrite(store, options));
+    return store.read(() => digest(store));
   } finally {
     store.close();
   }
+}
+
+/** Members may be restored by different versions of litectl, so the result for a given snapshot must never change. */
+function digest(store: StateStore): RestoredDigest {
+  const { meta } = store.tables;
+  const revision = meta.number("revision") ?? 1;
+  return { revision, hash: hashAll(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }) };
 }
 
 function rewrite(store: StateStore, { clusterId, members, bumpRevision }: RestoreStateOptions): void {

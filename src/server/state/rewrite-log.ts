@@ -5,7 +5,7 @@ import type { Entry, MemberId, Membership, MembershipChange } from "../raft/type
 import type { InitialState, LogBatch, LogStore } from "../raft-log/types.js";
 import { StorageRefused } from "../sqlite/failure.js";
 import { decodeCommand, encodeCommand } from "./command.js";
-import type { CommandBody, StateReader } from "./types.js";
+import type { CommandBody, Member, StateReader } from "./types.js";
 
 /**
  * Makes a member the only one of its cluster, when the others are lost for good: changes of the membership that a quorum would have
@@ -70,13 +70,37 @@ export function membershipAfter(before: Membership, { kind, data }: Entry): Memb
   }
 }
 
-/** A term of its own, so that no entry of a member that comes back after all has the same index and term. */
+/** No member proposes under this id, so it identifies the entries of {@link forceNewCluster}. */
+const forcedRequest = { origin: 0n, boot: 0, sequence: 0 } as const;
+
+/** The members that {@link forceNewCluster} removed with any of these entries. */
+export function forgottenIn(entries: readonly Entry[]): readonly MemberId[] {
+  return changeCommands(entries).flatMap(({ request, body }) => {
+    return request.origin === forcedRequest.origin && body.$case === "memberRemove" ? [body.value.id] : [];
+  });
+}
+
+/** The members that these entries add or move, oldest first. */
+export function peerAddressesIn(entries: readonly Entry[]): readonly Pick<Member, "id" | "peerUrls">[] {
+  return changeCommands(entries).flatMap(({ body }) => {
+    return body.$case === "memberAdd" || body.$case === "memberUpdate" ? [body.value] : [];
+  });
+}
+
+function changeCommands(entries: readonly Entry[]): readonly ReturnType<typeof decodeCommand>[] {
+  return entries.filter(({ kind }) => kind === "change").map(({ data }) => decodeCommand(decodeChange(data).command));
+}
+
+/**
+ * The other members may have used the same term and indexes for different entries. Raft cannot tell the two logs apart, so this member
+ * must never exchange messages with them again (member/force-new-cluster.ts).
+ */
 function batchOf(initial: InitialState, kept: readonly Entry[], changes: readonly MembershipChange[]): LogBatch {
   const { identity, hardState, firstIndex } = initial;
   const last = kept.at(-1)?.index ?? firstIndex - 1;
   const term = hardState.term + 1;
   const entries = changes.map((change, at): Entry => {
-    const command = encodeCommand({ origin: 0n, boot: 0, sequence: 0 }, commandOf(change));
+    const command = encodeCommand(forcedRequest, commandOf(change));
     return { index: last + 1 + at, term, kind: "change", data: encodeChange(change, command) };
   });
   const dropped = kept.length < initial.entries.length;

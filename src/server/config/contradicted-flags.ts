@@ -1,0 +1,93 @@
+/**
+ * Finds cluster flags that contradict a member's data. These flags apply only to an empty data directory, so an operator who changes
+ * them later gets a different cluster than the settings describe. Flags that are merely outdated by membership changes are normal.
+ */
+import { clusterIdOf, memberIdOf } from "./bootstrap-checks.js";
+import type { ConfigWarning, InitialMember, ServerConfig } from "./config.js";
+import { flags } from "./flags.js";
+
+interface KnownMember {
+  readonly id: bigint;
+  /** Absent or empty until the member has started. */
+  readonly name?: string;
+  readonly peerUrls: readonly string[];
+}
+
+/** What the data directory records about the cluster. */
+export interface StoredCluster {
+  readonly clusterId: bigint;
+  readonly memberId: bigint;
+  /** Empty for a member that joined and has not received the state yet. */
+  readonly members: readonly KnownMember[];
+  /** Members that were added or moved by entries still in the log, which the state may not have applied. */
+  readonly logged: readonly KnownMember[];
+  /** The initial members; empty for a member that joined or was restored. */
+  readonly founders: readonly KnownMember[];
+  readonly removedCount: number;
+}
+
+export function contradictedFlags(config: ServerConfig, stored: StoredCluster): readonly ConfigWarning[] {
+  if (stored.members.length === 0) return [];
+  return [initialCluster, peerUrls, token].flatMap((check) => check(config, stored) ?? []);
+}
+
+const startOver =
+  "to form or join another cluster, stop this member, save its data if it is needed, and start with an empty --data-dir";
+
+function initialCluster(config: ServerConfig, stored: StoredCluster): ConfigWarning | undefined {
+  // A list of one describes a single member, as it does by default, and is normal in a cluster that has grown.
+  if (config.initialCluster.length < 2) return undefined;
+  if (clusterIdOf(config.initialCluster, config.initialClusterToken) === stored.clusterId) return undefined;
+  const known = [...stored.members, ...stored.logged, ...stored.founders];
+  const unknown = config.initialCluster.filter((named) => {
+    return named.name !== config.name && !known.some((member) => isSameMember(named, member));
+  });
+  // Only the ids of removed members are stored, so each of them may account for one unknown entry.
+  if (unknown.length <= stored.removedCount) return undefined;
+  return {
+    message: "--initial-cluster is ignored: the data directory belongs to a cluster with other members",
+    fields: {
+      "not-members": formatMembers(unknown),
+      "members-in-data": formatMembers(stored.members),
+      "data-dir": config.dataDir,
+      hint: `${startOver}; to grow this cluster, use 'litectl member add'`,
+    },
+  };
+}
+
+function isSameMember(named: InitialMember, member: KnownMember): boolean {
+  return named.name === member.name || named.peerUrls.some((url) => member.peerUrls.includes(url));
+}
+
+function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredCluster): ConfigWarning | undefined {
+  const given = formatUrls(config.initialAdvertisePeerUrls);
+  if (given === formatUrls([flags["initial-advertise-peer-urls"].defaultText])) return undefined;
+  const own = [...members, ...logged].findLast(({ id }) => id === memberId);
+  if (own === undefined || formatUrls(own.peerUrls) === given) return undefined;
+  return {
+    message: "--initial-advertise-peer-urls is ignored: the data directory has other peer URLs for this member",
+    fields: {
+      "peer-urls-in-flag": given,
+      "peer-urls-in-data": formatUrls(own.peerUrls),
+      hint: `to move this member, run 'litectl member update ${memberId.toString(16)} --peer-urls ${given}'`,
+    },
+  };
+}
+
+/** The ids of the initial members depend on the token that the cluster was bootstrapped with. */
+function token({ initialClusterToken }: ServerConfig, { founders }: StoredCluster): ConfigWarning | undefined {
+  if (initialClusterToken === flags["initial-cluster-token"].defaultText) return undefined;
+  if (founders.every((founder) => memberIdOf(founder.peerUrls, initialClusterToken) === founder.id)) return undefined;
+  return {
+    message: "--initial-cluster-token is ignored: the data directory belongs to a cluster with another token",
+    fields: { hint: startOver },
+  };
+}
+
+function formatMembers(members: readonly Omit<KnownMember, "id">[]): string {
+  return members.flatMap(({ name, peerUrls: urls }) => urls.map((url) => (name ? `${name}=${url}` : url))).join(",");
+}
+
+function formatUrls(urls: readonly string[]): string {
+  return urls.toSorted().join(",");
+}

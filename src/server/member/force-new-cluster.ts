@@ -1,0 +1,146 @@
+/**
+ * `--force-new-cluster` and its guards: the flag takes effect once, and never while the other members have a quorum. The log itself is
+ * rewritten in state/rewrite-log.ts.
+ */
+import type { ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
+import { otherPeerUrls } from "../config/bootstrap-checks.js";
+import type { PeerOptions } from "../peer/types.js";
+import { majority } from "../raft/membership.js";
+import {
+  forcedOrigin,
+  isForcedOrigin,
+  type OriginRecord,
+  readOriginRecord,
+  writeOriginRecord,
+} from "../raft-log/origin.js";
+import type { Identity } from "../raft-log/types.js";
+import { systemRandom } from "../runtime/clock.js";
+import { forceNewCluster, forgottenIn, peerAddressesIn } from "../state/rewrite-log.js";
+import type { Durable } from "../workers/threaded.js";
+import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
+import { type DurableOptions, openStores } from "./data-directory.js";
+
+/** Lost members may not respond at all, and each round of requests then delays the recovery by this long. */
+const askTimeoutMs = 2000;
+
+/** The other members still form a cluster. Nothing was changed. */
+export class ForceRefused extends Error {
+  override readonly name = "ForceRefused";
+  readonly reason = "forceRefused";
+  /** The systemd unit does not restart on this code. A restart loop would force at the first moment without a quorum. */
+  readonly exitCode = 2;
+}
+
+/**
+ * Makes this member the only one of its cluster, unless the previous start had the flag too. Rejects with ForceRefused,
+ * StorageRefused, StorageFailure or the signal's reason.
+ */
+export async function forceOnce(options: BootstrapOptions, durable: DurableOptions): Promise<void> {
+  const { logger, config } = options;
+  if (readOriginRecord(durable.dir).forceFlagUsed === true) {
+    logger.warn("ignoring --force-new-cluster because the previous start already had it", {
+      hint: "remove the flag from the settings; to force a new cluster again, start once without it first",
+    });
+    return;
+  }
+  const { log, state } = openStores(durable);
+  try {
+    const { identity, entries } = log.initial;
+    const known = [...state.reader.members(), ...peerAddressesIn(entries)];
+    await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...otherPeerUrls(config)]);
+    const forgotten = forceNewCluster(log, state.reader);
+    // After the log: a new origin without the forced entries would lock this member out of its cluster.
+    writeOriginRecord(durable.dir, { origin: forcedOrigin(systemRandom.below(2 ** 32)), forceFlagUsed: true });
+    logger.warn("this member is the only one of its cluster from now on", { "forgotten-members": forgotten });
+  } finally {
+    state.close();
+    log.close();
+  }
+}
+
+/** Records whether this start has the flag, and returns the current record. The caller holds the directory's lock. */
+export function recordForceFlag(dir: string, isSet: boolean): OriginRecord {
+  const stored = readOriginRecord(dir);
+  if ((stored.forceFlagUsed === true) === isSet) return stored;
+  const record = { origin: stored.origin, forceFlagUsed: isSet };
+  writeOriginRecord(dir, record);
+  return record;
+}
+
+/** Views of the cluster by the peer URL that returned them. */
+type Views = ReadonlyMap<string, ClusterViewAnswer>;
+
+async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<void> {
+  const first = await viewsAt(options, identity, urls);
+  // Members may have been added or moved while this one was down.
+  const listed = [...first.values()].flatMap(({ members }) => peerUrlsExcept(identity, members));
+  const unasked = listed.filter((url) => !urls.includes(url));
+  const views: Views = new Map([...first, ...(await viewsAt(options, identity, unasked))]);
+  for (const { members } of views.values()) {
+    const voters = members.filter(({ learner }) => !learner);
+    const running = voters.filter(
+      ({ id, peerUrls }) => id !== identity.memberId && peerUrls.some((url) => views.has(url)),
+    );
+    if (running.length < majority(voters.length)) continue;
+    const names = running.map(({ id, name, peerUrls }) => `${name || id.toString(16)} (${peerUrls.join(",")})`);
+    throw new ForceRefused(
+      `refusing --force-new-cluster: the cluster still has a quorum without this member, and its writes would be lost. ` +
+        `Running: ${names.join(", ")}. Remove the flag, or stop those members first if their data is to be discarded`,
+    );
+  }
+  if (views.size === 0) return;
+  options.logger.warn(
+    "--force-new-cluster removes members that are still running, and writes that only they have are lost",
+    {
+      "peer-urls": [...views.keys()],
+    },
+  );
+}
+
+/** Leaves out URLs that do not respond, as is expected of lost members, and those where another cluster responds. */
+async function viewsAt(options: BootstrapOptions, { clusterId }: Identity, urls: readonly string[]): Promise<Views> {
+  const { ask, logger, signal } = options;
+  const question: Question = { kind: { $case: "clusterView", value: {} } };
+  const views = new Map<string, ClusterViewAnswer>();
+  const asked = [...new Set(urls)].map(async (url) => {
+    try {
+      const { kind } = await ask(url, question, { timeoutMs: askTimeoutMs });
+      if (kind?.$case === "clusterView" && kind.value.clusterId === clusterId) views.set(url, kind.value);
+    } catch (error) {
+      logger.info("a former member does not respond", { "peer-url": url, error });
+    }
+  });
+  await orUndefined(Promise.all(asked), signal);
+  signal.throwIfAborted();
+  return views;
+}
+
+function peerUrlsExcept(
+  { memberId }: Identity,
+  members: readonly { readonly id: bigint; readonly peerUrls: readonly string[] }[],
+): readonly string[] {
+  return members.filter(({ id }) => id !== memberId).flatMap(({ peerUrls }) => peerUrls);
+}
+
+/**
+ * A forced member's log has diverged from the logs of the members that it left, yet counts as committed. Any Raft message between
+ * them can break an invariant on either side. So they are cut off from the first moment, before the state has applied their removal,
+ * and without the grace period of an ordinary removal. Call this before the core takes over the log's entries.
+ */
+export function peerAdmission(
+  { initial, state }: Durable,
+  origin: string | undefined,
+): Pick<PeerOptions, "origin" | "forgotten" | "isStranger"> {
+  return {
+    origin,
+    forgotten: new Set(forgottenIn(initial.entries)),
+    // The old cluster may have added members that this one never saw. A sole voter takes part in every change, so it knows all
+    // members of its own cluster.
+    isStranger: (id) => {
+      if (!isForcedOrigin(origin)) return false;
+      const members = state.reader.members();
+      const others = members.filter((member) => member.id !== initial.identity.memberId);
+      return members.length > 0 && others.every((member) => member.learner && member.id !== id);
+    },
+  };
+}

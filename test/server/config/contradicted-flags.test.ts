@@ -1,0 +1,57 @@
+/** Which cluster flags count as contradicting a member's data, and which are merely outdated. */
+import { expect, it } from "vitest";
+import { clusterIdOf, memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
+import type { ServerConfig } from "../../../src/server/config/config.js";
+import { contradictedFlags, type StoredCluster } from "../../../src/server/config/contradicted-flags.js";
+import { defaultConfig } from "../../../src/server/config/parse.js";
+
+function member(name: string, host = name) {
+  const peerUrls = [`http://${host}:2380`];
+  return { id: memberIdOf(peerUrls, "etcd-cluster"), name, peerUrls };
+}
+
+const [m1, m2, m3, m4] = [member("m1"), member("m2"), member("m3"), member("m4")];
+const three = [m1, m2, m3];
+const config: ServerConfig = {
+  ...defaultConfig(),
+  name: "m1",
+  initialCluster: three,
+  initialAdvertisePeerUrls: m1.peerUrls,
+};
+const founded: StoredCluster = {
+  clusterId: clusterIdOf(three, "etcd-cluster"),
+  memberId: m1.id,
+  members: three,
+  logged: [],
+  founders: three,
+  removedCount: 0,
+};
+const joined: StoredCluster = { ...founded, clusterId: 7n, founders: [] };
+const movedM1 = { ...m1, peerUrls: ["http://new:2380"] };
+
+const cases: readonly [string, Partial<ServerConfig>, StoredCluster, readonly string[]][] = [
+  ["the flags that bootstrapped the cluster", {}, founded, []],
+  ["no cluster flags at all", { ...defaultConfig(), name: "m1" }, founded, []],
+  ["a cluster that has grown", {}, { ...joined, members: [...three, m4] }, []],
+  ["a cluster that replaced a member", {}, { ...joined, members: [m1, m2, m4], removedCount: 1 }, []],
+  ["a cluster that was forced down to one", {}, { ...joined, members: [m1], removedCount: 2 }, []],
+  ["another member that has moved", {}, { ...joined, members: [m1, m2, member("m3", "elsewhere")] }, []],
+  ["a member that only the log has so far", {}, { ...joined, members: [m1, m2], logged: [{ ...m3, name: "" }] }, []],
+  [
+    "a move that only the log has so far",
+    { initialAdvertisePeerUrls: movedM1.peerUrls },
+    { ...founded, logged: [movedM1] },
+    [],
+  ],
+  ["a joiner without a state", {}, { ...joined, members: [] }, []],
+  ["data of a single member", {}, { ...joined, members: [m1], founders: [m1] }, ["--initial-cluster"]],
+  ["a restore without the cluster's flags", {}, { ...joined, members: [m1] }, ["--initial-cluster"]],
+  ["a member that was never added", { initialCluster: [...three, m4] }, founded, ["--initial-cluster"]],
+  ["new peer URLs", { initialAdvertisePeerUrls: movedM1.peerUrls }, founded, ["--initial-advertise-peer-urls"]],
+  ["a new token", { initialClusterToken: "other" }, founded, ["--initial-cluster-token"]],
+];
+
+it.each(cases)("judges %s", (_title, flags, stored, expected) => {
+  const warnings = contradictedFlags({ ...config, ...flags }, stored);
+  expect(warnings.map(({ message }) => message.split(" ")[0])).toEqual(expected);
+});
