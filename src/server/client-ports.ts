@@ -157,6 +157,7 @@ function healthOf({ replica }: Member): HttpHealth {
     alarms: () => replica.state.alarms().map(({ type }) => type),
     hasLeader: () => replica.hasLeader(),
     isLearner: () => replica.status().learner,
+    disk: () => replica.status(),
     linearizableRead: () => replica.linearizableRead(),
     serializableRead: async () => void replica.state.members(),
   };

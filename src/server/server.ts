@@ -71,7 +71,7 @@ export async function startServerWith(given: StartOptions, durable: DurableMode)
   for (const url of listenUrlsOf(config)) assertSocketPathFits(url);
   const security = await openSecurity(config, logger);
   const authentication = await openAuthentication(config, logger);
-  const space = spaceWatchOf(options);
+  const space = spaceWatchOf(options, metrics);
   const follower = allOf(authentication.follower, space);
   const tracing = await openTracing(config.tracing, {
     clock: systemClock,
@@ -86,6 +86,7 @@ export async function startServerWith(given: StartOptions, durable: DurableMode)
     const ports = await openPorts({ ...options, security, reserve, authentication, metrics, tracing }, member);
     const version = clusterVersionOf(options, member);
     try {
+      await space.watchDisks(member.replica);
       member.start();
       version.start();
       await publishMember({ ...options, signal }, member, ports);
@@ -96,6 +97,7 @@ export async function startServerWith(given: StartOptions, durable: DurableMode)
       return running({ member, ports, version, authentication, space, tracing });
     } catch (error) {
       version.stop();
+      await space.stop();
       await ports.close();
       throw error;
     }
@@ -188,11 +190,15 @@ function clusterVersionOf({ config, logger, onFatal }: StartOptions, member: Mem
 }
 
 /** A member without fsync needs no ballast: its data may be lost anyway. */
-function spaceWatchOf({ config, logger }: StartOptions): SpaceWatch {
+function spaceWatchOf({ config, logger }: StartOptions, metrics: Metrics): SpaceWatch {
   return new SpaceWatch({
     clock: systemClock,
     logger: logger.in("space"),
     quotaBytes: quotaBytes(config.quotaBackendBytes),
+    onMeasured: (dir, space) => {
+      metrics.diskFreeBytes.labels({ dir }).set(space.freeBytes);
+      metrics.diskNeededBytes.labels({ dir }).set(space.neededBytes);
+    },
     defragBytesMin: config.bootstrapDefragBytes,
     dirs: config.unsafeNoFsync ? [] : disksOf(config),
   });

@@ -104,7 +104,9 @@ class Run {
     this.world.onTrace = options.onTrace;
     const random = this.world.random("run");
     this.tuning = tune(this.world.random("tuning"), options.opsPerSecond);
-    this.faults = options.only ?? faultKinds.filter(() => random.chance(0.3));
+    // Low disks are drawn from a stream of their own, so that the seeds without them find the planted bugs as recorded.
+    const streamOf = (kind: FaultKind) => (kind === "lowDisk" ? this.world.random("low disk") : random);
+    this.faults = options.only ?? faultKinds.filter((kind) => streamOf(kind).chance(0.3));
     const voters = SimCluster.founderIds(this.tuning.memberCount);
     this.raft = new RaftChecks({ voters, learners: [] }, foundedIndex, (what) => this.world.tally(what));
     this.history = new HistoryChecks(foundedIndex, this.leases, () => this.world.nowMs);

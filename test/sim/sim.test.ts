@@ -76,6 +76,8 @@ describe("the simulator", () => {
       "locked",
       "lock lost while waiting",
       "guarded writes",
+      "paused for space",
+      "no quorum with space",
     ];
     for (const what of rare) expect(tally(what), what).toBeGreaterThan(0);
     expect(outcomes.reduce((sum, { counts }) => sum + counts.acknowledged, 0)).toBeGreaterThan(100 * chosen.length);

@@ -33,6 +33,23 @@ export namespace EntryKind {
   export type ENTRY_KIND_CHANGE = typeof EntryKind.ENTRY_KIND_CHANGE;
 }
 
+export const QuorumSpace = {
+  /** QUORUM_SPACE_UNSPECIFIED - The leader does not know this field. */
+  QUORUM_SPACE_UNSPECIFIED: 0,
+  QUORUM_SPACE_ENOUGH: 1,
+  QUORUM_SPACE_SHORT: 2,
+  QUORUM_SPACE_UNKNOWN: 3,
+} as const;
+
+export type QuorumSpace = typeof QuorumSpace[keyof typeof QuorumSpace];
+
+export namespace QuorumSpace {
+  export type QUORUM_SPACE_UNSPECIFIED = typeof QuorumSpace.QUORUM_SPACE_UNSPECIFIED;
+  export type QUORUM_SPACE_ENOUGH = typeof QuorumSpace.QUORUM_SPACE_ENOUGH;
+  export type QUORUM_SPACE_SHORT = typeof QuorumSpace.QUORUM_SPACE_SHORT;
+  export type QUORUM_SPACE_UNKNOWN = typeof QuorumSpace.QUORUM_SPACE_UNKNOWN;
+}
+
 export const ProposeRejectReason = {
   PROPOSE_REJECT_REASON_UNSPECIFIED: 0,
   PROPOSE_REJECT_REASON_NO_LEADER: 1,
@@ -152,10 +169,15 @@ export interface AppendReply {
 export interface Heartbeat {
   commit: bigint;
   readRound: bigint;
+  /** A hint: members that are low on disk space take no entries while a quorum has space without them. */
+  space: QuorumSpace;
 }
 
 export interface HeartbeatReply {
   readRound: bigint;
+  /** Hints: the sender is low on disk space, and takes no entries for that reason. */
+  diskLow: boolean;
+  paused: boolean;
 }
 
 export interface ReadForward {
@@ -180,6 +202,8 @@ export interface ProposeRejected {
   boot: bigint;
   requestId: bigint;
   reason: ProposeRejectReason;
+  /** No quorum has disk space. Not a reason of its own, since older members refuse a reason that they do not know. */
+  noSpace: boolean;
 }
 
 export interface SnapshotPart {
@@ -1221,7 +1245,7 @@ export const AppendReply: MessageFns<AppendReply> = {
 };
 
 function createBaseHeartbeat(): Heartbeat {
-  return { commit: 0n, readRound: 0n };
+  return { commit: 0n, readRound: 0n, space: 0 };
 }
 
 export const Heartbeat: MessageFns<Heartbeat> = {
@@ -1237,6 +1261,9 @@ export const Heartbeat: MessageFns<Heartbeat> = {
         throw new globalThis.Error("value provided for field message.readRound of type uint64 too large");
       }
       writer.uint32(16).uint64(message.readRound);
+    }
+    if (message.space !== 0) {
+      writer.uint32(24).int32(message.space);
     }
     return writer;
   },
@@ -1270,6 +1297,14 @@ export const Heartbeat: MessageFns<Heartbeat> = {
             message.readRound = reader.uint64() as bigint;
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.space = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1289,12 +1324,13 @@ export const Heartbeat: MessageFns<Heartbeat> = {
     const message = createBaseHeartbeat();
     message.commit = (object.commit !== undefined && object.commit !== null) ? BigInt(object.commit) : 0n;
     message.readRound = (object.readRound !== undefined && object.readRound !== null) ? BigInt(object.readRound) : 0n;
+    message.space = object.space ?? 0;
     return message;
   },
 };
 
 function createBaseHeartbeatReply(): HeartbeatReply {
-  return { readRound: 0n };
+  return { readRound: 0n, diskLow: false, paused: false };
 }
 
 export const HeartbeatReply: MessageFns<HeartbeatReply> = {
@@ -1304,6 +1340,12 @@ export const HeartbeatReply: MessageFns<HeartbeatReply> = {
         throw new globalThis.Error("value provided for field message.readRound of type uint64 too large");
       }
       writer.uint32(8).uint64(message.readRound);
+    }
+    if (message.diskLow !== false) {
+      writer.uint32(16).bool(message.diskLow);
+    }
+    if (message.paused !== false) {
+      writer.uint32(24).bool(message.paused);
     }
     return writer;
   },
@@ -1329,6 +1371,22 @@ export const HeartbeatReply: MessageFns<HeartbeatReply> = {
             message.readRound = reader.uint64() as bigint;
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.diskLow = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.paused = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1347,6 +1405,8 @@ export const HeartbeatReply: MessageFns<HeartbeatReply> = {
   fromPartial<I extends Exact<DeepPartial<HeartbeatReply>, I>>(object: I): HeartbeatReply {
     const message = createBaseHeartbeatReply();
     message.readRound = (object.readRound !== undefined && object.readRound !== null) ? BigInt(object.readRound) : 0n;
+    message.diskLow = object.diskLow ?? false;
+    message.paused = object.paused ?? false;
     return message;
   },
 };
@@ -1601,7 +1661,7 @@ export const ProposeForward: MessageFns<ProposeForward> = {
 };
 
 function createBaseProposeRejected(): ProposeRejected {
-  return { boot: 0n, requestId: 0n, reason: 0 };
+  return { boot: 0n, requestId: 0n, reason: 0, noSpace: false };
 }
 
 export const ProposeRejected: MessageFns<ProposeRejected> = {
@@ -1620,6 +1680,9 @@ export const ProposeRejected: MessageFns<ProposeRejected> = {
     }
     if (message.reason !== 0) {
       writer.uint32(24).int32(message.reason);
+    }
+    if (message.noSpace !== false) {
+      writer.uint32(32).bool(message.noSpace);
     }
     return writer;
   },
@@ -1661,6 +1724,14 @@ export const ProposeRejected: MessageFns<ProposeRejected> = {
             message.reason = reader.int32() as any;
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.noSpace = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1681,6 +1752,7 @@ export const ProposeRejected: MessageFns<ProposeRejected> = {
     message.boot = (object.boot !== undefined && object.boot !== null) ? BigInt(object.boot) : 0n;
     message.requestId = (object.requestId !== undefined && object.requestId !== null) ? BigInt(object.requestId) : 0n;
     message.reason = object.reason ?? 0;
+    message.noSpace = object.noSpace ?? false;
     return message;
   },
 };

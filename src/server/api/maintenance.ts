@@ -8,6 +8,7 @@ import {
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
+import { formatShortage } from "../../base/disk-shortage.js";
 import { invariant } from "../../base/invariant.js";
 import {
   fit,
@@ -77,9 +78,11 @@ function isOneOf(names: Readonly<Record<string, number>>, value: number): boolea
   return Object.values(names).includes(value);
 }
 
-/** Answered from this member alone, also while there is no leader. */
+/** Answered from this member alone, also while there is no leader. A paused member names none, since it follows none. */
 function statusNow({ replica, limits }: GuardedDependencies): rpc.StatusResponse {
-  const { leader, committedIndex, appliedIndex, term, learner } = replica.status();
+  const { committedIndex, appliedIndex, term, learner, paused, diskShortage, leader: known } = replica.status();
+  const leader = paused === true ? undefined : known;
+  const shortage = diskShortage === undefined ? [] : [formatShortage(diskShortage)];
   const { allocatedBytes, inUseBytes } = replica.state.size();
   const target = versionForClients(replica.state.downgradeTarget());
   const noLeader = leader === undefined ? [status.NoLeader.message] : [];
@@ -91,7 +94,7 @@ function statusNow({ replica, limits }: GuardedDependencies): rpc.StatusResponse
     raftIndex: BigInt(committedIndex),
     raftTerm: BigInt(term),
     raftAppliedIndex: BigInt(appliedIndex),
-    errors: [...noLeader, ...replica.state.alarms().map(alarmText)],
+    errors: [...noLeader, ...shortage, ...replica.state.alarms().map(alarmText)],
     dbSizeInUse: BigInt(inUseBytes),
     isLearner: learner,
     storageVersion: storageVersionIn(replica.state.clusterVersion()),
@@ -237,7 +240,7 @@ function clusterVersion({ replica }: GuardedDependencies): string {
   return current === undefined ? "" : `${current.major}.${current.minor}`;
 }
 
-/** What the health service says of this member: it may have to say "not serving" during a defragmentation. */
+/** What the health service says of this member: it may have to say "not serving" during a defragmentation or a pause. */
 export class ServingStatus {
   private pauses = 0;
   private readonly listeners = new Set<() => void>();
@@ -262,7 +265,8 @@ export class ServingStatus {
     return () => this.listeners.delete(listener);
   }
 
-  private change(by: 1 | -1): void {
+  /** Counts a reason not to serve, or its end. */
+  change(by: 1 | -1): void {
     this.pauses += by;
     for (const listener of this.listeners) listener();
   }

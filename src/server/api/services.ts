@@ -16,6 +16,7 @@ export function createServices(unguarded: ApiDependencies): Services {
   const deps = { ...unguarded, guard: new Guard(unguarded) };
   const quota = new Quota(deps);
   const serving = new ServingStatus();
+  deps.hub.onSuspension(() => serving.change(deps.hub.suspended ? 1 : -1));
   const kv = createKv(deps, quota);
   const lease = createLease(deps, quota);
   const layers = { ...deps, kv, lease };

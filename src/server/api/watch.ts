@@ -219,6 +219,12 @@ function encodedBytes(event: Event): number {
   return Event.encode(event).finish().length + 6;
 }
 
+/** Not "no leader", which ends a watch of etcd's client for good: after this, clients resume at another member. */
+const suspended: WireStatus = {
+  code: Code.UNAVAILABLE,
+  message: "litecd: this member is paused because its disk is nearly full",
+};
+
 export interface WatchFeedOptions {
   readonly hub: WatchHub;
   readonly clock: Clock;
@@ -233,16 +239,17 @@ export class WatchFeed {
   private readonly options: WatchFeedOptions;
   private readonly arrived = new WakeUp();
   private readonly taken = new WakeUp();
-  private readonly stopListening: () => void;
+  private readonly stopListening: readonly (() => void)[];
   private failure: { readonly error: unknown } | undefined;
 
   constructor(options: WatchFeedOptions) {
     this.options = options;
     this.stream = options.hub.open(() => this.arrived.wake());
-    this.stopListening = onAbort(options.signal, () => {
+    const wake = (): void => {
       this.arrived.wake();
       this.taken.wake();
-    });
+    };
+    this.stopListening = [onAbort(options.signal, wake), options.hub.onSuspension(wake)];
   }
 
   /** Every message of the stream, in order, until the signal aborts or {@link fail} is called. */
@@ -280,7 +287,7 @@ export class WatchFeed {
   }
 
   close(): void {
-    this.stopListening();
+    for (const stop of this.stopListening) stop();
     this.stream.close();
     this.taken.wake();
   }
@@ -289,5 +296,6 @@ export class WatchFeed {
     const { signal, abortStatus } = this.options;
     if (signal.aborted) throw abortErrorOr(signal, abortStatus);
     if (this.failure !== undefined) throw this.failure.error;
+    if (this.options.hub.suspended) throw new WireError(suspended);
   }
 }

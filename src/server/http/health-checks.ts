@@ -1,5 +1,6 @@
 /** What /health, /livez and /readyz check, as in etcd. */
 
+import { type DiskShortage, describeShortage } from "../../base/disk-shortage.js";
 import type { Metrics } from "../metrics/definitions.js";
 
 /** What the checks need to know of the member. */
@@ -8,6 +9,8 @@ export interface HttpHealth {
   alarms(): readonly string[];
   hasLeader(): boolean;
   isLearner(): boolean;
+  /** Whether a disk of the member is low on space, and whether the member has paused for that reason. */
+  disk?(): { readonly diskShortage?: DiskShortage | undefined; readonly paused?: boolean };
   /** Resolves when the member can serve a linearizable read. Rejects with the error that a client would see. */
   linearizableRead(signal: AbortSignal): Promise<void>;
   /** Resolves when the member can read its own state. */
@@ -24,10 +27,14 @@ export interface HealthQuestion {
   readonly signal: AbortSignal;
 }
 
-/** /health: alarms, then the leader, then a read; the first that fails is the reason. */
+/** /health: alarms, then the disk, then the leader, then a read; the first that fails is the reason. */
 export async function healthVerdict(health: HttpHealth, question: HealthQuestion): Promise<Verdict> {
   const alarm = health.alarms().find((type) => !question.excludedAlarms.includes(type));
   if (alarm !== undefined) return `ALARM ${knownAlarms.has(alarm) ? alarm : "UNKNOWN"}`;
+  const { diskShortage } = health.disk?.() ?? {};
+  if (diskShortage !== undefined && !question.excludedAlarms.includes("NOSPACE")) {
+    return `DISK NEARLY FULL: ${describeShortage(diskShortage)}`;
+  }
   const serializable = question.consistency === "serializable";
   if (!serializable && !health.hasLeader()) return "RAFT NO LEADER";
   const failure = await failureOf(() =>
@@ -51,7 +58,11 @@ const serializableRead: Check = {
 
 const linearizableRead: Check = {
   name: "linearizable_read",
-  run: (health, signal) => failureOf(() => health.linearizableRead(signal)),
+  run: async (health, signal) => {
+    const { diskShortage, paused } = health.disk?.() ?? {};
+    if (paused !== true || diskShortage === undefined) return failureOf(() => health.linearizableRead(signal));
+    return `the member is paused because its disk is nearly full: ${describeShortage(diskShortage)}`;
+  },
 };
 
 const dataCorruption: Check = {

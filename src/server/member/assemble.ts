@@ -12,6 +12,8 @@ import { LocalReplica } from "../replica/replica.js";
 import type { AppliedListener, PeerListener, Peers, Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
+import { needsSpace } from "../state/alarms.js";
+import { decodeCommand } from "../state/command.js";
 import { createWatchHub, type WatchHub } from "../watch/hub.js";
 import type { WatchLimits } from "../watch/watcher.js";
 
@@ -54,7 +56,7 @@ export function createCore(options: CoreOptions): RaftCore {
   const { initial, appliedIndex, electionMs, heartbeatMs, preVote, seed, limits = raftLimits } = options;
   const electionTicks = Math.floor(electionMs / heartbeatMs);
   return new RaftCore(
-    { id: initial.identity.memberId, electionTicks, heartbeatTicks: 1, preVote, limits },
+    { id: initial.identity.memberId, electionTicks, heartbeatTicks: 1, preVote, limits, grows },
     {
       hardState: initial.hardState,
       firstIndex: initial.firstIndex,
@@ -68,6 +70,10 @@ export function createCore(options: CoreOptions): RaftCore {
   );
 }
 
+function grows(command: Uint8Array): boolean {
+  return needsSpace(decodeCommand(command).body);
+}
+
 export interface WatchOptions {
   readonly progressNotifyIntervalMs: number;
   readonly limits?: Partial<WatchLimits>;
@@ -75,7 +81,7 @@ export interface WatchOptions {
 }
 
 /** What a member needs from outside: disks, links to other members, time and randomness. */
-export interface MemberWorld extends Omit<ReplicaOptions, "onApplied" | "onRestored"> {
+export interface MemberWorld extends Omit<ReplicaOptions, "onApplied" | "onRestored" | "onPaused"> {
   readonly watch: WatchOptions;
   /** Called with each applied batch, after the watchers have seen it. */
   readonly onApplied?: AppliedListener;
@@ -112,6 +118,7 @@ export function assembleMember(world: MemberWorld): AssembledMember {
       hub.restored();
       world.onRestored?.();
     },
+    onPaused: (paused) => hub.suspend(paused),
   });
   let stopTicking: (() => void) | undefined;
   const tick = (): void => {
@@ -213,7 +220,8 @@ const retryMs = 100;
 
 /**
  * Makes a member's name and client URLs known to the cluster, through the log, before it serves clients. Resolves once the
- * cluster knows them, however long it takes until there is a leader.
+ * cluster knows them, however long it takes until there is a leader. A member that is paused for lack of disk space cannot
+ * publish anything, but starts if it was published before, so that it can report the shortage.
  */
 export async function publish(options: PublishOptions): Promise<void> {
   const { replica, clock, logger, signal } = options;
@@ -224,7 +232,9 @@ export async function publish(options: PublishOptions): Promise<void> {
     } catch (error) {
       signal.throwIfAborted();
       const facts = { "local-member-id": replica.status().memberId, error };
-      logger.warn("failed to publish local member to cluster through raft", facts);
+      // The pause is logged once, with its reason.
+      if (replica.status().paused !== true)
+        logger.warn("failed to publish local member to cluster through raft", facts);
       await new Promise<void>((resolve) => clock.after(retryMs, resolve));
       signal.throwIfAborted();
     }
@@ -242,6 +252,7 @@ async function attempt({ replica, name, clientUrls, signal }: PublishOptions): P
     replica.state.members().some((member) => {
       return member.id === memberId && member.name === name && member.clientUrls.join() === clientUrls.join();
     });
+  if (isPublished() && replica.status().paused === true) return;
   if (!isKnown() || isPublished()) await replica.linearizableRead({ signal });
   if (isPublished()) return;
   await replica.propose(

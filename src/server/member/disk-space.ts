@@ -1,9 +1,22 @@
 /**
- * Watches the space of a member, whichever member took the writes: raises its NOSPACE alarm when the state has outgrown the
- * quota or the disk is nearly full. Also keeps a ballast file, which is deleted to make room when the disk is full after all.
+ * Watches the space of a member. The quota concerns the cluster: a state that has outgrown it raises the NOSPACE alarm,
+ * whichever member took the writes. A disk that is nearly full concerns this member alone, and is reported to its replica.
+ * Also keeps a ballast file, which is deleted to make room when the disk is full.
  */
+import type { DiskShortage } from "../../base/disk-shortage.js";
 import { countedBytes, isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
-import { type DiskSpace, diskSpace, freeBytesMin, lacksBallast, layBallast } from "../replica/ballast.js";
+import {
+  type DiskSpace,
+  diskSpace,
+  dropBallast,
+  freeBytesMin,
+  lacksBallast,
+  layBallast,
+  needsBallastSpace,
+  reserveBytes,
+  resumeBytes,
+} from "../replica/ballast.js";
+import type { LocalReplica } from "../replica/replica.js";
 import type { Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
@@ -19,6 +32,8 @@ export interface SpaceWatchOptions {
   /** Free bytes in the state file from which a start defragments it; 0: never. */
   readonly defragBytesMin: number;
   readonly measure?: (dir: string) => Promise<DiskSpace>;
+  /** Called with every measurement, for metrics. */
+  readonly onMeasured?: (dir: string, disk: DiskShortage) => void;
 }
 
 const intervalMs = 500;
@@ -26,15 +41,19 @@ const intervalMs = 500;
 const ballastAfterMs = 10_000;
 
 type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
-type Shortage = { readonly reason: string; readonly fields: Readonly<Record<string, number | string>> };
+type DiskListener = Pick<LocalReplica, "diskMeasured">;
+type MeasuredDisk = DiskSpace & DiskShortage;
+/** They run apart: raising an alarm may wait for seconds, in which a disk can fill. */
+type CheckName = "quota" | "disks";
 
 export class SpaceWatch {
   private readonly options: SpaceWatchOptions;
   private readonly ended = new AbortController();
   private readonly startedMs: number;
-  private cancel: () => void = () => undefined;
+  private readonly cancels: Partial<Record<CheckName, () => void>> = {};
+  private readonly checking: Partial<Record<CheckName, Promise<void>>> = {};
+  private readonly lowDirs = new Set<string>();
   private grown = false;
-  private checking: Promise<void> = Promise.resolve();
   private defragmenting: Promise<void> = Promise.resolve();
 
   constructor(options: SpaceWatchOptions) {
@@ -55,25 +74,31 @@ export class SpaceWatch {
     this.grown = true;
   }
 
-  /** Defragments if that is worth it, and checks the space at intervals until {@link stop}. */
-  start(replica: WatchedReplica): void {
-    this.defragmenting = this.defragment(replica);
-    this.checkLater(replica);
+  /** Measures the disks now, before the member takes any entries, and then at intervals until {@link stop}. */
+  async watchDisks(replica: DiskListener): Promise<void> {
+    if (this.options.dirs.length === 0) return;
+    await this.checkDisks(replica);
+    this.repeat("disks", () => this.checkDisks(replica));
   }
 
-  private checkLater(replica: WatchedReplica): void {
-    this.cancel = this.options.clock.after(intervalMs, () => {
-      this.checking = this.check(replica).finally(() => {
-        if (!this.ended.signal.aborted) this.checkLater(replica);
-      });
+  /** Defragments if that is worth it, and checks the quota at intervals until {@link stop}. */
+  start(replica: WatchedReplica): void {
+    this.defragmenting = this.defragment(replica);
+    this.repeat("quota", () => this.checkQuota(replica));
+  }
+
+  private repeat(name: CheckName, check: () => Promise<void>): void {
+    if (this.ended.signal.aborted) return;
+    this.cancels[name] = this.options.clock.after(intervalMs, () => {
+      this.checking[name] = check().finally(() => this.repeat(name, check));
     });
   }
 
   /** Resolves when nothing writes to the disk for it. */
   async stop(): Promise<void> {
-    this.cancel();
+    for (const cancel of Object.values(this.cancels)) cancel();
     this.ended.abort();
-    await Promise.all([this.checking, this.defragmenting]);
+    await Promise.all([...Object.values(this.checking), this.defragmenting]);
   }
 
   /** Never rejects. The member serves meanwhile; etcd defragments before it starts. */
@@ -91,49 +116,63 @@ export class SpaceWatch {
   }
 
   /** Never rejects: what fails is tried again at the next check. */
-  private async check(replica: WatchedReplica): Promise<void> {
-    const { logger } = this.options;
+  private async checkQuota(replica: WatchedReplica): Promise<void> {
+    const { quotaBytes, logger } = this.options;
+    if (quotaBytes < 0 || !this.grown) return;
     try {
-      let shortage = this.overQuota(replica);
-      for (const dir of this.options.dirs) shortage ??= await this.diskShortage(dir);
-      if (shortage !== undefined && !isSpaceAlarmRaised(replica)) await this.raise(replica, shortage);
+      const sizeBytes = countedBytes(replica.state.size());
+      this.grown = sizeBytes >= quotaBytes && !isSpaceAlarmRaised(replica);
+      const { leader, paused } = replica.status();
+      // Without a leader no alarm is needed: nothing can be written.
+      if (!this.grown || leader === undefined || paused === true) return;
+      const fields = { "size-bytes": sizeBytes, "quota-bytes": quotaBytes };
+      logger.warn("the state has outgrown its quota, raising the NOSPACE alarm", fields);
+      await raiseSpaceAlarm(replica, this.ended.signal);
     } catch (error) {
-      if (!this.ended.signal.aborted) logger.warn("failed to look after the space on the disk", { error });
+      if (!this.ended.signal.aborted) logger.warn("failed to check the quota", { error });
     }
   }
 
-  private overQuota(replica: WatchedReplica): Shortage | undefined {
-    const { quotaBytes } = this.options;
-    if (quotaBytes < 0 || !this.grown) return undefined;
-    const sizeBytes = countedBytes(replica.state.size());
-    this.grown = sizeBytes >= quotaBytes && !isSpaceAlarmRaised(replica);
-    if (!this.grown) return undefined;
-    return {
-      reason: "the state has outgrown its quota",
-      fields: { "size-bytes": sizeBytes, "quota-bytes": quotaBytes },
-    };
+  /** Never rejects: if a disk cannot be measured, the last measurement stands. */
+  private async checkDisks(replica: DiskListener): Promise<void> {
+    const { dirs, logger } = this.options;
+    try {
+      const disks = await Promise.all(dirs.map((dir) => this.measure(dir)));
+      const [lowest] = disks
+        .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
+        .toSorted((a, b) => reserveBytes(a) - reserveBytes(b));
+      replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) });
+      if (lowest === undefined) for (const disk of disks) await this.keepBallast(disk);
+    } catch (error) {
+      if (!this.ended.signal.aborted) logger.warn("failed to check the free disk space", { error });
+    }
   }
 
-  private async diskShortage(dir: string): Promise<Shortage | undefined> {
-    const { clock, logger, measure = diskSpace } = this.options;
-    const space = await measure(dir);
-    const neededBytes = freeBytesMin(space);
-    if (space.freeBytes < neededBytes) {
-      const fields = { dir, "free-bytes": space.freeBytes, "needed-bytes": neededBytes };
-      return { reason: "the disk is nearly full", fields };
+  private async measure(dir: string): Promise<MeasuredDisk> {
+    const { logger, onMeasured, measure = diskSpace } = this.options;
+    let space = await measure(dir);
+    const wasLow = this.lowDirs.has(dir);
+    const isLow = space.freeBytes < (wasLow ? resumeBytes(space) : freeBytesMin(space));
+    if (needsBallastSpace(space) && dropBallast(dir)) {
+      logger.warn("the disk is almost full: deleted the ballast file to keep working", { dir });
+      // Whether the shortage is over is left to the next check.
+      space = { ...space, freeBytes: Math.min((await measure(dir)).freeBytes, resumeBytes(space) - 1) };
     }
-    if (clock.monotonicMs() - this.startedMs >= ballastAfterMs && lacksBallast(dir, space)) {
-      await layBallast(dir, space, this.ended.signal);
-      logger.info("set room aside for the day the disk is full", { dir });
-    }
-    return undefined;
+    const neededBytes = isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space));
+    const fields = { dir, "free-bytes": space.freeBytes, "needed-bytes": neededBytes };
+    if (isLow && !wasLow) logger.warn("the disk is nearly full: free some space or enlarge it", fields);
+    if (wasLow && !isLow) logger.info("the disk has enough space again", fields);
+    if (isLow) this.lowDirs.add(dir);
+    else this.lowDirs.delete(dir);
+    const disk = { ...space, dir, neededBytes };
+    onMeasured?.(dir, disk);
+    return disk;
   }
 
-  /** Without a leader no alarm is needed: nothing can be written. */
-  private async raise(replica: WatchedReplica, { reason, fields }: Shortage): Promise<void> {
-    const { logger } = this.options;
-    if (replica.status().leader === undefined) return;
-    logger.warn(`${reason}, raising the NOSPACE alarm`, fields);
-    await raiseSpaceAlarm(replica, this.ended.signal);
+  private async keepBallast(disk: MeasuredDisk): Promise<void> {
+    const { clock, logger } = this.options;
+    if (clock.monotonicMs() - this.startedMs < ballastAfterMs || !lacksBallast(disk.dir, disk)) return;
+    await layBallast(disk.dir, disk, this.ended.signal);
+    logger.info("wrote the ballast file, which is deleted when the disk is full", { dir: disk.dir });
   }
 }

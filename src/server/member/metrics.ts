@@ -106,6 +106,8 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
   metrics.diskDefragInflight.readFrom(() => flag(replica.counts().defragmenting));
   metrics.mvccDbOpenReadTransactions.readFrom(() => replica.counts().longReads);
   metrics.debuggingAuthRevision.readFrom(() => state.auth().revision);
+  metrics.diskPaused.readFrom(() => flag(replica.status().paused === true));
+  metrics.diskWritesRefused.readFrom(() => flag(replica.lacksSpaceQuorum()));
   metrics.raftTerm.readFrom(() => replica.status().term);
   metrics.debuggingMvccRangeTotal.readFrom(() => metrics.mvccRangeTotal.value);
   metrics.mvccDbTotalSizeBytes.readFrom(() => state.size().allocatedBytes);

@@ -161,6 +161,13 @@ const definitions = {
     "litecd_excess_connections_total",
     "Connections beyond what the limit of open files allows: refused, or let in for a request or two over HTTP/1.",
   ),
+  diskFreeBytes: gauges("litecd_disk_free_bytes", ["dir"], "Free space on the disk of each directory of the member."),
+  diskNeededBytes: gauges("litecd_disk_needed_bytes", ["dir"], "Free space below which that disk counts as low."),
+  diskPaused: gauge("litecd_disk_paused", "1 while this member does not follow the log for lack of disk space."),
+  diskWritesRefused: gauge(
+    "litecd_disk_writes_refused",
+    "1 while this member leads and refuses writes because no quorum has disk space.",
+  ),
   raftTerm: gauge("litecd_raft_term", "Current Raft term: it rises with every election."),
   stateWalSizeBytes: gauge(
     "litecd_state_wal_size_in_bytes",

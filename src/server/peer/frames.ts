@@ -12,10 +12,11 @@ import {
   type EntryRun,
   Frame,
   ProposeRejectReason,
+  QuorumSpace as QuorumSpaceWire,
   type RaftMessage,
 } from "../../../proto/gen/internal/raft.js";
 import { invariant } from "../../base/invariant.js";
-import type { CommittedEntry, Entry, EntryKind, MemberId, Message, RejectReason } from "../raft/types.js";
+import type { CommittedEntry, Entry, EntryKind, MemberId, Message, QuorumSpace, RejectReason } from "../raft/types.js";
 
 export interface FrameContent {
   readonly to: MemberId;
@@ -41,7 +42,7 @@ const kindToWire: Readonly<Record<EntryKind, EntryKindWire>> = {
 };
 const kindFromWire = new Map(Object.entries(kindToWire).map(([kind, wire]) => [wire, kind as EntryKind]));
 
-const reasonToWire: Readonly<Record<RejectReason, ProposeRejectReason>> = {
+const reasonToWire: Readonly<Record<Exclude<RejectReason, "noSpace">, ProposeRejectReason>> = {
   noLeader: ProposeRejectReason.PROPOSE_REJECT_REASON_NO_LEADER,
   leaderChanged: ProposeRejectReason.PROPOSE_REJECT_REASON_LEADER_CHANGED,
   tooManyUncommitted: ProposeRejectReason.PROPOSE_REJECT_REASON_TOO_MANY_UNCOMMITTED,
@@ -51,6 +52,13 @@ const reasonToWire: Readonly<Record<RejectReason, ProposeRejectReason>> = {
   changeInvalid: ProposeRejectReason.PROPOSE_REJECT_REASON_CHANGE_INVALID,
 };
 const reasonFromWire = new Map(Object.entries(reasonToWire).map(([reason, wire]) => [wire, reason as RejectReason]));
+
+const spaceToWire: Readonly<Record<QuorumSpace, QuorumSpaceWire>> = {
+  enough: QuorumSpaceWire.QUORUM_SPACE_ENOUGH,
+  short: QuorumSpaceWire.QUORUM_SPACE_SHORT,
+  unknown: QuorumSpaceWire.QUORUM_SPACE_UNKNOWN,
+};
+const spaceFromWire = new Map(Object.entries(spaceToWire).map(([space, wire]) => [wire, space as QuorumSpace]));
 
 /** Bytes of entries and proposals in a message, by which the queues are bounded. */
 export function dataBytes(message: Message): number {
@@ -139,13 +147,17 @@ function replicationKind(message: Extract<Message, { kind: "appendReply" | "hear
       const hint = { hintIndex: BigInt(hintIndex), hintTerm: BigInt(hintTerm) };
       return { $case: "appendReply", value: { rejected, index: BigInt(index), ...hint } };
     }
-    case "heartbeat":
+    case "heartbeat": {
+      const space = message.space === undefined ? QuorumSpaceWire.QUORUM_SPACE_UNSPECIFIED : spaceToWire[message.space];
       return {
         $case: "heartbeat",
-        value: { commit: BigInt(message.commit), readRound: BigInt(message.readRound) },
+        value: { commit: BigInt(message.commit), readRound: BigInt(message.readRound), space },
       };
-    case "heartbeatReply":
-      return { $case: "heartbeatReply", value: { readRound: BigInt(message.readRound) } };
+    }
+    case "heartbeatReply": {
+      const disk = { diskLow: message.disk !== undefined, paused: message.disk === "paused" };
+      return { $case: "heartbeatReply", value: { readRound: BigInt(message.readRound), ...disk } };
+    }
   }
 }
 
@@ -161,8 +173,10 @@ function forwardKind(
     case "proposeForward": {
       return { $case: "proposeForward", value: { ...request, sequence: BigInt(message.sequence) } };
     }
-    case "proposeRejected":
-      return { $case: "proposeRejected", value: { ...request, reason: reasonToWire[message.reason] } };
+    case "proposeRejected": {
+      const reason = reasonToWire[message.reason === "noSpace" ? "tooManyUncommitted" : message.reason];
+      return { $case: "proposeRejected", value: { ...request, reason, noSpace: message.reason === "noSpace" } };
+    }
   }
 }
 
@@ -238,10 +252,16 @@ function replicationFrom(kind: Extract<Kind, { $case: "appendReply" | "heartbeat
       const hint = { hintIndex: safe(hintIndex), hintTerm: safe(hintTerm) };
       return { kind: "appendReply", rejected, index: safe(index), ...hint } as const;
     }
-    case "heartbeat":
-      return { kind: "heartbeat", commit: safe(kind.value.commit), readRound: safe(kind.value.readRound) } as const;
-    case "heartbeatReply":
-      return { kind: "heartbeatReply", readRound: safe(kind.value.readRound) } as const;
+    case "heartbeat": {
+      const { commit, readRound } = kind.value;
+      const heartbeat = { kind: "heartbeat", commit: safe(commit), readRound: safe(readRound) } as const;
+      const space = spaceFromWire.get(kind.value.space);
+      return space === undefined ? heartbeat : { ...heartbeat, space };
+    }
+    case "heartbeatReply": {
+      const reply = { kind: "heartbeatReply", readRound: safe(kind.value.readRound) } as const;
+      return kind.value.diskLow ? ({ ...reply, disk: kind.value.paused ? "paused" : "low" } as const) : reply;
+    }
   }
 }
 
@@ -260,7 +280,7 @@ function forwardFrom(
       return { kind: "proposeForward", ...request, sequence: safe(kind.value.sequence), data: proposal } as const;
     }
     case "proposeRejected": {
-      const reason = reasonFromWire.get(kind.value.reason);
+      const reason = kind.value.noSpace ? "noSpace" : reasonFromWire.get(kind.value.reason);
       if (reason === undefined) throw new FrameError("it holds an unknown reason");
       return { kind: "proposeRejected", ...request, reason } as const;
     }

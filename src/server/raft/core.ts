@@ -26,6 +26,7 @@
  *   needed.
  * - A refused proposal was certainly not appended, so the driver may repeat it.
  * - A follower that is told that the leader's process is gone does not wait for its election timeout.
+ * - A member whose disk is nearly full takes no entries while the others are a quorum without it (space.ts).
  */
 import { InvariantError } from "../../base/invariant.js";
 import { campaign, checkQuorum, forgetLeader, onElectionTimeout } from "./election.js";
@@ -44,6 +45,7 @@ import {
   onSnapshotSent,
   sendAppends,
 } from "./replication.js";
+import { isPaused, quorumSpace, spaceRefusal, votersWithSpace } from "./space.js";
 import { RaftState } from "./state.js";
 import type {
   Append,
@@ -53,6 +55,7 @@ import type {
   MemberId,
   Membership,
   Message,
+  QuorumSpace,
   RaftConfig,
   RaftEvent,
   RestoredState,
@@ -70,6 +73,8 @@ export interface PeerStatus {
   readonly active: boolean;
   /** Ticks since it was last heard, or since it became a peer of this leader. */
   readonly lastActiveTicks: number;
+  /** It has reported that its disk is low on space. */
+  readonly diskLow: boolean;
 }
 
 const APPENDS_INFLIGHT_MAX = 1;
@@ -177,8 +182,9 @@ export class RaftCore {
   peer(id: MemberId): PeerStatus | undefined {
     const peer = this.role === "leader" ? this.#state.peers.get(id) : undefined;
     if (peer === undefined) return undefined;
-    const { state, match, next, active, heardAtTick } = peer;
-    return { state, match, next, active, lastActiveTicks: this.#state.tickCount - heardAtTick };
+    const { state, match, next, active, heardAtTick, disk } = peer;
+    const diskLow = disk === "low" || disk === "paused";
+    return { state, match, next, active, lastActiveTicks: this.#state.tickCount - heardAtTick, diskLow };
   }
   /** A membership change would be refused now because an earlier one, or what a new leader found, is not applied. */
   get changePending(): boolean {
@@ -199,14 +205,31 @@ export class RaftCore {
   get transferTarget(): MemberId | undefined {
     return this.#state.transfer?.to;
   }
-  /** Leader: the active voter with the longest log, the best one to transfer leadership to. */
+  /** Leader: the active voter with the longest log, the best one to transfer leadership to. One with space, if any. */
   get transferCandidate(): MemberId | undefined {
     const state = this.#state;
     if (state.role !== "leader") return undefined;
-    return mostCaughtUp(
-      state,
-      state.membership.voters.filter((voter) => state.peers.get(voter)?.active),
-    );
+    const active = state.membership.voters.filter((voter) => state.peers.get(voter)?.active);
+    const withSpace = active.filter((voter) => this.peer(voter)?.diskLow === false);
+    return mostCaughtUp(state, withSpace.length > 0 ? withSpace : active);
+  }
+  /** Leader that is low on space while a quorum has enough: the voter that should lead instead. */
+  get successorWithSpace(): MemberId | undefined {
+    const state = this.#state;
+    if (state.reserveBytes === undefined || this.quorumSpace !== "enough") return undefined;
+    return mostCaughtUp(state, votersWithSpace(state));
+  }
+  /** Only a leader knows. */
+  get quorumSpace(): QuorumSpace {
+    return this.role === "leader" ? quorumSpace(this.#state) : "unknown";
+  }
+  /** This member does not follow the log, for lack of disk space: its state falls behind. */
+  get paused(): boolean {
+    return isPaused(this.#state);
+  }
+  /** Whether this member leads, and would not append the command for lack of disk space. */
+  lacksSpaceFor(data: Uint8Array): boolean {
+    return this.role === "leader" && spaceRefusal(this.#state, data) !== undefined;
   }
   /** Snapshots that were received and are not durable yet, oldest first. The file of any other is not needed. */
   get installs(): readonly SnapshotMeta[] {
@@ -240,6 +263,9 @@ export class RaftCore {
         return onSnapshotSent(state, event.peer, event.ok);
       case "snapshotReceived":
         return onSnapshotReceived(state, event);
+      case "diskSpace":
+        state.reserveBytes = event.reserveBytes;
+        return;
       case "peerUnreachable":
         return onPeerUnreachable(state, event.peer);
       case "leaderUnreachable":

@@ -151,6 +151,10 @@ function fill(slot: TraceSlot, event: RaftEvent): void {
     case "compact":
       slot.index = event.index;
       return;
+    case "diskSpace":
+      slot.kind = event.reserveBytes === undefined ? "diskSpace" : "diskSpace(low)";
+      slot.size = event.reserveBytes ?? 0;
+      return;
     case "peerUnreachable":
       slot.from = event.peer;
       return;

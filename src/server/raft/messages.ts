@@ -8,6 +8,7 @@ import { encodeChange, nextMembership } from "./membership.js";
 import { onReadForward, onReadReply } from "./reads.js";
 import { answerStaleLeader, onAppend, onAppendReply, onHeartbeat, onHeartbeatReply } from "./replication.js";
 import { becomeFollower } from "./roles.js";
+import { spaceRefusal } from "./space.js";
 import type { RaftState } from "./state.js";
 import type { EntryKind, MembershipChange, Message, RaftEvent, RejectReason } from "./types.js";
 
@@ -112,8 +113,9 @@ type ProposeRejected = Extract<Message, { kind: "proposeRejected" }>;
 
 /** Takes a proposal of our own client. What is not refused here may or may not commit; the applied entry tells. */
 export function onPropose(state: RaftState, requestId: number, data: Uint8Array): void {
+  state.proposedAtTick = state.tickCount;
   if (state.role === "leader") {
-    const reason = pressure(state, data.length);
+    const reason = spaceRefusal(state, data) ?? pressure(state, data.length);
     if (reason === undefined) append(state, "command", data);
     else state.outbox.reject(requestId, reason);
   } else if (state.leader === undefined) {
@@ -158,7 +160,7 @@ function onProposeForward(state: RaftState, message: ProposeForward): void {
   if (state.role !== "leader" || !isNew(state, message)) return;
   const { from: to, boot, sequence, requestId, data } = message;
   state.forwarded.set(to, { boot, sequence });
-  const reason = pressure(state, data.length);
+  const reason = spaceRefusal(state, data) ?? pressure(state, data.length);
   if (reason === undefined) append(state, "command", data);
   else state.outbox.send({ kind: "proposeRejected", from: state.id, to, term: state.term, boot, requestId, reason });
 }

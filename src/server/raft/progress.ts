@@ -86,6 +86,10 @@ export class Progress {
   heardAtTick = 0;
   /** While a removal is pending: the first heartbeat round that told the peer to commit it. */
   toldRound: number | undefined;
+  /** What its last heartbeat reply reported. Nothing but heartbeats is sent to a peer that is `paused`. */
+  disk: "unknown" | "enough" | "low" | "paused" = "unknown";
+  /** It has needed a snapshot, and has not followed the log since. */
+  behindLog = false;
   /** The driver was asked for a snapshot and has not reported yet, whatever became of the peer meanwhile. */
   sending = false;
   /** Snapshot: it reached the peer, whose acknowledgement has been awaited for `#awaitedTicks`. */
@@ -201,6 +205,7 @@ export class Progress {
 
   #enter(state: ProgressState, next: number): void {
     this.state = state;
+    if (state !== "probe") this.behindLog = state === "snapshot";
     this.next = next;
     this.probing = false;
     this.nudged = false;

@@ -4,6 +4,7 @@
  * clocks drift.
  */
 import { quorumReached } from "./membership.js";
+import { quorumSpace } from "./space.js";
 import type { RaftState } from "./state.js";
 import type { MemberId, Message } from "./types.js";
 
@@ -153,9 +154,12 @@ export function sendHeartbeats(state: RaftState): void {
   // While a removal is pending, every heartbeat has a number, so that an echo proves which commit index it brought.
   if (removal !== undefined) reads.roundCount += 1;
   const readRound = reads.roundCount;
+  const spaceOfVoters = quorumSpace(state);
   for (const [to, peer] of state.peers) {
     const commit = Math.min(peer.match, log.commit);
     if (removal !== undefined && commit >= removal.index) peer.toldRound ??= readRound;
-    state.outbox.send({ kind: "heartbeat", from, to, term, commit, readRound });
+    // No quorum needs a learner. The leader decides that: a paused learner would not learn of its promotion.
+    const space = state.membership.learners.includes(to) ? "enough" : spaceOfVoters;
+    state.outbox.send({ kind: "heartbeat", from, to, term, commit, readRound, space });
   }
 }

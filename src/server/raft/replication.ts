@@ -8,6 +8,7 @@ import { isMember, membershipAfter, quorumReached } from "./membership.js";
 import type { Progress } from "./progress.js";
 import { confirmReads, sendHeartbeats } from "./reads.js";
 import { becomeFollower } from "./roles.js";
+import { learnQuorumSpace, spendReserve, takesEntries } from "./space.js";
 import type { RaftState } from "./state.js";
 import type { MemberId, Membership, Message, RaftEvent } from "./types.js";
 
@@ -42,6 +43,9 @@ export function onHeartbeatReply(state: RaftState, answer: HeartbeatReply): void
   const peer = state.peers.get(answer.from);
   if (state.role !== "leader" || peer === undefined) return;
   peer.heard(state.tickCount);
+  // What was in flight when the peer paused is lost.
+  if (answer.disk === "paused" && peer.state === "replicate") peer.probe(peer.match + 1);
+  peer.disk = answer.disk ?? "enough";
   peer.echoed(state.log.lastIndex);
   peer.readRound = Math.max(peer.readRound, answer.readRound);
   confirmReads(state);
@@ -78,7 +82,7 @@ export function sendAppends(state: RaftState): void {
 
 function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
   const { log } = state;
-  if (peer.state === "snapshot") return;
+  if (peer.state === "snapshot" || peer.disk === "paused") return;
   // What comes next may be compacted, yet the peer may hold it: ask from the first entry we have before giving up.
   if (peer.next < log.firstIndex) peer.probe(log.firstIndex);
   if (peer.state === "probe") {
@@ -140,8 +144,9 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
     // Old news: all of it that matters is committed here.
     accept(log.commit);
   } else if (log.term(previousIndex) === previousTerm && isConfigured(state)) {
-    const taken = lagsTooFar(state) ? log.held(entries) : entries;
+    const taken = lagsTooFar(state) || !takesEntries(state) ? log.held(entries) : entries;
     log.merge(taken);
+    spendReserve(state, taken);
     const last = previousIndex + taken.length;
     // Only what this message covers is known to be the leader's.
     commitTo(state, Math.min(request.commit, last));
@@ -158,8 +163,11 @@ export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
   // A leader never names more than we acknowledged, so commitTo fails in a member that lost what it had promised to
   // keep.
   commitTo(state, heartbeat.commit);
+  learnQuorumSpace(state, heartbeat.space);
   const { from: to, readRound } = heartbeat;
-  const echo: Message = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
+  const plain: HeartbeatReply = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
+  const disk = takesEntries(state) ? "low" : "paused";
+  const echo: HeartbeatReply = state.reserveBytes === undefined ? plain : { ...plain, disk };
   // A removed leader stops when enough members know of the removal: what the echo says must survive a power loss.
   if (state.changeUnsaved) state.outbox.promise(echo);
   else state.outbox.send(echo);
@@ -303,7 +311,7 @@ export function onSnapshotSent(state: RaftState, id: MemberId, ok: boolean): voi
 /** Names peers that wait for a snapshot, each once. A peer that does not answer could not take it. */
 export function askForSnapshots(state: RaftState): void {
   for (const [id, peer] of state.peers) {
-    if (!peer.needsSnapshot || !peer.active) continue;
+    if (!peer.needsSnapshot || !peer.active || peer.disk === "paused") continue;
     peer.sending = true;
     state.outbox.needSnapshot(id);
   }

@@ -32,6 +32,7 @@ export function becomeLeader(state: RaftState): void {
   invariant(state.role === "candidate", "only a candidate becomes leader", { role: state.role });
   enterRole(state, "leader", state.id);
   state.resetPeers();
+  state.needed = true;
   state.noopIndex = state.log.lastIndex + 1;
   state.log.append({ index: state.noopIndex, term: state.term, kind: "noop", data: noData });
 }

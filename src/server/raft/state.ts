@@ -82,6 +82,13 @@ export class RaftState {
   /** Follower: proposals forwarded in this boot. */
   forwardCount = 0;
 
+  /** Bytes of entries that may still be written while the disk is low on space; undefined while it is not. */
+  reserveBytes: number | undefined;
+  /** Whether the quorum needs this member even if it is low on space; undefined until a leader has reported it. */
+  needed: boolean | undefined;
+  /** The tick of this member's last own proposal. */
+  proposedAtTick = Number.NEGATIVE_INFINITY;
+
   constructor(config: RaftConfig, restored: RestoredState) {
     this.id = config.id;
     this.config = config;

@@ -57,7 +57,12 @@ export interface RaftConfig {
   readonly heartbeatTicks: number;
   readonly preVote: boolean;
   readonly limits: RaftLimits;
+  /** Whether a command makes the state grow. Pure; only called while disks are low on space. */
+  readonly grows?: (data: Uint8Array) => boolean;
 }
+
+/** Whether the voters that respond and have disk space are a majority, as the leader sees it. */
+export type QuorumSpace = "enough" | "short" | "unknown";
 
 export interface RaftLimits {
   readonly messageBytesMax: number;
@@ -138,6 +143,11 @@ export type RaftEvent =
   | { readonly kind: "applied"; readonly index: number }
   /** The driver allows log entries up to `index` to be dropped: the state file holds them durably. */
   | { readonly kind: "compact"; readonly index: number }
+  /**
+   * The disk was measured. `reserveBytes` is undefined if it has enough space; otherwise it is the bytes of entries that
+   * a follower may write until the next measurement, if the quorum needs it.
+   */
+  | { readonly kind: "diskSpace"; readonly reserveBytes: number | undefined }
   /** Messages to this peer were dropped. */
   | { readonly kind: "peerUnreachable"; readonly peer: MemberId }
   /**
@@ -214,6 +224,8 @@ export type RejectReason =
   | "leaderChanged"
   | "tooManyUncommitted"
   | "tooManyUnapplied"
+  /** No quorum has disk space, and the command would make the state grow. */
+  | "noSpace"
   /** Leadership is being handed over. */
   | "transferring"
   | "changePending"
@@ -277,8 +289,19 @@ export type Message = MessageHead &
         readonly hintIndex: number;
         readonly hintTerm: number;
       }
-    | { readonly kind: "heartbeat"; readonly commit: number; readonly readRound: number }
-    | { readonly kind: "heartbeatReply"; readonly readRound: number }
+    | {
+        readonly kind: "heartbeat";
+        readonly commit: number;
+        readonly readRound: number;
+        /** Absent if the leader is of an older version. */
+        readonly space?: QuorumSpace;
+      }
+    | {
+        readonly kind: "heartbeatReply";
+        readonly readRound: number;
+        /** Absent if the sender has enough space. `paused`: it takes no entries. */
+        readonly disk?: "low" | "paused";
+      }
     | { readonly kind: "readForward"; readonly boot: number; readonly requestId: number }
     | { readonly kind: "readReply"; readonly boot: number; readonly requestId: number; readonly index: number }
     | {

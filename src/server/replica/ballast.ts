@@ -1,7 +1,7 @@
 /**
  * How much room the disk has, how much of it a member leaves free, and the ballast: a file that only takes up room. On
- * a full disk nothing works in SQLite, not even a delete. Then the member ends and its ballast is deleted, so that it
- * has room to start again, to delete and to compact.
+ * a full disk nothing works in SQLite, not even a delete. So the ballast is deleted when the disk is almost full, or
+ * after a write has failed, which leaves the member room to start again, to delete and to compact.
  */
 import { randomFillSync } from "node:crypto";
 import { rmSync, statSync } from "node:fs";
@@ -36,6 +36,27 @@ export function freeBytesMin({ totalBytes }: Pick<DiskSpace, "totalBytes">): num
 /** Bytes with which a member can work for a while: 64 MiB, or 5 % of a disk that is smaller than 1.25 GiB. */
 export function workBytes({ totalBytes }: Pick<DiskSpace, "totalBytes">): number {
   return Math.floor(Math.min(workBytesMax, totalBytes * reservedShare));
+}
+
+/**
+ * Free bytes from which a member that was low on space works normally again. The margin keeps it from switching back
+ * and forth, and is more than deleting the ballast can free.
+ */
+export function resumeBytes(space: Pick<DiskSpace, "totalBytes">): number {
+  return Math.ceil(freeBytesMin(space) * 1.25);
+}
+
+/** Whether so little is free that the next writes need the ballast's space. */
+export function needsBallastSpace(space: DiskSpace): boolean {
+  return space.freeBytes < workBytes(space) / 4;
+}
+
+/** An entry is written to the log and to the state, and to the write-ahead log of each. */
+const copiesOfAnEntry = 4;
+
+/** Bytes of entries that a follower may write to a disk that is low on space, so that some is left for votes. */
+export function reserveBytes(space: DiskSpace): number {
+  return Math.max(0, Math.floor((space.freeBytes - workBytes(space) / 8) / copiesOfAnEntry));
 }
 
 /** The ballast is written and synced in small steps: one large fsync would hold up those of the log. */

@@ -49,8 +49,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Resolves when `to` leads, as seen here. Rejects with NotLeader, BadLeaderTransferee (no voter of the cluster) or
-   * LeaderTransferTimeout, after two election timeouts at most: a target that is down does not hold up the caller.
+   * Resolves when `to` leads, as seen here. Rejects with NotLeader, BadLeaderTransferee (no voter, or one that is
+   * paused for lack of disk space) or LeaderTransferTimeout, after two election timeouts at most: a target that is down does not hold up the caller.
    */
   async to(target: MemberId, { signal }: WaitOptions): Promise<void> {
     const { core, state, clock, electionMs } = this.options;
@@ -58,6 +58,7 @@ export class LeadershipTransfer {
     const member = state.members().find(({ id }) => id === target);
     if (member === undefined || member.learner) throw new WireError(status.BadLeaderTransferee);
     if (core.leader === target) return;
+    if (this.isSpared(target)) throw new WireError(status.BadLeaderTransferee);
     this.options.step({ kind: "transfer", to: target });
     const endMs = clock.monotonicMs() + waitElections * electionMs;
     await orAborted(
@@ -94,10 +95,16 @@ export class LeadershipTransfer {
   private bestTarget(): MemberId | undefined {
     const { core, memberId, peers } = this.options;
     const candidates = core.membership.voters
-      .filter((id) => id !== memberId && core.peer(id)?.state === "replicate")
+      .filter((id) => id !== memberId && core.peer(id)?.state === "replicate" && !this.isSpared(id))
       .map((id) => ({ id, sinceMs: peers.connectedSinceMs(id) }))
       .filter((candidate): candidate is { id: bigint; sinceMs: number } => candidate.sinceMs !== undefined);
     return candidates.toSorted((a, b) => a.sinceMs - b.sinceMs).at(0)?.id;
+  }
+
+  /** The voter is low on disk space and a quorum is not: as the leader it would hand over at once. */
+  private isSpared(id: MemberId): boolean {
+    const { core } = this.options;
+    return core.peer(id)?.diskLow === true && core.quorumSpace === "enough";
   }
 
   /** Resolves when the condition holds, or at `endMs`. Looks at every change of role, and each `lookMs`. */

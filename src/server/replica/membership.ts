@@ -146,6 +146,7 @@ export class MembershipChanges implements MembershipControl {
     const askedMs = clock.monotonicMs();
     for (;;) {
       this.assertOpen(signal);
+      if (core.paused) throw new WireError(status.NoLeader);
       const { leader } = core;
       if (leader === undefined) this.waitOrRefuse(request, askedMs);
       else {
@@ -277,6 +278,8 @@ export class MembershipChanges implements MembershipControl {
 
   private progressOf(id: bigint): PeerProgress | undefined {
     const peer = this.options.core.peer(id);
+    // A learner that is low on disk space is not ready to vote, however little it lags so far.
+    if (peer?.diskLow === true) return undefined;
     return peer && { match: peer.match, silentMs: peer.lastActiveTicks * this.options.heartbeatMs };
   }
 
@@ -302,6 +305,8 @@ function appliedOf(outcome: ChangeOutcome): Applied | undefined {
     case "tooManyUncommitted":
     case "tooManyUnapplied":
       throw new WireError(status.TooManyRequests);
+    case "noSpace":
+      throw new WireError(status.NoSpace);
   }
 }
 

@@ -76,6 +76,8 @@ export interface ReplicaOptions {
   readonly onApplied: AppliedListener;
   /** The state was replaced by a later one: its watchers read on from where they stand. */
   readonly onRestored: () => void;
+  /** This member has stopped following the log for lack of disk space, or follows it again. */
+  readonly onPaused?: (paused: boolean) => void;
   /** This member is no longer part of the cluster and has to stop. Called at most once. */
   readonly onRemoved: () => void;
   /** Memory and disk may differ, or an invariant is broken: the process must end. */

@@ -6,6 +6,7 @@ import { AutoCompactor, LogCompactor } from "./compaction.js";
 import { DivergenceWatch, Scrubber } from "./corruption.js";
 import { HeartbeatPace, LeadershipTransfer, PeerDown, SlowLeader } from "./leadership.js";
 import { ReplicaLeases } from "./leases.js";
+import { LowDisk } from "./low-disk.js";
 import { Defragmentation, Maintenance } from "./maintenance.js";
 import { MembershipChanges, PeerLinks, RemovalNotice } from "./membership.js";
 import type { ReplicaOptions } from "./options.js";
@@ -65,6 +66,7 @@ export function createParts(options: ReplicaOptions, hooks: ReplicaHooks) {
     links: new PeerLinks(shared),
     peerDown: new PeerDown(shared),
     removal: new RemovalNotice(shared),
+    lowDisk: new LowDisk(shared),
     heartbeatPace: new HeartbeatPace(shared),
     slowLeader: new SlowLeader({ ...shared, transfer: (to) => hooks.step({ kind: "transfer", to }) }),
   };
@@ -78,7 +80,7 @@ function createCommon(options: ReplicaOptions, { step }: ReplicaHooks) {
     timeoutMs: limits.requestTimeoutMs,
     heldBytesMax,
     give: (requestId, data) => {
-      timeMarks.beforeCommand();
+      timeMarks.beforeCommand(data);
       step({ kind: "propose", requestId, data });
     },
   });

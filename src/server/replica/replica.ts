@@ -4,6 +4,7 @@
  * transports: they are handed in.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
+import type { DiskShortage } from "../../base/disk-shortage.js";
 import { majority } from "../raft/membership.js";
 import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raft/types.js";
 import { type Caller, theServer } from "../state/auth-types.js";
@@ -101,7 +102,20 @@ export class LocalReplica implements Replica {
       learner: core.membership.learners.includes(identity.memberId),
       committedIndex: core.commitIndex,
       appliedIndex: core.appliedIndex,
+      diskShortage: this.parts.lowDisk.shortage,
+      paused: core.paused,
     };
+  }
+
+  /** Takes each measurement of the disks. `reserveBytes`: the entries that may be written until the next one. */
+  diskMeasured(low: { readonly shortage: DiskShortage; readonly reserveBytes: number } | undefined): void {
+    this.parts.lowDisk.shortage = low?.shortage;
+    this.turn.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes });
+  }
+
+  /** Whether this member leads, and refuses writes because no quorum has disk space. */
+  lacksSpaceQuorum(): boolean {
+    return this.options.core.quorumSpace === "short";
   }
 
   /**
@@ -112,8 +126,10 @@ export class LocalReplica implements Replica {
     return this.parts.links.isCutOff(id);
   }
 
+  /** Whether there is a leader that this member follows. */
   hasLeader(): boolean {
-    return this.options.core.leader !== undefined;
+    const { core } = this.options;
+    return core.leader !== undefined && !core.paused;
   }
 
   /**
@@ -156,6 +172,7 @@ export class LocalReplica implements Replica {
 
   linearizableRead(options?: WaitOptions): Promise<void> {
     if (this.closed) return Promise.reject(new WireError(status.Stopped));
+    if (this.options.core.paused) return Promise.reject(new WireError(status.NoLeader));
     this.turn.schedule();
     return this.parts.reads.wait(this.options.clock.monotonicMs(), options);
   }
@@ -169,6 +186,8 @@ export class LocalReplica implements Replica {
     options: Partial<ProposeOptions> = {},
   ): Promise<Outcome> {
     if (this.closed) throw new WireError(status.Stopped);
+    // The command would be applied elsewhere, and its result never be known here.
+    if (this.options.core.paused) throw new WireError(status.NoLeader);
     const { proposals } = this.parts;
     const sequence = proposals.nextSequence();
     const data = this.encode(sequence, body, options.caller);
@@ -213,7 +232,7 @@ export class LocalReplica implements Replica {
     return {
       messages: (messages) => {
         for (const message of messages) {
-          if (message.kind === "proposeForward") parts.timeMarks.beforeCommand();
+          if (message.kind === "proposeForward") parts.timeMarks.beforeCommand(message.data);
           turn.step({ kind: "message", message });
         }
       },
@@ -301,6 +320,9 @@ export class LocalReplica implements Replica {
       case "tooManyUnapplied":
         proposals.refused(requestId, status.TooManyRequests);
         return;
+      case "noSpace":
+        proposals.refused(requestId, status.NoSpace);
+        return;
       case "leaderChanged":
         if (!proposals.notAppended(requestId)) reads.leaderChanged(requestId);
         return;
@@ -333,6 +355,7 @@ export class LocalReplica implements Replica {
     leases.tick();
     this.turn.step({ kind: "tick" });
     slowLeader.tick(this.turn.tickWrites());
+    this.parts.lowDisk.tick();
     reads.tick(nowMs);
     this.expire(nowMs);
     if (core.leader !== undefined && !core.transferring) proposals.giveHeld();

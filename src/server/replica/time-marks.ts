@@ -44,12 +44,12 @@ export class TimeMarks {
     this.beforeCommand();
   }
 
-  /** To be called before a command is given to the core. */
-  beforeCommand(): void {
+  /** To be called before a command is given to the core. One that is refused for lack of disk space writes no mark either. */
+  beforeCommand(data?: Uint8Array): void {
     const { core, clock } = this.options;
     if (core.role !== "leader" || this.term !== core.term) return;
     const second = Math.floor(clock.wallMs() / 1000);
-    if (second === this.second) return;
+    if (second === this.second || (data !== undefined && core.lacksSpaceFor(data))) return;
     this.second = second;
     this.write(second);
   }

@@ -3,6 +3,7 @@
  * needs of the other members.
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import type { DiskShortage } from "../../base/disk-shortage.js";
 import type { MemberId, Message, Role } from "../raft/types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { Applied, CommandBody, CommandResponse, HashResult, Member, StateReader } from "../state/types.js";
@@ -36,6 +37,10 @@ export interface ReplicaStatus {
   readonly learner: boolean;
   readonly committedIndex: number;
   readonly appliedIndex: number;
+  /** Present while a disk of this member is low on space. */
+  readonly diskShortage?: DiskShortage | undefined;
+  /** For lack of disk space this member does not follow the log, and refuses what needs a leader with NoLeader. */
+  readonly paused?: boolean;
 }
 
 export interface Replica {

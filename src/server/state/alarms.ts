@@ -108,8 +108,8 @@ function touchesData(body: CommandBody): boolean {
   }
 }
 
-/** Commands that a NOSPACE alarm stops: those that can make the file grow. */
-function needsSpace(body: CommandBody): boolean {
+/** Commands that a NOSPACE alarm stops, and a quorum without disk space: those that can make the file grow. */
+export function needsSpace(body: CommandBody): boolean {
   switch (body.$case) {
     case "put":
     case "leaseGrant":

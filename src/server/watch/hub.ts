@@ -37,6 +37,9 @@ export class WatchHub {
   /** The hub's present: every synced watcher has, or has in its queue, all that it wants up to here. */
   private seen: number;
   private lastDelivered = 0;
+  private readonly suspensionListeners = new Set<() => void>();
+  /** The member does not follow the log, so no event will come: whoever waits for one has to go to another member. */
+  suspended = false;
 
   constructor(options: WatchHubOptions) {
     this.options = options;
@@ -81,6 +84,17 @@ export class WatchHub {
     this.host.reader.forget();
     for (const stream of this.streams.keys()) stream.resync();
     this.seen = Math.max(this.seen, this.options.source.state.revision());
+  }
+
+  suspend(suspended: boolean): void {
+    this.suspended = suspended;
+    for (const listener of this.suspensionListeners) listener();
+  }
+
+  /** Calls back when {@link suspended} changes. Returns what removes the listener. */
+  onSuspension(listener: () => void): () => void {
+    this.suspensionListeners.add(listener);
+    return () => this.suspensionListeners.delete(listener);
   }
 
   stats(): WatchStats {

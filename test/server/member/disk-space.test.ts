@@ -1,12 +1,12 @@
-/** The alarm of a member that runs out of space, and its ballast, on a disk whose size the test makes up. */
-import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
+/** The quota alarm, the measurement of free space and the ballast, on a disk whose size the test makes up. */
+import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { emptyTablesBytes } from "../../../src/server/api/quota.js";
 import { SpaceWatch } from "../../../src/server/member/disk-space.js";
 import { ballastFile, type DiskSpace, dropBallast, freeBytesMin } from "../../../src/server/replica/ballast.js";
-import type { Replica } from "../../../src/server/replica/types.js";
+import type { LocalReplica } from "../../../src/server/replica/replica.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { Alarm, Applied } from "../../../src/server/state/types.js";
 
@@ -24,6 +24,7 @@ let watch: SpaceWatch | undefined;
 let nowMs: number;
 let timers: (() => void)[];
 let defragmented: number;
+let low: Parameters<LocalReplica["diskMeasured"]>[0];
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-space-"));
@@ -43,6 +44,9 @@ const replica = {
     size: () => ({ allocatedBytes: emptyTablesBytes + sizeBytes, inUseBytes: emptyTablesBytes }),
     alarms: () => alarms,
   },
+  diskMeasured: (measured: typeof low) => {
+    low = measured;
+  },
   maintenance: {
     defragment: async () => {
       defragmented += 1;
@@ -52,7 +56,7 @@ const replica = {
     raised += 1;
     alarms.push({ memberId, type: "NOSPACE" });
   },
-} as unknown as Replica;
+} as unknown as LocalReplica;
 
 function after(_delayMs: number, work: () => void): () => void {
   timers.push(work);
@@ -63,6 +67,7 @@ function start(options: {
   readonly quotaBytes: number;
   readonly dirs?: readonly string[];
   readonly defragBytesMin?: number;
+  readonly measure?: (dir: string) => Promise<DiskSpace>;
 }): SpaceWatch {
   const clock = { monotonicMs: () => nowMs, wallMs: () => 0, after };
   watch = new SpaceWatch({
@@ -77,11 +82,10 @@ function start(options: {
   return watch;
 }
 
-/** Lets one check happen, and waits for its end. */
-async function look(): Promise<void> {
-  const [timer] = timers.splice(0);
-  timer?.();
-  await expect.poll(() => timers).toHaveLength(1);
+/** Lets the check of the quota happen, or that and the check of the disks, and waits for the end. */
+async function look(checks = 1): Promise<void> {
+  for (const timer of timers.splice(0)) timer();
+  await expect.poll(() => timers).toHaveLength(checks);
 }
 
 function applied(kind: "put" | "delete"): readonly Applied[] {
@@ -140,36 +144,58 @@ describe("the disk", () => {
     expect(freeBytesMin({ totalBytes: 10 * gibibyte })).toBe(gibibyte / 2);
   });
 
-  it("raises the alarm below that, again and again as long as it is so", async () => {
-    start({ quotaBytes: -1, dirs: [dir] });
+  it("is reported to the replica below that, until a quarter more is free, and raises no alarm", async () => {
     space = { freeBytes: gibibyte, totalBytes: 100 * gibibyte };
-    await look();
+    await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
+    const lowAt = async (freeBytes: number) => {
+      space = { ...space, freeBytes };
+      await look(2);
+      return low?.shortage;
+    };
+    expect(await lowAt(gibibyte)).toBeUndefined();
+    expect(await lowAt(gibibyte - 1)).toMatchObject({ dir, freeBytes: gibibyte - 1, neededBytes: 1.25 * gibibyte });
+    expect(await lowAt(1.25 * gibibyte - 1)).toBeDefined();
+    expect(await lowAt(1.25 * gibibyte)).toBeUndefined();
+    expect(await lowAt(gibibyte)).toBeUndefined();
     expect(raised).toBe(0);
-    space = { freeBytes: gibibyte - 1, totalBytes: 100 * gibibyte };
-    await look();
-    await look();
-    expect(raised).toBe(1);
-    alarms = [];
-    await look();
-    expect(raised).toBe(2);
+  });
+
+  it("is measured before the member starts, and the fuller of two is reported", async () => {
+    const measure = async (at: string) => ({
+      freeBytes: (at === "wal" ? 108 : 500) * mebibyte,
+      totalBytes: 100 * gibibyte,
+    });
+    await start({ quotaBytes: -1, dirs: [dir, "wal"], measure }).watchDisks(replica);
+    expect(low).toMatchObject({ shortage: { dir: "wal" }, reserveBytes: 25 * mebibyte });
+  });
+
+  it("loses its ballast when it is almost full, and has no reserve in its last bytes", async () => {
+    writeFileSync(join(dir, ballastFile), "");
+    space = { freeBytes: 16 * mebibyte, totalBytes: 100 * gibibyte };
+    await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
+    expect(readdirSync(dir)).toEqual([ballastFile]);
+    space = { ...space, freeBytes: 8 * mebibyte };
+    await look(2);
+    expect(readdirSync(dir)).toEqual([]);
+    expect(low?.reserveBytes).toBe(0);
   });
 
   it("gets a ballast after ten seconds, once there is room, and again after it was dropped", async () => {
     const wanted = 2 * mebibyte;
     space = { freeBytes: 5 * mebibyte, totalBytes: 20 * wanted };
-    start({ quotaBytes: -1, dirs: [dir] });
+    await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
     nowMs = 9999;
-    await look();
+    await look(2);
     nowMs = 10_000;
-    await look();
+    await look(2);
     expect(readdirSync(dir)).toEqual([]);
     space = { ...space, freeBytes: 6 * mebibyte };
-    await look();
+    await look(2);
     const { size, mode } = statSync(join(dir, ballastFile));
     expect([size, mode & 0o777]).toEqual([wanted, 0o600]);
     expect(dropBallast(dir)).toBe(true);
     expect(dropBallast(dir)).toBe(false);
-    await look();
+    await look(2);
     expect(statSync(join(dir, ballastFile)).size).toBe(wanted);
   });
 });

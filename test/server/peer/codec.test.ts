@@ -14,6 +14,7 @@ const reasons: readonly RejectReason[] = [
   "leaderChanged",
   "tooManyUncommitted",
   "tooManyUnapplied",
+  "noSpace",
   "transferring",
   "changePending",
   "changeInvalid",
@@ -63,6 +64,19 @@ const body = fc.oneof(
   }),
   fc.record({ kind: fc.constant("heartbeat" as const), term: number, commit: number, readRound: number }),
   fc.record({ kind: fc.constant("heartbeatReply" as const), term: number, readRound: number }),
+  fc.record({
+    kind: fc.constant("heartbeat" as const),
+    term: number,
+    commit: number,
+    readRound: number,
+    space: fc.constantFrom("enough", "short", "unknown"),
+  }),
+  fc.record({
+    kind: fc.constant("heartbeatReply" as const),
+    term: number,
+    readRound: number,
+    disk: fc.constantFrom("low", "paused"),
+  }),
   fc.record({ kind: fc.constant("readForward" as const), term: number, ...request }),
   fc.record({ kind: fc.constant("readReply" as const), term: number, ...request, index: number }),
   fc.record({
@@ -99,6 +113,17 @@ const run = { term: 5n, kind: EntryKind.ENTRY_KIND_COMMAND, count: 1 };
 const beyond = 2n ** 53n;
 
 describe("a frame", () => {
+  it("reports a lack of disk space with a reason that older members know", () => {
+    const ends = { from: 1n, to: 2n, term: 1, boot: 1, requestId: 1 };
+    const frame = encodeFrame({
+      to: 2n,
+      messages: [{ ...ends, kind: "proposeRejected", reason: "noSpace" }],
+      pingMs: 0,
+    });
+    const reason = ProposeRejectReason.PROPOSE_REJECT_REASON_TOO_MANY_UNCOMMITTED;
+    expect(Frame.decode(frame).messages[0]?.kind?.value).toMatchObject({ reason, noSpace: true });
+  });
+
   it("arrives as it was sent, whatever it holds", () => {
     fc.assert(
       fc.property(id, id, fc.array(body, { maxLength: 5 }), fc.nat(), (from, to, bodies, pingMs) => {
@@ -184,7 +209,7 @@ describe("a forged frame is refused if", () => {
     ["its clock is no number", Frame.encode({ to: 2n, messages: [], pingMs: Number.NaN, data: [] }).finish()],
     ["it holds a message of no kind", forged(undefined)],
     ["its term is beyond 2^53", forged({ $case: "timeoutNow", value: {} }, { term: beyond })],
-    ["a number is beyond 2^53", forged({ $case: "heartbeat", value: { commit: beyond, readRound: 0n } })],
+    ["a number is beyond 2^53", forged({ $case: "heartbeat", value: { commit: beyond, readRound: 0n, space: 0 } })],
     ["an index is beyond 2^53", forgedAppend({ previousIndex: beyond })],
     ["its last entry would be beyond 2^53", forgedAppend({ previousIndex: beyond - 1n })],
     ["it holds fewer entries than it says", forgedAppend({ runs: [{ ...run, count: 2 }] })],
@@ -207,7 +232,12 @@ describe("a forged frame is refused if", () => {
       "a reason is unknown",
       forged({
         $case: "proposeRejected",
-        value: { boot: 1n, requestId: 1n, reason: ProposeRejectReason.PROPOSE_REJECT_REASON_UNSPECIFIED },
+        value: {
+          boot: 1n,
+          requestId: 1n,
+          reason: ProposeRejectReason.PROPOSE_REJECT_REASON_UNSPECIFIED,
+          noSpace: false,
+        },
       }),
     ],
   ])("%s", (_why, frame) => {

@@ -41,6 +41,8 @@ interface Answer {
 const surelyNotDone: readonly string[] = [
   status.TooManyRequests.message,
   status.RequestTooLarge.message,
+  status.NoSpace.message,
+  status.NoLeader.message,
   status.RaftProposalDropped.message,
 ];
 

@@ -76,6 +76,7 @@ export class SimMember {
   private port: Port | undefined;
   private readonly bootstrap: Bootstrap;
   private hasBooted = false;
+  private reserveBytes: number | undefined;
   /** What is being stopped in good order. */
   private stopping: Running | undefined;
   /** Aborts when the process ends. */
@@ -129,6 +130,7 @@ export class SimMember {
       const limits = { requestBytesMax: 1_572_864, txnOpsMax: 128, quotaBackendBytes: -1, stopServingOnDefrag: true };
       const services = createServices({ ...parts, limits, ...noAuthentication });
       this.port = { process, services, connections: new Set() };
+      if (this.reserveBytes !== undefined) this.reportSpace();
       parts.start();
       const { replica, clock, logger } = parts;
       const { signal } = this.life;
@@ -142,6 +144,19 @@ export class SimMember {
       // What opens the state may have told of it already.
       if (this.process === process) this.failed(error);
     }
+  }
+
+  /** The disk is measured: low on space with so many bytes in reserve, or not low. That outlives the process. */
+  setReserve(reserveBytes: number | undefined): void {
+    if (reserveBytes === undefined && this.reserveBytes === undefined) return;
+    this.reserveBytes = reserveBytes;
+    this.process?.run(() => this.reportSpace());
+  }
+
+  private reportSpace(): void {
+    const { reserveBytes, dir } = this;
+    const shortage = { dir, freeBytes: 0, neededBytes: 1 };
+    this.parts?.replica.diskMeasured(reserveBytes === undefined ? undefined : { shortage, reserveBytes });
   }
 
   /** What ends the process from within: allowed only if its disk was made to fail. */

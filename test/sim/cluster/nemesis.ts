@@ -43,6 +43,7 @@ export const faultKinds = [
   "defrag",
   "emptyDisk",
   "cutWrite",
+  "lowDisk",
 ] as const;
 
 export type FaultKind = (typeof faultKinds)[number];
@@ -94,6 +95,7 @@ export class Nemesis {
       member.disk.slowness = 1;
       member.disk.stalls = 0;
       member.disk.fails = undefined;
+      member.setReserve(undefined);
       member.process?.resume();
       if (this.cluster.shared.raft.isMember(member.id)) member.start();
     }
@@ -159,6 +161,8 @@ export class Nemesis {
         return this.emptyDisk();
       case "cutWrite":
         return this.cutWrite();
+      case "lowDisk":
+        return this.lowDisks();
     }
   }
 
@@ -291,6 +295,20 @@ export class Nemesis {
     await this.world.sleep(this.random.around(4000));
     member.disk.fails = undefined;
     this.restart(member);
+  }
+
+  /** One disk or several are nearly full for a while, some with a reserve that is small or used up. */
+  private async lowDisks(): Promise<void> {
+    const victims = Array.from({ length: this.random.pick([1, 1, 2, 5]) }, () => this.victim());
+    const reserves = victims.map(() => this.random.pick([0, 300, 1_000_000, 1_000_000]));
+    const endMs = this.world.nowMs + this.random.around(10_000);
+    while (!this.stopped && this.world.nowMs < endMs) {
+      for (const [at, member] of victims.entries()) member?.setReserve(reserves[at]);
+      await this.world.sleep(500);
+      if (victims.some((member) => member?.parts?.core.paused)) this.world.tally("paused for space");
+      if (this.cluster.leader?.parts?.core.quorumSpace === "short") this.world.tally("no quorum with space");
+    }
+    for (const member of victims) member?.setReserve(undefined);
   }
 
   /**

@@ -1,0 +1,82 @@
+/**
+ * What a replica does beside the core (raft/space.ts) while disks are low on space: a leader hands over, a member that
+ * has paused ends the calls that would wait for it in vain, and both log what changes for clients.
+ */
+import { status } from "../../../proto/status.js";
+import type { DiskShortage } from "../../base/disk-shortage.js";
+import type { RaftEvent } from "../raft/types.js";
+import type { ReplicaOptions } from "./options.js";
+import type { AppliedWait } from "./proposals.js";
+import type { LinearReads } from "./reads.js";
+
+export interface LowDiskOptions extends Pick<ReplicaOptions, "core" | "logger" | "limits" | "onPaused"> {
+  readonly reads: Pick<LinearReads, "failAll">;
+  readonly appliedWait: Pick<AppliedWait, "failAll">;
+  readonly step: (event: RaftEvent) => void;
+}
+
+/** Election timeouts from one attempt to hand over to the next. An attempt blocks all writes for one at most. */
+const attemptElections = 2;
+
+export class LowDisk {
+  /** From the last measurement; undefined if every disk has enough space. */
+  shortage: DiskShortage | undefined;
+  private readonly options: LowDiskOptions;
+  private paused = false;
+  private refusing = false;
+  private restTicks = 0;
+
+  constructor(options: LowDiskOptions) {
+    this.options = options;
+  }
+
+  /** Once a Raft tick. */
+  tick(): void {
+    this.handOver();
+    this.followPause();
+    this.followRefusal();
+  }
+
+  private handOver(): void {
+    const { core, limits, logger, step } = this.options;
+    this.restTicks = Math.max(0, this.restTicks - 1);
+    const to = core.successorWithSpace;
+    if (to === undefined || core.transferring || this.restTicks > 0) return;
+    this.restTicks = Math.ceil((attemptElections * limits.electionMs) / limits.heartbeatMs);
+    logger.warn("transferring leadership because the disk is nearly full", { to });
+    step({ kind: "transfer", to });
+  }
+
+  private followPause(): void {
+    const { core, logger, reads, appliedWait, onPaused } = this.options;
+    if (core.paused === this.paused) return;
+    this.paused = core.paused;
+    onPaused?.(this.paused);
+    if (!this.paused) {
+      logger.info("resumed replication");
+      return;
+    }
+    logger.warn("paused replication because the disk is nearly full; clients have to use other members", {
+      dir: this.shortage?.dir,
+      "free-bytes": this.shortage?.freeBytes,
+    });
+    reads.failAll(status.NoLeader);
+    appliedWait.failAll(status.Timeout);
+  }
+
+  private followRefusal(): void {
+    const { core, logger } = this.options;
+    const refusing = core.quorumSpace === "short";
+    if (refusing === this.refusing) return;
+    this.refusing = refusing;
+    if (refusing) {
+      const peers = core.membership.voters.filter((id) => core.peer(id)?.diskLow === true);
+      logger.warn("no quorum has disk space: refusing writes that add data", {
+        "local-disk-low": this.shortage !== undefined,
+        "peers-with-low-disk": peers.map((id) => id.toString(16)),
+      });
+    } else if (core.quorumSpace === "enough") {
+      logger.info("a quorum has disk space again: accepting all writes");
+    }
+  }
+}
