@@ -1,9 +1,11 @@
-/** Members whose disk is full: what they still do, how they end, and how an operator recovers them. */
+/** Members whose disk is nearly full or full: what they still do, what their clients see, and how they recover. */
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
+import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
+import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { litecd, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
@@ -66,55 +68,92 @@ async function writeUntilItEnds(client: RawClient, member: Member): Promise<read
 
 const where = noSmallDisk === undefined ? "on a small disk" : `on a small disk (${noSmallDisk})`;
 
+const noSpace = { details: status.NoSpace.message };
+
+async function page({ endpoint }: Member, path: string): Promise<string> {
+  const response = await fetch(new URL(path, endpoint.includes("://") ? endpoint : `http://${endpoint}`));
+  return `${response.status} ${await response.text()}`;
+}
+
+async function shortageAt(member: Member): Promise<DiskShortage | undefined> {
+  return findShortage((await clientOf(member).status()).errors);
+}
+
+const soon = { timeout: 10_000 };
+
 describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
-  it("a member refuses data before the disk is full, ends when it is, and starts again with room to tidy up", async () => {
+  it("a single member refuses data, deletes and compacts on a full disk, and resumes by itself", async () => {
     const { small, ballast } = await start(1);
     const client = clientOf(small);
     await client.put({ key, value });
     disk?.fill(4 * mebibyte);
-    await expect.poll(() => alarmed(client)).toHaveLength(1);
-    await expect(client.put({ key, value })).rejects.toMatchObject({ details: status.NoSpace.message });
+    await expect.poll(() => shortageAt(small), soon).toMatchObject({ dir: join(small.dataDir, "member") });
+    await expect(client.put({ key, value })).rejects.toMatchObject(noSpace);
+    expect(await page(small, "/health")).toMatch(/^503 .*DISK NEARLY FULL/);
+    expect(await page(small, "/readyz")).toMatch(/^200/);
+    expect(await page(small, "/metrics")).toContain("litecd_disk_writes_refused 1");
 
+    disk?.fill(0);
+    await expect.poll(() => existsSync(ballast), soon).toBe(false);
+    const { header } = await client.deleteRange({ key });
+    await client.compact({ revision: header?.revision ?? 0n, physical: true });
+    expect(await alarmed(client)).toEqual([]);
+
+    disk?.clear();
+    await expect.poll(() => shortageAt(small), soon).toBeUndefined();
+    await client.put({ key, value });
+  });
+
+  it("a single member that has used up its reserve ends, and starts again when there is space", async () => {
+    const { small } = await start(1);
+    const client = clientOf(small);
+    await client.put({ key, value });
     disk?.fill(0);
     // The client learns neither that the write is done nor that it is not.
     expect((await writeUntilItEnds(client, small))[0]).toBe(Code.UNAVAILABLE);
     expect(await small.gone()).toBe(70);
     expect(small.log).toContain("make room on this disk");
-    expect(existsSync(ballast)).toBe(false);
-
-    await small.start();
-    const again = clientOf(small);
-    expect((await again.range({ key })).kvs).toHaveLength(1);
-    await again.deleteRange({ key });
-    const { header } = await again.range({ key });
-    await again.compact({ revision: header?.revision ?? 0n, physical: true });
-
     disk?.clear();
-    const [memberID = 0n] = await alarmed(again);
-    await again.alarm({ action: Action.DEACTIVATE, memberID, alarm: AlarmType.NOSPACE });
-    await again.put({ key, value });
+    await small.start();
+    expect((await clientOf(small).range({ key })).kvs).toHaveLength(1);
   });
 
-  it("one of three members raises the alarm for all, and can fail without the others", async () => {
+  it("the leader of three hands over, pauses, sends clients away, restarts, and catches up", async () => {
     const { small } = await start(3);
-    const other = clientOf(cluster?.member(1) ?? small);
-    await other.put({ key, value });
-    disk?.fill(4 * mebibyte);
-    await expect.poll(() => alarmed(other)).toHaveLength(1);
-    const [memberID = 0n] = await alarmed(other);
-    expect((await clientOf(small).status()).header?.memberId).toBe(memberID);
-    await expect(other.put({ key, value })).rejects.toMatchObject({ details: status.NoSpace.message });
+    const members = cluster?.members ?? [];
+    const other = clientOf(members[0] ?? small);
+    const { header, leader } = await clientOf(small).status();
+    for (const member of members) {
+      const at = clientOf(member);
+      if ((await at.status()).header?.memberId === leader) await at.moveLeader({ targetID: header?.memberId ?? 0n });
+    }
+    await using sdk = createClient({ endpoints: [small.endpoint, members[0]?.endpoint ?? ""], routing: "pinned" });
+    await using watch = sdk.raw.watch({ key, startRevision: 1n });
+    const event = (async () => {
+      for await (const { events } of watch) if (events.length > 0) return events.length;
+      return 0;
+    })();
+    await sdk.raw.kv.put({ key: value, value });
 
-    disk?.fill(0);
-    await writeUntilItEnds(other, small);
-    expect(await small.gone()).toBe(70);
-    disk?.fill(0);
-    await expect(small.start()).rejects.toThrow("make room on this disk, then start the member again");
+    disk?.fill(4 * mebibyte);
+    await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^503 .*its disk is nearly full/s);
+    expect((await other.status()).leader).not.toBe(header?.memberId);
+    await expect.poll(() => page(small, "/metrics"), soon).toContain("litecd_disk_paused 1");
+    await sdk.raw.kv.put({ key, value });
+    expect(await event).toBe(1);
+    expect((await sdk.raw.kv.range({ key })).kvs).toHaveLength(1);
+    await expect(clientOf(small).range({ key })).rejects.toMatchObject({ details: status.NoLeader.message });
+
+    await small.stop();
+    await small.start();
+    expect(await shortageAt(small)).toBeDefined();
+    // Far more than the disk has left.
+    for (let n = 0; n < 12; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
+    await other.put({ key, value: Buffer.from("after") });
+    expect(await alarmed(other)).toEqual([]);
 
     disk?.clear();
-    await small.start();
-    await other.alarm({ action: Action.DEACTIVATE, memberID, alarm: AlarmType.NOSPACE });
-    await other.put({ key, value: Buffer.from("after") });
+    await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^200/);
     const { kvs } = await clientOf(small).range({ key });
     expect(kvs.map((found) => Buffer.from(found.value).toString())).toEqual(["after"]);
   });

@@ -50,7 +50,7 @@ function simulatedWorld(mutation: Mutation | undefined, applied: Set<string>): P
     setup: (setup) => {
       setup.onResolve({ filter: /^node:fs(\/promises)?$/ }, ({ importer }) => {
         const from = relative(root, importer);
-        const isInWorld = from.startsWith("src/server/") || from === "src/base/directories.ts";
+        const isInWorld = from.startsWith("src/server/") || /^src\/base\/(directories|disk-sync)\.ts$/.test(from);
         return isInWorld ? { path: join(root, "test/sim/disk/virtual-fs.ts") } : undefined;
       });
       setup.onLoad({ filter: /\.ts$/ }, async ({ path }) => {

@@ -76,10 +76,14 @@ async function readRequests(requests: AsyncIterable<WatchRequest>, feed: WatchFe
   }
 }
 
-async function handle({ stream }: WatchFeed, request: WatchRequest["requestUnion"], assert: Assert): Promise<void> {
+/** The feed may be closed during any wait. A watcher created after that would never be removed from the hub. */
+async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], assert: Assert): Promise<void> {
+  const { stream } = feed;
+  if (feed.closed) return;
   switch (request?.$case) {
     case "createRequest": {
       const denial = await denialOf(assert(request.value));
+      if (feed.closed) return;
       return denial === undefined ? stream.create(optionsOf(request.value)) : stream.deny(denial);
     }
     case "cancelRequest":
@@ -236,6 +240,7 @@ export interface WatchFeedOptions {
 /** A watch stream of the hub as an async iterable, for the Watch service and for locks and elections. Its opener closes it. */
 export class WatchFeed {
   readonly stream: WatchStream;
+  closed = false;
   private readonly options: WatchFeedOptions;
   private readonly arrived = new WakeUp();
   private readonly taken = new WakeUp();
@@ -287,6 +292,7 @@ export class WatchFeed {
   }
 
   close(): void {
+    this.closed = true;
     for (const stop of this.stopListening) stop();
     this.stream.close();
     this.taken.wake();
