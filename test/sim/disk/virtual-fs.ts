@@ -353,3 +353,10 @@ export async function rename(from: string, to: string): Promise<void> {
 export async function statfs(): Promise<{ readonly bavail: number; readonly blocks: number; readonly bsize: number }> {
   return { bavail: 2 ** 30, blocks: 2 ** 30, bsize: 4096 };
 }
+
+/** Only offline commands call these, and none runs in the simulator. */
+export function accessSync(): never {
+  throw new Error("the simulated disk has no permissions");
+}
+
+export const chmodSync: () => never = accessSync;
