@@ -50,22 +50,24 @@ function call(helper: string, { prefix }: Program): string {
 function bash(program: Program): string {
   const { name } = program;
   return `# bash completion for ${name}. Load it with: source <(litectl ${[...program.prefix, "completion bash"].join(" ")})
-${bashPlain(name)}
+${bashSplit(name)}
+${bashEscape(name)}
 __${name}_complete() {
-${bashWords(name)}
+  local REPLY line=\${COMP_LINE:0:COMP_POINT} quote opening kept current word out directive remark=""
+  local -a words
+  COMPREPLY=()
+  # Readline replaces only $2: the text after an open quote, or after the last character of COMP_WORDBREAKS.
+  __${name}_split "\${line%"$2"}"
+  kept=\${words[\${#words[@]} - 1]} opening=$quote
+  __${name}_split "$line"
   current=\${words[\${#words[@]} - 1]}
   out=$(${call("__completeNoDesc", program)} "\${words[@]:1}" 2>/dev/null) || return
   directive=\${out##*:}
-  # Only what follows the last = or : is replaced, unless a quote is open.
-  breaks=\${COMP_WORDBREAKS//[^:=]/}
-  if [[ -z $quote && -n $breaks ]]; then cut=\${current%"\${current##*[$breaks]}"}; fi
-  COMPREPLY=()
   while IFS= read -r word; do
-    if [[ $word == "${remarkMark}"* ]]; then remark=\${word#"${remarkMark}"}; fi
+    if [[ $word == "${remarkMark}"* ]]; then remark=\${word#"${remarkMark}"}; continue; fi
     [[ -n $word && $word == "$current"* ]] || continue
-    word=\${word#"$cut"}
-    if [[ -z $quote ]]; then printf -v word %q "$word"; fi
-    COMPREPLY+=("$word")
+    __${name}_escape "\${word#"$kept"}" "$opening"
+    COMPREPLY+=("$REPLY")
   done <<<"\${out%:*}"
   if ((directive & 16)); then compopt +o default -o dirnames 2>/dev/null
   elif ((directive & 4)); then compopt +o default 2>/dev/null; fi
@@ -81,45 +83,51 @@ complete -o default -F __${name}_complete ${name}
 ${bashAlias(program)}`;
 }
 
-/** A function that removes quotes and backslashes from a word. */
-function bashPlain(name: string): string {
-  return `# A word without its quotes and backslashes, in REPLY; nothing in it is evaluated.
-__${name}_plain() {
-  local typed=$1 quote="" next
-  REPLY=""
-  while [[ -n $typed ]]; do
-    next=\${typed:0:1} typed=\${typed:1}
-    case $quote$next in
-      \\\\ | \\"\\\\) REPLY+=\${typed:0:1} typed=\${typed:1} ;;
-      \\' | \\") quote=$next ;;
-      \\'\\' | \\"\\") quote="" ;;
-      *) REPLY+=$next ;;
+/** COMP_WORDS is of no use here: it is also split at `=`, `:` and `@`, and does not show which quote is open. */
+function bashSplit(name: string): string {
+  return `# Splits $1 into the unquoted "words", without evaluating anything, and sets "quote" to the quote left open.
+__${name}_split() {
+  local rest=$1 next word="" started=""
+  words=() quote=""
+  while [[ -n $rest ]]; do
+    next=\${rest:0:1} rest=\${rest:1}
+    case $quote:$next in
+      :[[:space:]]) if [[ -n $started ]]; then words+=("$word"); fi; word="" started=""; continue ;;
+      :\\\\ | \\$\\':\\\\) word+=\${rest:0:1} rest=\${rest:1} ;;
+      \\":\\\\) if [[ -z $rest || $rest == [\\$\\\`\\"\\\\]* ]]; then next=\${rest:0:1} rest=\${rest:1}; fi; word+=$next ;;
+      :\\$) if [[ $rest == \\'* ]]; then quote=\\$\\' rest=\${rest:1}; else word+=$next; fi ;;
+      :\\' | :\\") quote=$next ;;
+      \\':\\' | \\":\\" | \\$\\':\\') quote="" ;;
+      *) word+=$next ;;
     esac
+    started=yes
   done
+  words+=("$word")
 }`;
 }
 
-/** Sets `words` to the words up to the cursor without their quotes, and `quote` if one is open in the last word. */
-function bashWords(name: string): string {
-  return `  local REPLY line=\${COMP_LINE:0:COMP_POINT} rest word quote="" i out directive current breaks cut="" remark=""
-  local -a words=()
-  # Bash splits words at = and : too; what no blank stands between is one word.
-  for ((i = 0; i <= COMP_CWORD; i++)); do
-    rest=\${line#"\${line%%[![:space:]]*}"}
-    word=\${COMP_WORDS[i]}
-    if ((i == COMP_CWORD)); then word=$rest; fi
-    if ((i > 0)) && [[ $rest == "$line" && ($word == [:=]* || \${COMP_WORDS[i - 1]} == *[:=]) ]]; then
-      words[\${#words[@]} - 1]+=$word
-    else
-      words+=("$word")
-    fi
-    line=\${rest#"$word"}
+/** Readline inserts a candidate as it is. A character that cannot be escaped inside the open quote is put between two quoted parts. */
+function bashEscape(name: string): string {
+  return `# Sets REPLY to $1, escaped for insertion after the open quote $2, which may be empty.
+__${name}_escape() {
+  local rest=$1 quote=$2 close=\${2#\\$} next
+  REPLY=""
+  while [[ -n $rest ]]; do
+    next=\${rest%%[[:punct:] ]*}
+    if [[ -n $next ]]; then REPLY+=$next rest=\${rest:\${#next}}; continue; fi
+    next=\${rest:0:1} rest=\${rest:1}
+    case $quote:$next in
+      *\\':\\' | \\":!) next=$close\\\\$next$quote ;;
+      \\":[\\"\\$\\\`\\\\] | \\$\\':\\\\) next=\\\\$next ;;
+      :[][\\ \\!\\"\\#\\$\\&\\'\\(\\)\\*\\;\\<\\>\\?\\\\\\^\\\`\\{\\|\\}\\~]) next=\\\\$next ;;
+    esac
+    REPLY+=$next
   done
-  case \${words[\${#words[@]} - 1]} in
-    \\"*) quote=double ;;
-    \\'*) quote=single ;;
-  esac
-  for i in "\${!words[@]}"; do __${name}_plain "\${words[i]}" && words[i]=$REPLY; done`;
+  [[ -n $close ]] || return 0
+  # Readline merges a leading quote with the open one, and does not close the quote after a trailing one.
+  if [[ $REPLY == *"$close" ]]; then REPLY+=$close; fi
+  if [[ $REPLY == "$close"* ]]; then REPLY=$close$REPLY; fi
+}`;
 }
 
 /** Bash looks up the completion of an alias by the name of the alias. */
@@ -136,7 +144,10 @@ function zsh(program: Program): string {
 _${name}() {
   local out directive line
   local -a typed candidates shown order space
-  typed=("\${(@Q)words[2,CURRENT-1]}" "\${(Q)PREFIX}")
+  # PREFIX does not include an open quote, which decides what its backslashes mean. compadd escapes the candidates for that quote.
+  local quote=\${compstate[quote]#\\\`}
+  local current=$quote$PREFIX\${quote#\\$}
+  typed=("\${(@Q)words[2,CURRENT-1]}" "\${(Q)current}")
   out=$(${call("__complete", program)} "\${typed[@]}" 2>/dev/null) || return 1
   directive=\${out##*:}
   for line in "\${(@f)\${out%:*}}"; do
@@ -203,17 +214,24 @@ Register-ArgumentCompleter -Native -CommandName '${name}' -ScriptBlock {
         if ($element -is [System.Management.Automation.Language.StringConstantExpressionAst]) { $typed += $element.Value }
         else { $typed += $element.Extent.Text }
     }
-    # A word that is empty has no element. Before PowerShell 7.3 an empty argument is lost unless it is quoted twice.
-    if ($wordToComplete -eq '') {
-        if ($PSVersionTable.PSVersion -lt [version]'7.3') { $typed += '""' } else { $typed += '' }
+    # An empty word has no element. Before PowerShell 7.3 an empty argument is lost unless it is quoted twice.
+    $current = ''
+    if ($wordToComplete -ne '' -and $typed.Count -gt 0) {
+        $current = $typed[-1]
+        $typed = @($typed | Select-Object -SkipLast 1)
     }
-    $lines = @(${call("__complete", program)} @typed 2>$null | Where-Object { $_ -notlike '${remarkMark}*' })
+    if ($current -eq '' -and $PSVersionTable.PSVersion -lt [version]'7.3') { $current = '""' }
+    # The quotes keep PowerShell from expanding wildcards and ~ in the word.
+    $lines = @(${call("__complete", program)} @typed "$current" 2>$null | Where-Object { $_ -notlike '${remarkMark}*' })
     if ($lines.Count -lt 2) { return }
     foreach ($line in $lines[0..($lines.Count - 2)]) {
         $word, $note = $line -split "\`t", 2
         if (-not $note) { $note = $word }
+        # The result replaces the whole word, including an open quote. PowerShell also treats typographic quotes as quotes.
         $text = $word
-        if ($word -match "[\\s'\`"\`$;|&(){}<>@#,]") { $text = "'" + $word.Replace("'", "''") + "'" }
+        if ($word -cnotmatch '^(--)?[A-Za-z0-9_/][A-Za-z0-9_/.:=+-]*$') {
+            $text = "'" + [System.Management.Automation.Language.CodeGeneration]::EscapeSingleQuotedStringContent($word) + "'"
+        }
         [System.Management.Automation.CompletionResult]::new($text, $word, 'ParameterValue', $note)
     }
 }

@@ -37,59 +37,52 @@ async function lines(shell: string, args: readonly string[], limit = "60s"): Pro
   return stdout.split("\n").filter((line) => line !== "");
 }
 
-/** `words` are what readline makes of the line: it splits at blanks, and = and : are words of their own. */
-function completeInBash(line: string, words: readonly string[]): Promise<string[]> {
+/** `replaced` is the end of the line that readline replaces: it starts after a space, `=`, `:` or an open quote. */
+function completeInBash(line: string, replaced: string): Promise<string[]> {
   const script = `
     source <(litectl completion bash)
-    COMP_LINE=$1 COMP_POINT=\${#1}; shift
-    COMP_WORDS=("$@") COMP_CWORD=$(($# - 1))
-    __litectl_complete
+    COMP_LINE=$1 COMP_POINT=\${#1}
+    __litectl_complete litectl "$2"
     printf '%s\\n' "\${COMPREPLY[@]}"`;
-  return lines("bash", ["--norc", "--noprofile", "-c", script, "bash", line, ...words]);
+  return lines("bash", ["--norc", "--noprofile", "-c", script, "bash", line, replaced]);
 }
 
 describe("bash", () => {
   it.each([
-    ["litectl mem", ["litectl", "mem"], ["member"]],
-    ["litectl member ", ["litectl", "member", ""], ["add", "list", "promote", "remove", "update"]],
-    ["litectl get --write-out=j", ["litectl", "get", "--write-out", "=", "j"], ["json"]],
-    [
-      "litectl get --write-out=",
-      ["litectl", "get", "--write-out", "="],
-      ["simple", "fields", "json", "protobuf", "table", "wide"],
-    ],
-    ["litectl get /app/", ["litectl", "get", "/app/"], ["/app/db", "/app/name"]],
-    ["litectl get a:b", ["litectl", "get", "a", ":", "b"], ["b:c", "b:d"]],
-    ["litectl get a:b:", ["litectl", "get", "a", ":", "b", ":"], ["c", "d"]],
-    ['litectl get "a:', ["litectl", "get", '"a:'], ["a:b:c", "a:b:d"]],
-    ["litectl get it", ["litectl", "get", "it"], ["it\\'s\\ \\$HOME"]],
-    ["litectl get it\\'s\\ ", ["litectl", "get", "it\\'s\\ "], ["it\\'s\\ \\$HOME"]],
-    ["litectl nosuch ", ["litectl", "nosuch", ""], []],
-  ])("completes %j", async (line, words, expected) => {
-    expect(await completeInBash(line, words)).toEqual(expected);
+    ["litectl mem", "mem", ["member"]],
+    ["litectl member ", "", ["add", "list", "promote", "remove", "update"]],
+    ["litectl get --write-out=j", "j", ["json"]],
+    ["litectl get --write-out=", "", ["simple", "fields", "json", "protobuf", "table", "wide"]],
+    ["litectl get /app/", "/app/", ["/app/db", "/app/name"]],
+    ["litectl get a:b", "b", ["b:c", "b:d"]],
+    ["litectl get a:b:", "", ["c", "d"]],
+    ['litectl get "a:', "a:", ["a:b:c", "a:b:d"]],
+    ["litectl get it", "it", ["it\\'s\\ \\$HOME"]],
+    ["litectl get it\\'s\\ ", "it\\'s\\ ", ["it\\'s\\ \\$HOME"]],
+    ["litectl nosuch ", "", []],
+  ])("completes %j", async (line, replaced, expected) => {
+    expect(await completeInBash(line, replaced)).toEqual(expected);
   });
 
   it("completes etcdutl, which stands for litectl utl", async () => {
     const script = `
       source <(litectl utl completion bash)
-      COMP_LINE="etcdutl snapshot st" COMP_POINT=19 COMP_WORDS=(etcdutl snapshot st) COMP_CWORD=2
-      __etcdutl_complete
+      COMP_LINE="etcdutl snapshot st" COMP_POINT=19
+      __etcdutl_complete etcdutl st
       printf '%s\\n' "\${COMPREPLY[@]}"`;
     expect(await lines("bash", ["--norc", "--noprofile", "-c", script])).toEqual(["status"]);
   });
 
   it("evaluates nothing that stands on the line", async () => {
     const line = 'litectl get "$(echo surprise >&2)" `echo surprise >&2` ';
-    expect(await completeInBash(line, ["litectl", "get", '"$(echo surprise >&2)"', "`echo surprise >&2`", ""])).toEqual(
-      [],
-    );
+    expect(await completeInBash(line, "")).toEqual([]);
   });
 
   it("says above the line that there was no answer, and shows the line again", async () => {
     const script = `
       source <(litectl completion bash)
-      PS1="ready> " COMP_LINE="litectl get a" COMP_POINT=13 COMP_WORDS=(litectl get a) COMP_CWORD=2
-      __litectl_complete
+      PS1="ready> " COMP_LINE="litectl get a" COMP_POINT=13
+      __litectl_complete litectl a
       echo "\${#COMPREPLY[@]}"`;
     const shown = await lines("bash", ["--norc", "--noprofile", "-c", script], "1ms");
     expect(shown).toEqual([`${server.endpoint}: no answer in time`, "ready> litectl get a0"]);
@@ -162,7 +155,7 @@ describe("PowerShell", () => {
   it("is given a script whose brackets close, which calls the helper with the words", async () => {
     const { stdout } = await litectl(["completion", "powershell"]);
     expect(stdout).toMatch(/^Register-ArgumentCompleter -Native -CommandName 'litectl' -ScriptBlock \{$/m);
-    expect(stdout).toContain("litectl __complete @typed 2>$null");
+    expect(stdout).toContain('litectl __complete @typed "$current" 2>$null');
     expect(unclosed(stdout)).toBe("");
   });
 });
