@@ -278,6 +278,21 @@ describe("writing", () => {
     await client.leases.revoke(own);
   });
 
+  it.each(["undo", "revert"])(
+    "%s skips keys whose lease has ended, and keeps the lease of others",
+    async (question) => {
+      const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
+      await client.put("leases/alive", "", { lease: alive });
+      const revision = Number((await client.put("leases/ended", "", { lease: ended })).header.revision);
+      const { steps } = (await ask(writing, "delete", { prefix: "leases/", revision })).answer;
+      await ended.revoke();
+      const { answer } = await ask(writing, question, { steps, prefix: "leases/", revision, deletesNew: false });
+      expect(answer).toEqual({ written: 1, deleted: 0, conflicts: [], skipped: ["leases/ended"] });
+      await alive.revoke();
+      expect(await client.count({ prefix: "leases/" })).toBe(0);
+    },
+  );
+
   it("leaves JSON as JSON, unless the page insists", async () => {
     const asked = { key: "json", value: '{"a":}', ifRevision: 0 };
     expect((await ask(writing, "put", { ...asked, syntax: "JSON" })).answer["kind"]).toBe("malformed");

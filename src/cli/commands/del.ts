@@ -70,7 +70,7 @@ function wayBack({ context, endpoints, given }: Session, prefix: string, revisio
   const aim = isAimed ? ["--endpoints", endpoints.join(",")] : [];
   const place = context === undefined ? aim : ["--context", context.name];
   const words = ["litectl", "revert", "--prefix", prefix, "--to", String(revision), ...place];
-  return `Until the history is compacted, this brings them back, without their leases: ${words.map(shellWord).join(" ")}`;
+  return `Until the history is compacted, this brings them back, except locks and keys whose lease has ended: ${words.map(shellWord).join(" ")}`;
 }
 
 function shellWord(word: string): string {

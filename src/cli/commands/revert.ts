@@ -9,6 +9,9 @@ const flags = {
   at: atFlag,
   "delete-new": boolean("with --prefix, also delete the keys that were created since"),
   "dry-run": boolean("write nothing, and show the difference"),
+  "no-leases": boolean(
+    "also restore keys whose lease has ended; deleted keys come back without a lease and never expire",
+  ),
   prefix: boolean("revert all keys that start with this key"),
   to: integer("the revision whose value the key gets"),
 } as const;
@@ -19,11 +22,13 @@ export default class Revert extends BaseCommand<typeof flags> {
     "Puts the value that the key had at that revision of the store, or deletes the key if it was not there then. Shows the\n" +
     "difference. Nothing is written if somebody changes the key meanwhile. The key keeps the lease that it has; what the\n" +
     "store was compacted to is gone.\n\n" +
-    "With --prefix, keys that were deleted since come back, without a lease, and those that were created since stay, unless\n" +
-    "--delete-new is given. Up to 128 keys change in one transaction or not at all; more are changed one by one, and those\n" +
-    "that somebody else changes meanwhile are left alone. Then the exit code is 1.\n\n" +
-    "-w json prints {key, outcome, revision, dry_run}: outcome is written, deleted or unchanged, and with --prefix also kept\n" +
-    "or conflict; revision is the one of the change, or with dry_run the one that the key is at.";
+    "A deleted key comes back under the lease that it had. A key is skipped if that lease has ended, or if it was a place in\n" +
+    "the queue of a lock or an election (it is named after its lease); for a single key the exit code is then 1.\n\n" +
+    "With --prefix, keys that were deleted since come back, and those that were created since stay, unless --delete-new is\n" +
+    "given. Up to 128 keys change in one transaction or not at all; more are changed one by one, and those that somebody\n" +
+    "else changes meanwhile are left alone. Then the exit code is 1.\n\n" +
+    "-w json prints {key, outcome, revision, dry_run}: outcome is written, deleted or unchanged, and with --prefix also kept,\n" +
+    "conflict, expired or lock; revision is the one of the change, or with dry_run the one that the key is at.";
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";
   static override examples = [
     "litectl revert config/colour --to 41",
@@ -34,7 +39,14 @@ export default class Revert extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const [name] = args;
-    const { prefix: isPrefix, "dry-run": isRehearsal, "delete-new": deletesNew, at, to } = values;
+    const {
+      prefix: isPrefix,
+      "dry-run": isRehearsal,
+      "delete-new": deletesNew,
+      "no-leases": ignoresLeases,
+      at,
+      to,
+    } = values;
     if (name === undefined || args.length !== 1 || (name === "" && !isPrefix))
       throw badArguments("revert takes one key");
     if (deletesNew && !isPrefix) throw badArguments("--delete-new is only for --prefix");
@@ -43,11 +55,12 @@ export default class Revert extends BaseCommand<typeof flags> {
       throw badArguments("--to says which revision to go back to, from 1 on, and --at which time");
     await using session = await this.connect("report");
     const revision = await then(session);
-    if (!isPrefix) return await revertOne(session, { key: bytesOf(name), revision, isRehearsal });
+    if (!isPrefix) return await revertOne(session, { key: bytesOf(name), revision, isRehearsal, ignoresLeases });
     const plan = {
       prefix: bytesOf(name),
       revision,
       deletesNew,
+      ignoresLeases,
       isRehearsal,
       options: session.longDeadline(),
     };
@@ -60,17 +73,27 @@ interface Step {
   readonly key: Uint8Array;
   readonly revision: bigint;
   readonly isRehearsal: boolean;
+  readonly ignoresLeases: boolean;
 }
 
-async function revertOne(session: Session, { key, revision: to, isRehearsal }: Step): Promise<void> {
+async function revertOne(session: Session, { key, revision: to, isRehearsal, ignoresLeases }: Step): Promise<void> {
   const { apply, isSameValue } = await import("../../explore/keys/key-change.js");
-  const { report, stateOf } = await import("../tasks/key-change.js");
+  const { skipReasons } = await import("../../explore/keys/old-leases.js");
+  const { report, skipTexts, stateOf } = await import("../tasks/key-change.js");
   const [old, before] = [await stateOf(session, key, to), await stateOf(session, key)];
-  const change = { key, before, after: old?.value };
+  const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
+  const refusal = (reason: string): Failure =>
+    new Failure(
+      ExitCode.Error,
+      `${goQuote(key)} was not reverted, because ${reason}: --no-leases restores the value anyway`,
+    );
   const seen = before?.modRevision ?? 0n;
   if (isSameValue(before?.value, change.after)) return await report(session, change, { revision: seen, mode: "done" });
+  const [skipped] = await skipReasons(session.client, [change], session.deadline());
+  if (skipped !== undefined) throw refusal(skipTexts[skipped]);
   if (isRehearsal) return await report(session, change, { revision: seen, mode: "rehearsed" });
   const revision = await apply(session.store, change, session.deadline()).catch((error: unknown) => {
+    if (session.isError(error, "LeaseNotFound")) throw refusal(skipTexts.expired);
     if (!session.isError(error, "Conflict")) throw error;
     const problem = `${goQuote(key)} was changed at this moment, so nothing was written: look at it and try again`;
     throw new Failure(ExitCode.Error, problem, { cause: error });

@@ -75,7 +75,7 @@ export async function revertPrefix(
 ): Promise<void> {
   const { revertKeys } = await import("../../explore/keys/revert.js");
   const plan = { ...rest, range: scanRange(prefix) };
-  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0 };
+  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0 };
   const { isRehearsal, revision: then } = plan;
   for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
     counts[outcome]++;
@@ -89,14 +89,24 @@ export async function revertPrefix(
     const keys = `${counted(counts.written, "key")} as at revision ${then}, and ${counted(counts.deleted, "key")} deleted`;
     const isSame = counts.written + counts.deleted === 0;
     const text = isSame ? "No change" : isRehearsal ? `Would leave ${keys}` : `OK, ${keys}`;
-    await session.print({ kind: "report", text: `${text}\n`, data: {} });
+    const skipped = counts.expired + counts.lock;
+    const note =
+      skipped === 0 ? "" : `; skipped ${counted(skipped, "key")} with a lease (--no-leases restores such keys)`;
+    await session.print({ kind: "report", text: `${text}${note}\n`, data: {} });
   }
   if (counts.conflict > 0) throw quietFailure(ExitCode.Error);
 }
+
+export const skipTexts = {
+  expired: "its lease has ended",
+  lock: "it belonged to a lock or an election, and its lease holder would not release it",
+} as const;
 
 const asides = {
   written: "",
   deleted: "",
   kept: ": created since, and left alone (--delete-new deletes it)",
   conflict: ": changed by somebody else at this moment, and left alone",
+  expired: `: skipped, because ${skipTexts.expired}`,
+  lock: `: skipped, because ${skipTexts.lock}`,
 } as const;

@@ -1,5 +1,5 @@
 /** A change of one key by somebody who has seen what it was: made only if nobody was faster. */
-import type { CallOptions, KeyValue, Kv } from "../../client/index.js";
+import type { CallOptions, KeyValue, Kv, PutOptions } from "../../client/index.js";
 
 /** A key as it is, or was; undefined if it is not there. */
 export type State = KeyValue<Uint8Array> | undefined;
@@ -9,6 +9,13 @@ export interface KeyChange {
   readonly key: Uint8Array;
   readonly before: State;
   readonly after: Uint8Array | undefined;
+  /** The lease that the key had together with the value `after`, if that is an earlier value. */
+  readonly lease?: bigint | undefined;
+}
+
+/** A key that exists keeps its lease; a deleted key is attached to its earlier lease again. */
+export function leaseOption({ before, lease }: KeyChange): Pick<PutOptions, "lease"> {
+  return { lease: before === undefined ? lease : "keep" };
 }
 
 export function isSameValue(before: Uint8Array | undefined, after: Uint8Array | undefined): boolean {
@@ -16,16 +23,12 @@ export function isSameValue(before: Uint8Array | undefined, after: Uint8Array | 
 }
 
 /**
- * Puts or deletes the key if it is still as it was, and resolves with the revision of that. It keeps its lease. Rejects with a
+ * Puts or deletes the key if it is still as it was, and resolves with the revision of that. Rejects with a
  * ConflictError if somebody has changed it.
  */
-export async function apply(
-  store: Kv<Uint8Array>,
-  { key, before, after }: KeyChange,
-  bounds: CallOptions,
-): Promise<bigint> {
+export async function apply(store: Kv<Uint8Array>, change: KeyChange, bounds: CallOptions): Promise<bigint> {
+  const { key, before, after } = change;
   const options = { ...bounds, ifRevision: before?.modRevision ?? 0n };
   if (after === undefined) return (await store.delete(key, options)).header.revision;
-  const lease = before === undefined ? {} : ({ lease: "keep" } as const);
-  return (await store.put(key, after, { ...options, ...lease, retry: "idempotent" })).header.revision;
+  return (await store.put(key, after, { ...options, ...leaseOption(change), retry: "idempotent" })).header.revision;
 }

@@ -16,7 +16,8 @@ import {
 } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { Comparison } from "./comparison.js";
-import { apply, type KeyChange } from "./key-change.js";
+import { apply, type KeyChange, leaseOption } from "./key-change.js";
+import { type Skipped, skipReasons } from "./old-leases.js";
 
 export interface RevertPlan {
   readonly range: KeyRange;
@@ -25,6 +26,8 @@ export interface RevertPlan {
   readonly until?: bigint;
   /** Whether keys go that have come since. */
   readonly deletesNew: boolean;
+  /** Whether to disregard the leases that keys had: none is skipped, and deleted keys come back without a lease. */
+  readonly ignoresLeases?: boolean;
   /** Nothing is written then. */
   readonly isRehearsal: boolean;
   /** For each of many calls. */
@@ -33,7 +36,7 @@ export interface RevertPlan {
 
 /** A key that is another one than it was. "kept" has come since, and was not asked to go; "conflict" was changed meanwhile. */
 export interface Reverted extends KeyChange {
-  readonly outcome: "written" | "deleted" | "kept" | "conflict";
+  readonly outcome: "written" | "deleted" | "kept" | "conflict" | Skipped;
   /** Of the change; in a rehearsal that at which the key is. */
   readonly revision: bigint | undefined;
 }
@@ -46,9 +49,10 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
   let changes: KeyChange[] = [];
   let isTogether = !plan.isRehearsal;
   let size = 0;
-  for await (const change of changesSince(client, plan)) {
-    if (change.after === undefined && !plan.deletesNew) {
-      yield { ...change, outcome: "kept", revision: change.before?.modRevision };
+  for await (const { change, skipped } of changesSince(client, plan)) {
+    const outcome = change.after === undefined && !plan.deletesNew ? "kept" : skipped;
+    if (outcome !== undefined) {
+      yield { ...change, outcome, revision: change.before?.modRevision };
       continue;
     }
     changes.push(change);
@@ -62,16 +66,22 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
 }
 
 /** What has to be done to each key, in their order. */
-async function* changesSince(client: EtcdClient, plan: RevertPlan): AsyncGenerator<KeyChange> {
+async function* changesSince(
+  client: EtcdClient,
+  plan: RevertPlan,
+): AsyncGenerator<{ readonly change: KeyChange; readonly skipped: Skipped | undefined }> {
   const { range, revision, until = 0n, options } = plan;
   const then = { client, range, options: { ...options, revision } };
   for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
     // The values are good only until the next page is read.
-    yield* found.map(({ key, here, there }) => ({
+    const changes = found.map(({ key, here, there }) => ({
       key,
       before: there && { ...there, value: Uint8Array.from(there.value) },
       after: here && Uint8Array.from(here.value),
+      lease: plan.ignoresLeases === true ? undefined : here?.lease,
     }));
+    const reasons = await skipReasons(client, changes, options);
+    yield* changes.map((change, at) => ({ change, skipped: reasons[at] }));
   }
 }
 
@@ -89,10 +99,12 @@ async function* atOnce(client: EtcdClient, plan: RevertPlan, changes: readonly K
     .as(bytes)
     .txn(spec, options)
     .catch((error: unknown) => {
+      if (isEtcdError(error, "LeaseNotFound")) return error;
       if (!isTooMuch(error)) throw error;
       return undefined;
     });
   if (result === undefined) return yield* oneByOne(client, plan, changes);
+  if (result instanceof Error) return yield* withoutExpired(client, plan, { changes, error: result });
   if (!result.succeeded) {
     if (plan.until !== undefined) return yield* oneByOne(client, plan, changes); // to look again would not help
     const touched = changes.filter(({ before }, at) => result.results[at]?.kvs[0]?.modRevision !== before?.modRevision);
@@ -105,6 +117,22 @@ async function* atOnce(client: EtcdClient, plan: RevertPlan, changes: readonly K
   for (const change of changes) yield { ...change, outcome: outcomeOf(change), revision };
 }
 
+/** A lease has ended since it was checked. Skips its keys, and writes the others together. */
+async function* withoutExpired(
+  client: EtcdClient,
+  plan: RevertPlan,
+  { changes, error }: { readonly changes: readonly KeyChange[]; readonly error: Error },
+): AsyncGenerator<Reverted> {
+  const reasons = await skipReasons(client, changes, plan.options);
+  const others = changes.filter((_, at) => reasons[at] === undefined);
+  if (others.length === changes.length) throw error;
+  for (const [at, change] of changes.entries()) {
+    const outcome = reasons[at];
+    if (outcome !== undefined) yield { ...change, outcome, revision: change.before?.modRevision };
+  }
+  yield* atOnce(client, plan, others);
+}
+
 async function* oneByOne(
   client: EtcdClient,
   { isRehearsal, options }: RevertPlan,
@@ -115,11 +143,13 @@ async function* oneByOne(
       yield { ...change, outcome: outcomeOf(change), revision: change.before?.modRevision };
       continue;
     }
-    const revision = await apply(client.as(bytes), change, options).catch((error: unknown) => {
+    const result = await apply(client.as(bytes), change, options).catch((error: unknown) => {
+      if (isEtcdError(error, "LeaseNotFound")) return "expired" as const;
       if (!isEtcdError(error, "Conflict")) throw error;
-      return undefined;
+      return "conflict" as const;
     });
-    yield { ...change, outcome: revision === undefined ? "conflict" : outcomeOf(change), revision };
+    if (typeof result === "bigint") yield { ...change, outcome: outcomeOf(change), revision: result };
+    else yield { ...change, outcome: result, revision: undefined };
   }
 }
 
@@ -127,10 +157,9 @@ function outcomeOf({ after }: KeyChange): "written" | "deleted" {
   return after === undefined ? "deleted" : "written";
 }
 
-/** A key that is there keeps its lease; one that comes back has none. */
-function operationOf({ key, before, after }: KeyChange): Op {
-  if (after === undefined) return op.delete(key);
-  return op.put(key, after, before === undefined ? {} : { lease: "keep" });
+function operationOf(change: KeyChange): Op {
+  const { key, after } = change;
+  return after === undefined ? op.delete(key) : op.put(key, after, leaseOption(change));
 }
 
 /** More operations or bytes than the server takes in one request. */

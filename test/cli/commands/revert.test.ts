@@ -1,5 +1,7 @@
 /** `revert`: a key goes back to what it was at a revision. */
 import { expect, it } from "vitest";
+import { lock } from "../../../src/client/concurrency/index.js";
+import { revertKeys } from "../../../src/explore/keys/revert.js";
 import { done, onServers } from "./on-servers.js";
 
 onServers((server) => {
@@ -19,6 +21,72 @@ onServers((server) => {
     const deleted = await run("revert", "k", "--to", `${header.revision}`, "-w", "json");
     expect(deleted).toMatchObject({ exitCode: 0, stdout: expect.stringContaining('"outcome":"deleted"') as string });
     expect(await pairs()).toEqual(["other=x"]);
+  });
+
+  /** Deletes or changes keys with every kind of lease. Returns the revision before that, and the lease that is still alive. */
+  async function leasedKeys() {
+    const { client } = server;
+    const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
+    const held = await lock(client, "app/lock", { lease: alive });
+    await client.put("app/alive", "a", { lease: alive });
+    await client.put("app/ended", "e", { lease: ended });
+    await client.put("app/leader", "one", { lease: ended });
+    const then = (await client.put("app/plain", "p")).header.revision;
+    await held.release();
+    await ended.revoke();
+    await client.delete({ prefix: "app/" });
+    await client.put("app/leader", "two", { lease: alive });
+    return { then: `${then}`, alive };
+  }
+
+  it("skips locks and keys whose lease has ended, and restores other keys under their lease", async () => {
+    const { then, alive } = await leasedKeys();
+    const rehearsal = await server.said("revert", "--prefix", "app/", "--to", then, "--dry-run");
+    expect(rehearsal).toContain("app/ended: skipped, because its lease has ended\n");
+    expect(rehearsal).toMatch(/; skipped 3 keys with a lease \(--no-leases .*\n$/);
+    expect(await server.data("revert", "--prefix", "app/", "--to", then)).toMatchObject([
+      { key: "app/ended", outcome: "expired" },
+      { key: "app/leader", outcome: "expired" },
+      { key: expect.stringMatching(/^app\/lock\//) as string, outcome: "lock" },
+      { key: "app/alive", outcome: "written" },
+      { key: "app/plain", outcome: "written" },
+    ]);
+    expect(await pairs()).toEqual(["app/alive=a", "app/leader=two", "app/plain=p"]);
+    await alive.revoke();
+    expect(await pairs()).toEqual(["app/plain=p"]);
+  });
+
+  it("refuses a single key whose lease has ended, unless --no-leases is given", async () => {
+    const { then, alive } = await leasedKeys();
+    expect(await run("revert", "app/ended", "--to", then)).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringMatching(/its lease has ended: --no-leases/) as string,
+    });
+    await server.said("revert", "app/alive", "--to", then);
+    await server.said("revert", "app/ended", "--to", then, "--no-leases");
+    await alive.revoke();
+    expect(await pairs()).toEqual(["app/ended=e"]);
+    await server.said("revert", "--prefix", "app/le", "--to", then, "--no-leases");
+    expect(await pairs()).toEqual(["app/ended=e", "app/leader=one"]);
+  });
+
+  it.each([1, 130])("skips a key whose lease ends after it was checked, beside %i other keys", async (others) => {
+    const { client } = server;
+    const lease = await client.leases.grant(600);
+    await client.put("b/leased", "x", { lease });
+    await Promise.all(Array.from({ length: others }, (_, at) => client.put(`c/${at}`, "x")));
+    const revision = (await client.delete({ all: true })).header.revision - 1n;
+    await client.put("a/new", "x");
+    const plan = { range: { all: true }, revision, deletesNew: false, isRehearsal: false, options: {} } as const;
+    const outcomes = new Map<string, string>();
+    // The new key is reported after the leases of its page were checked, and before anything is written.
+    await client.put("d/new", "x");
+    for await (const { key, outcome } of revertKeys(client, plan)) {
+      if (outcomes.size === 0) await lease.revoke();
+      outcomes.set(Buffer.from(key).toString(), outcome);
+    }
+    expect(outcomes.get("b/leased")).toBe("expired");
+    expect(await client.count({ prefix: "c/" })).toBe(others);
   });
 
   it("says that a revision is gone, or yet to come", async () => {

@@ -36,7 +36,7 @@ const litectl = (args: readonly string[], typings: readonly Typing[] = [], env: 
 };
 
 function wayBack(prefix: string, revision: number): string {
-  return `Until the history is compacted, this brings them back, without their leases: litectl revert --prefix ${prefix} --to ${revision}\n`;
+  return `Until the history is compacted, this brings them back, except locks and keys whose lease has ended: litectl revert --prefix ${prefix} --to ${revision}\n`;
 }
 
 describe("del", () => {

@@ -100,12 +100,14 @@ async function reverted(
 ): Promise<RevertAnswer> {
   let [written, deleted] = [0, 0];
   const conflicts: string[] = [];
+  const skipped: string[] = [];
   for (const plan of plans) {
     for await (const { key, outcome } of revertKeys(client, { ...plan, isRehearsal: false, options })) {
       if (outcome === "written") written++;
       else if (outcome === "deleted") deleted++;
       else if (outcome === "conflict") conflicts.push(byteText(key));
+      else if (outcome === "expired" || outcome === "lock") skipped.push(byteText(key));
     }
   }
-  return { written, deleted, conflicts };
+  return { written, deleted, conflicts, skipped };
 }

@@ -32,13 +32,18 @@ export function notifyDone(text: string, steps: readonly Step[]): void {
   notify({ text, undo: steps.length === 0 ? undefined : undo });
 }
 
-const conflictsMax = 5;
+const namesMax = 5;
 
-export function revertText({ written, deleted, conflicts }: RevertAnswer): string {
-  const others = conflicts.length > conflictsMax ? ` and ${number(conflicts.length - conflictsMax)} more` : "";
-  const names = conflicts.slice(0, conflictsMax).map(plain).join(", ") + others;
-  const left = conflicts.length === 0 ? "" : ` Changed again by somebody, and left alone: ${names}.`;
+export function revertText({ written, deleted, conflicts, skipped }: RevertAnswer): string {
+  const left =
+    namesSentence("Changed again by somebody, and left alone", conflicts) +
+    namesSentence("Skipped, because their lease has ended or they belonged to a lock", skipped);
   return `${counted(written, "key")} brought back${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${left}`;
+}
+
+function namesSentence(lead: string, keys: readonly string[]): string {
+  const others = keys.length > namesMax ? ` and ${number(keys.length - namesMax)} more` : "";
+  return keys.length === 0 ? "" : ` ${lead}: ${keys.slice(0, namesMax).map(plain).join(", ")}${others}.`;
 }
 
 /** Puts a text into the clipboard, and says so of `what`. */

@@ -74,7 +74,9 @@ function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.
         ))}
         {keys > first.length && <li class="note">and {number(keys - first.length)} more</li>}
       </ul>
-      <p class="note">Until the history is compacted, Undo brings keys back, without their leases.</p>
+      <p class="note">
+        Until the history is compacted, Undo brings keys back, except locks and keys whose lease has ended.
+      </p>
     </>
   );
 }
