@@ -46,6 +46,7 @@ const ownerOnly = 0o600;
 
 /** Replaces a part that a killed process has left. Anything else of that name stays, and is an error. */
 async function openPart(part: Buffer): Promise<FileHandle> {
+  // Usually there is none. Any other error recurs in `open`, which reports it.
   const found = await lstat(part).catch(() => undefined);
   if (found?.isFile() === true) await rm(part, { force: true });
   return open(part, "wx", ownerOnly);
@@ -75,6 +76,7 @@ async function isStream(name: Buffer): Promise<boolean> {
     const found = await stat(name);
     return !found.isFile() && !found.isDirectory();
   } catch (error) {
+    // A new file, or a path that cannot be reached, which opening the part reports. A loop of links would never be resolved.
     if (codeOf(error) === "ELOOP") throw error;
     return false;
   }
@@ -85,8 +87,10 @@ async function behindLinks(name: Buffer): Promise<Buffer> {
   let target: Buffer;
   try {
     target = await readlink(name, { encoding: "buffer" });
-  } catch {
-    return name; // no link
+  } catch (error) {
+    // Treating an unreadable link as a plain name would replace the link. For the other errors there is no link to follow.
+    if (codeOf(error) === "EIO") throw error;
+    return name;
   }
   // The path is not normalized: where `..` leads depends on links.
   const start = isAbsolute(target.toString("latin1")) ? [] : [folderOf(name), Buffer.from("/")];

@@ -167,6 +167,7 @@ class SnapshotAgent {
       await this.#tidy();
       return undefined;
     } catch (error) {
+      // Servers are away, the disk is full, or the snapshot fails verification. The caller reports it; nothing was pruned for it.
       return error instanceof Error ? error : new Error(String(error));
     }
   }
@@ -186,6 +187,7 @@ async function passes(timeMs: number, signal: AbortSignal): Promise<boolean> {
   while (!signal.aborted) {
     const leftMs = timeMs - Date.now();
     if (leftMs <= 0) return true;
+    // The delay rejects only when the signal aborts, which ends the loop.
     await delay(Math.min(leftMs, lookMsMax), undefined, { signal }).catch(() => undefined);
   }
   return false;

@@ -5,6 +5,7 @@
  */
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/abort.js";
+import { InvariantError } from "../../base/invariant.js";
 import { compareMinors, compareVersions, fit, fullVersion, type Minor, parseMinor } from "../../base/versions.js";
 import type { Peers, Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -82,6 +83,8 @@ export class ClusterVersion {
         const { leader, memberId } = replica.status();
         if (leader === memberId) await work();
       } catch (error) {
+        // A proposal fails when leadership or the quorum is lost. A broken invariant must end the member instead.
+        if (error instanceof InvariantError) throw error;
         if (!signal.aborted) logger.warn("failed to update the cluster's version", { error });
       }
       if (signal.aborted) return;
@@ -149,6 +152,7 @@ export class ClusterVersion {
       replica.state.members().map(async ({ id }) => {
         if (id === memberId) return memberVersion;
         const question = { kind: { $case: "clusterView", value: {} } } as const;
+        // `ask` rejects when the member is unreachable or too slow; it is asked again at the next interval.
         const answer = await peers.ask(id, question, { timeoutMs: askTimeoutMs }).catch(() => undefined);
         return answer?.kind?.$case === "clusterView" ? answer.kind.value.serverVersion : undefined;
       }),

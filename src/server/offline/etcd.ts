@@ -74,8 +74,10 @@ function assertAtRest(descriptor: number, path: string): void {
 function locks(): readonly string[] {
   try {
     return readFileSync("/proc/locks", "latin1").split("\n");
-  } catch {
-    return []; // no Linux, or no right to look
+  } catch (error) {
+    // Not Linux, or /proc is hidden from this process.
+    if (["ENOENT", "EACCES", "EPERM"].includes((error as NodeJS.ErrnoException).code ?? "")) return [];
+    throw error;
   }
 }
 

@@ -61,6 +61,7 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
 
 function plain({ place }: PeerEndpoint): Socket {
   const socket = connect({ ...place, noDelay: true });
+  // A refused or reset connection also closes the socket, which ends the calls on it. Without a listener, it would end the process.
   socket.on("error", () => undefined);
   return socket;
 }

@@ -48,7 +48,8 @@ function visible(path: string): readonly [path: string, found: Stats] {
   try {
     return [path, statSync(path)];
   } catch (error) {
-    if (dirname(path) === path) throw error;
+    // The path is missing, or lies in a directory that may not be searched: its nearest visible ancestor explains the error.
+    if (!isSystemError(error) || dirname(path) === path) throw error;
     return visible(dirname(path));
   }
 }

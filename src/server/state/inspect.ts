@@ -119,7 +119,7 @@ function factsOf(database: Database): StateFileFacts | undefined {
   });
 }
 
-/** Damage, or another program's file. */
+/** Damage, or another program's file. Such a file can also break invariants: the page size, or the length of an id. */
 function isUnusable(error: unknown): boolean {
   if (error instanceof StorageFailure) return error.reason === "corrupt";
   if (error instanceof StorageRefused) return error.reason === "foreign";

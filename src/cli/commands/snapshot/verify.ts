@@ -19,8 +19,8 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
   static override summary = "Checks that a snapshot is as it was saved, and sound";
   static override usage = "snapshot verify [options] <filename>";
   static override description =
-    "Checks the digest at the end of a snapshot, which `snapshot status` does not look at, then the structure of the database\n" +
-    "and the checksums in it, and prints what `snapshot status` does. It takes snapshots of litecd and of etcd.\n\n" +
+    "Checks the digest at the end of a snapshot, which `snapshot status` does not look at, then the structure of the database,\n" +
+    "its checksums and the consistency of its tables, and prints what `snapshot status` does.\nIt takes snapshots of litecd and of etcd.\n\n" +
     "Of a directory it looks at the newest snapshot, so that a monitor hears of it when there are none any more: the exit\n" +
     "code is 1 if it is older than --max-age, or if there is none.";
   static override examples = [
