@@ -160,9 +160,9 @@ export class Feeds implements FeedHost {
 
   /** Reads once the feed is connected, so that a cluster that is replaced later breaks the feed. */
   private async compare(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
-    const isCreated = (await feed.created) !== undefined;
+    if ((await feed.created) === undefined) return { kind: "unchecked" };
     // Also after the feed's end: a large backlog may have filled it, and would fill the next one, too.
-    while (isCreated && feed.readers.size > 0) {
+    while (feed.readers.size > 0) {
       const signal = AbortSignal.timeout(checkMsMax);
       try {
         const doubt = await origin.doubt(this.members, feed.shape, { ...caller, signal });

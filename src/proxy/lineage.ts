@@ -54,7 +54,8 @@ export class Lineage {
     this.isSampling = true;
     const failed = (error: unknown): void => {
       // A broken connection also breaks the feed, whose successor is sampled instead.
-      if (!(error instanceof WireError) || error.code !== Code.UNAVAILABLE) this.isPartial = true;
+      const isExpected = error instanceof WireError && (error.code === Code.UNAVAILABLE || isFromLearner(error));
+      if (!isExpected) this.isPartial = true;
     };
     void this.readNewest(members, range, { metadata, signal: AbortSignal.timeout(sampleMsMax) })
       .then(() => (this.isSampled = true), failed)
@@ -81,9 +82,10 @@ export class Lineage {
     }
   }
 
+  /** Linearizable: a proxy behind this one would cache serializable reads, and open watches for them. */
   private async readNewest(members: Members, { key, rangeEnd }: ReadRange, passage: Passage): Promise<void> {
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
-      members.unary(kvMethods.range, RangeRequest.create({ ...request, serializable: true }), passage);
+      members.unary(kvMethods.range, RangeRequest.create(request), passage);
     const keysOnly = rangeEnd.length > 0;
     const { kvs, more } = await read({ key, rangeEnd, keysOnly, limit: sampleKeysMax });
     this.isPartial ||= more;
