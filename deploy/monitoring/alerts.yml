@@ -99,6 +99,23 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
           description: At 100 % the cluster refuses writes. Compact and defragment, or raise --quota-backend-bytes.
 
+      - alert: LitecdDiskFillsUp
+        expr: litecd_disk_free_bytes < 2 * litecd_disk_needed_bytes
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B free in {{ $labels.dir }}"
+          description: Free space on that disk or enlarge it, before the member has to pause.
+
+      - alert: LitecdDiskFull
+        expr: litecd_disk_free_bytes < litecd_disk_needed_bytes
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full: {{ $value | humanize1024 }}B free in {{ $labels.dir }}"
+          description: The member pauses, or the cluster refuses writes if no quorum has space. Both end when there is space.
+
       - alert: LitecdSpaceFragmented
         expr: |
           etcd_mvcc_db_total_size_in_use_in_bytes / etcd_mvcc_db_total_size_in_bytes < 0.5

@@ -1,13 +1,16 @@
 /** Members whose disk is nearly full or full: what they still do, what their clients see, and how they recover. */
+import { spawnSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
+import { failedLine, fullDisks } from "../../src/cli/advice/failed-line.js";
+import { commandTree } from "../../src/cli/command-tree.js";
 import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
-import { litecd, type Member } from "../support/member.js";
+import { litecd, litectl, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
 
@@ -89,6 +92,16 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     disk?.fill(4 * mebibyte);
     await expect.poll(() => shortageAt(small), soon).toMatchObject({ dir: join(small.dataDir, "member") });
     await expect(client.put({ key, value })).rejects.toMatchObject(noSpace);
+    const named = `The disk of ${small.name} is nearly full: `;
+    const { stdout } = spawnSync(litectl.command, [...litectl.args, "--endpoints", small.endpoint, "doctor"]);
+    expect(String(stdout)).toMatch(new RegExp(`${named}.* MB free in "${small.dataDir}/member"`));
+    expect(String(stdout)).not.toContain("quota");
+    const line = await failedLine(commandTree, ["--endpoints", small.endpoint, "put", "k", "v"]);
+    expect(await fullDisks(line)).toEqual({
+      lines: [expect.stringContaining(named)],
+      isAnyPaused: false,
+      hasAlarm: false,
+    });
     expect(await page(small, "/health")).toMatch(/^503 .*DISK NEARLY FULL/);
     expect(await page(small, "/readyz")).toMatch(/^200/);
     expect(await page(small, "/metrics")).toContain("litecd_disk_writes_refused 1");

@@ -33,7 +33,7 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
   }
   for (const text of texts) {
     const known = advice(text, line.circumstances);
-    if (known !== undefined) return [known, ...(await revisions(text, line))];
+    if (known !== undefined) return (await diskHints(text, known, line)) ?? [known, ...(await revisions(text, line))];
   }
   const isUsage =
     error instanceof Failure && error.exitCode === ExitCode.BadArguments && !error.message.startsWith("exit status");
@@ -62,6 +62,23 @@ async function unanswered(error: unknown, line: FailedLine): Promise<readonly st
   const seen = await troubleWith(line);
   if (seen.length === 0 && cause === undefined) return asksEach(error, line) ? [] : [deadlineAdvice];
   return [...(seen.length > 0 ? seen : [cause ?? ""]), deadlineAdvice];
+}
+
+/** A nearly full disk causes the same errors as a full quota and as a lost quorum. Undefined if no disk is the cause. */
+async function diskHints(text: string, usual: string, line: FailedLine): Promise<readonly string[] | undefined> {
+  const isNoSpace = text.includes(status.NoSpace.message);
+  if (!isNoSpace && !text.includes(status.NoLeader.message)) return undefined;
+  const { fullDisks } = await import("./failed-line.js");
+  const disks = await fullDisks(line);
+  if (disks === undefined || disks.lines.length === 0) return undefined;
+  const { lines, isAnyPaused, hasAlarm } = disks;
+  if (!isNoSpace) {
+    const paused = "Such a member pauses until it has space: free some, or use another member with --endpoints.";
+    return isAnyPaused ? [...lines, paused] : undefined;
+  }
+  return hasAlarm
+    ? [...lines, usual]
+    : [...lines, "Free space there, or enlarge the disk: writes then resume by themselves."];
 }
 
 async function revisions(text: string, line: FailedLine): Promise<readonly string[]> {

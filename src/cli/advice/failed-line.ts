@@ -2,10 +2,16 @@
  * What can be found out after a command has failed: what its line meant, which endpoints do not answer, and which revisions the
  * cluster has.
  */
+import { describeShortage } from "../../base/disk-shortage.js";
 import { createClient, type RawClient } from "../../client/index.js";
 import { openConnection } from "../../explore/connection/connection.js";
 import { addressesOf, needsAnswers } from "../../explore/connection/endpoints.js";
+import { isPaused, shortageOf } from "../../explore/members/disk-report.js";
 import { troubleAt } from "../../explore/members/endpoint-trouble.js";
+import { memberName } from "../../explore/members/member-name.js";
+import { Metrics } from "../../explore/members/metrics.js";
+import { answerOf } from "../../explore/members/survey.js";
+import { readPage, type Web } from "../../explore/members/web-pages.js";
 import { acceptedFlags, type Root, type TreeNode } from "../command-line/command-nodes.js";
 import { type Resolved, resolveCommand } from "../command-line/find-command.js";
 import { type FlagTable, type FlagValue, type GlobalValues, globalFlags } from "../command-line/flags.js";
@@ -89,13 +95,54 @@ export function presentRevision(line: FailedLine): Promise<bigint | undefined> {
   });
 }
 
+export interface FullDisks {
+  /** A sentence for each member whose disk is nearly full. */
+  readonly lines: readonly string[];
+  /** Whether one of them is paused, and whether the quota alarm is raised, too. */
+  readonly isAnyPaused: boolean;
+  readonly hasAlarm: boolean;
+}
+
+/** The members whose disks are nearly full; undefined if the cluster does not list its members. */
+export function fullDisks(line: FailedLine): Promise<FullDisks | undefined> {
+  return ask(line, async (raw, webOf) => {
+    const { members } = await raw.cluster.memberList({ linearizable: false }, { timeoutMs });
+    const reports = await Promise.all(
+      members.flatMap((member) =>
+        member.clientURLs.slice(0, 1).map(async (url) => {
+          const web = webOf(url);
+          const [status, metrics] = await Promise.all([
+            answerOf(raw.maintenance.status({}, { timeoutMs, target: { endpoint: web.url } })),
+            answerOf(readPage(web, "/metrics", timeoutMs).then(({ text }) => new Metrics(text))),
+          ]);
+          return { name: memberName({ id: member.ID, name: member.name }), status, metrics };
+        }),
+      ),
+    );
+    const errors = reports.flatMap(({ status }) => (status.kind === "known" ? status.value.errors : []));
+    return {
+      lines: reports.flatMap((report) => {
+        const shortage = shortageOf(report);
+        return shortage === undefined
+          ? []
+          : [`The disk of ${report.name} is nearly full: ${describeShortage(shortage)}.`];
+      }),
+      isAnyPaused: reports.some(isPaused),
+      hasAlarm: errors.some((text) => text.includes("alarm:NOSPACE")),
+    };
+  });
+}
+
 /** Asks with the flags of the line. undefined if that would need a password, or if anything goes wrong. */
-async function ask<T>(line: FailedLine, question: (raw: RawClient) => Promise<T>): Promise<T | undefined> {
+async function ask<T>(
+  line: FailedLine,
+  question: (raw: RawClient, webOf: (endpoint: string) => Web) => Promise<T>,
+): Promise<T | undefined> {
   if (!line.isAimed || needsAnswers(line.values)) return undefined;
   try {
     const { endpoints, options, address } = await openConnection(line.values, line.given);
     await using client = createClient({ ...options, endpoints: endpoints.map(address) });
-    return await question(client.raw);
+    return await question(client.raw, (endpoint) => ({ url: address(endpoint), tls: options.tls ?? {} }));
   } catch {
     return undefined;
   }

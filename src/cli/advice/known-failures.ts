@@ -110,7 +110,8 @@ const data: readonly Remedy[] = [
     "The database has grown to its quota and takes no writes. Compact the history up to a recent revision\n" +
       "(\"Revision\" in 'litectl endpoint status -w fields'), give back the space, and take back the alarm:\n" +
       "  litectl compaction REVISION && litectl defrag --cluster && litectl alarm disarm\n" +
-      "A larger quota is the server's flag --quota-backend-bytes.",
+      "A larger quota is the server's flag --quota-backend-bytes. A nearly full disk causes this error, too:\n" +
+      "'litectl doctor' shows which it is.",
   ],
   [
     status.RequestTooLarge.message,

@@ -1,6 +1,7 @@
 /** Checks of the members together: who is there, who leads, and whether they agree. */
 
 import { hexId } from "../../base/shown-numbers.js";
+import { isPaused } from "../members/disk-report.js";
 import { memberName } from "../members/member-name.js";
 import type { Facts, Finding, MemberFacts, Outcome } from "./facts.js";
 import {
@@ -8,6 +9,7 @@ import {
   type Check,
   found,
   grouped,
+  highShare,
   listed,
   makeSpace,
   newestIndex,
@@ -48,7 +50,7 @@ function noLeader(facts: Facts): Outcome {
   const { there, quorum, isReadable } = voting(facts);
   if (there < quorum && !isReadable) return nothing; // said by noQuorum
   const cutOff = facts.members.flatMap((member): Finding[] => {
-    if (!answers(member) || member.isLearner || member.read.kind === "known") return [];
+    if (!answers(member) || member.isLearner || member.read.kind === "known" || isPaused(member)) return [];
     return [
       {
         level: "critical",
@@ -164,8 +166,8 @@ function twoVoters(facts: Facts): Outcome {
 
 function learner(facts: Facts): Outcome {
   const newest = newestIndex(facts.members);
-  const ready = statuses(facts).filter(([{ isLearner }, { raftAppliedIndex }]) => {
-    return isLearner && raftAppliedIndex * 10n >= newest * 9n;
+  const ready = statuses(facts).filter(([member, { raftAppliedIndex }]) => {
+    return member.isLearner && !isPaused(member) && raftAppliedIndex * 10n >= newest * 9n;
   });
   return found(
     ...ready.map(([member]): Finding => {
@@ -181,11 +183,28 @@ function learner(facts: Facts): Outcome {
   );
 }
 
-const alarmHelp: Readonly<Record<string, (facts: Facts) => Pick<Finding, "meaning" | "help">>> = {
-  NOSPACE: (facts) => ({
-    meaning: `Its space has run out, and the whole cluster refuses writes until the alarm is disarmed.${whatTakesSpace(facts)}`,
+type AlarmHelp = Pick<Finding, "meaning" | "help">;
+
+/** Older versions of litecd also raised this alarm for a nearly full disk, and the alarm does not record its cause. */
+function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
+  const share = member === undefined ? undefined : highShare(member);
+  const refusal = "The whole cluster refuses writes until the alarm is disarmed.";
+  if (share?.kind === "known" && share.value === undefined) {
+    return {
+      meaning:
+        `${refusal} The member's database is well below its quota: either it has shrunk since, or an older litecd raised ` +
+        `the alarm because the disk was nearly full.${whatTakesSpace(facts)}`,
+      help: "Check the free space on the disk of the member's data directory. Then 'litectl alarm disarm'.",
+    };
+  }
+  return {
+    meaning: `Its space has run out. ${refusal}${whatTakesSpace(facts)}`,
     help: `${makeSpace(facts)} Then 'litectl alarm disarm'.`,
-  }),
+  };
+}
+
+const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | undefined) => AlarmHelp>> = {
+  NOSPACE: noSpaceHelp,
   CORRUPT: () => ({
     meaning: "Its data differs from that of the others, and the cluster refuses all requests for keys.",
     help:
@@ -202,8 +221,9 @@ function alarm(facts: Facts): Outcome {
     const [, kind] = /\balarm:\s*(\w+)/.exec(text) ?? [];
     if (kind === undefined) continue;
     const id = BigInt(/\bmemberID:\s*(\d+)/.exec(text)?.[1] ?? 0);
-    const member = memberName(facts.members.find((one) => one.id === id) ?? { id, name: "" });
-    const advice = alarmHelp[kind]?.(facts) ?? {
+    const alarmed = facts.members.find((one) => one.id === id);
+    const member = memberName(alarmed ?? { id, name: "" });
+    const advice = alarmHelp[kind]?.(facts, alarmed) ?? {
       meaning: "The cluster may refuse work.",
       help: "See 'litectl alarm list'.",
     };
@@ -214,9 +234,10 @@ function alarm(facts: Facts): Outcome {
 }
 
 function dataDiffers(facts: Facts): Outcome {
-  if (facts.members.filter(answers).length < 2) return nothing;
+  const compared = facts.members.filter((member) => answers(member) && !isPaused(member));
+  if (compared.length < 2) return nothing;
   const { unseen } = ofEach(
-    facts,
+    { ...facts, members: compared },
     ({ hash }) => hash,
     () => undefined,
   );
@@ -250,7 +271,7 @@ function memberLags({ members }: Facts): Outcome {
   return found(
     ...members.map((member): Finding | undefined => {
       const { later } = member;
-      if (later === undefined || later.raftAppliedIndex >= newest) return undefined;
+      if (later === undefined || later.raftAppliedIndex >= newest || isPaused(member)) return undefined;
       return {
         level: "warning",
         member: memberName(member),

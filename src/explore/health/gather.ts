@@ -5,6 +5,7 @@ import { status as errors } from "../../../proto/status.js";
 import { type CallOptions, isEtcdError } from "../../client/index.js";
 import { largestParts } from "../keys/kept-history.js";
 import { certificatesAt, ownCertificate } from "../members/certificates.js";
+import { isPaused } from "../members/disk-report.js";
 import { Metrics } from "../members/metrics.js";
 import { answerOf, type Look, type Surveyed, surveyMembers, timeRead } from "../members/survey.js";
 import { type Page, readPage } from "../members/web-pages.js";
@@ -152,6 +153,16 @@ function aheadMs({ dateMs }: Page, nowMs: number): Answer<number> {
 /** One member after the other, since writes may have to wait while a member reads all that it has. */
 async function withHashes(look: Look, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
   if (members.filter(answers).length < 2) return members;
+  // A paused member is behind, perhaps by more than the history that the others keep.
+  if (members.some(isPaused)) {
+    const others = await withHashes(
+      look,
+      members.filter((member) => !isPaused(member)),
+    );
+    return members.map(
+      (member) => others.find(({ id }) => id === member.id) ?? { ...member, hash: unknown("it is paused") },
+    );
+  }
   const first = await hashesAt(look, members);
   const compactions = new Set(first.map(({ hash }) => (hash.kind === "known" ? hash.value.compactRevision : hash.why)));
   // Hashes of histories that begin at different revisions differ. All members are through with a compaction in a moment.

@@ -1,7 +1,9 @@
 /** Checks of what a cluster lives on: space, disks, network, clocks, files and certificates. */
 
+import { describeShortage } from "../../base/disk-shortage.js";
 import { humanSize } from "../../base/shown-numbers.js";
 import type { Certificate } from "../members/certificates.js";
+import { isPaused, shortageOf } from "../members/disk-report.js";
 import { memberName } from "../members/member-name.js";
 import type { Observations } from "../members/metrics.js";
 import {
@@ -52,6 +54,29 @@ function spaceLow(facts: Facts): Outcome {
         : { help: makeSpace(facts), helpAlone: quorumFirst }),
     };
   });
+}
+
+function diskFull({ members }: Facts): Outcome {
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const withSpace = voters.filter((voter) => answers(voter) && shortageOf(voter) === undefined);
+  const hasSpaceQuorum = withSpace.length * 2 > voters.length;
+  return found(
+    ...members.map((member): Finding | undefined => {
+      const shortage = shortageOf(member);
+      if (shortage === undefined) return undefined;
+      const effect = isPaused(member)
+        ? "The member is paused: it stores no new writes, and its clients have to use other members."
+        : "The member is writing to its last reserve.";
+      const refusal = " No quorum has space, so the cluster refuses writes that add data.";
+      return {
+        level: member.isLearner ? "warning" : "critical",
+        member: memberName(member),
+        what: `The disk of ${memberName(member)} is nearly full: ${describeShortage(shortage)}`,
+        meaning: hasSpaceQuorum ? effect : effect + refusal,
+        help: "Free space on that disk, or enlarge it. The member then resumes by itself.",
+      };
+    }),
+  );
 }
 
 /** Below this it is not worth a defragmentation. */
@@ -318,6 +343,7 @@ function expiry({ subject, fromMs, untilMs }: Certificate, where: string, nowMs:
 }
 
 export const resourceChecks: readonly Check[] = [
+  { name: "disk-full", needs: "more", look: diskFull },
   { name: "space-low", needs: "more", look: spaceLow },
   { name: "fragmented", needs: "api", look: withStatus(fragmented) },
   { name: "history-grows", needs: "more", look: withStatus(historyGrows) },

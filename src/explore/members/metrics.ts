@@ -24,6 +24,17 @@ export class Metrics {
     return chosen.length === 0 ? undefined : chosen.reduce((sum, [, value]) => sum + value, 0);
   }
 
+  /** The samples of a metric by the value of one label. */
+  byLabel(name: string, label: string): ReadonlyMap<string, number> {
+    const pattern = new RegExp(String.raw`(?:^|,)${label}="((?:[^"\\]|\\.)*)"`);
+    const values = new Map<string, number>();
+    for (const [labels, value] of this.samples.get(name) ?? []) {
+      const text = pattern.exec(labels)?.[1]?.replace(/\\(.)/g, (_, next: string) => (next === "n" ? "\n" : next));
+      if (text !== undefined) values.set(text, value);
+    }
+    return values;
+  }
+
   /**
    * Observations of a histogram that have been made since an earlier page, and how many of them were above `limit`, or above the next
    * bound that the histogram has.

@@ -118,6 +118,22 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
     ["warning downgrade-open: A downgrade to 3.5 is under way"],
   ],
   [
+    "disk-full",
+    cluster([
+      member(1),
+      member(2),
+      member(3, {
+        status: unknown("etcdserver: no leader"),
+        read: unknown("etcdserver: no leader"),
+        hash: unknown("it is paused"),
+        metrics: metrics(
+          'litecd_disk_paused 1\nlitecd_disk_free_bytes{dir="/a \\"b"} 7000000\nlitecd_disk_needed_bytes{dir="/a \\"b"} 13000000',
+        ),
+      }),
+    ]),
+    ['critical disk-full: The disk of m3 is nearly full: 7.0 MB free in "/a \\"b", 13 MB needed'],
+  ],
+  [
     "space-low",
     withStatus({ dbSize: 1_700_000_000n, dbSizeInUse: 1_600_000_000n }),
     ["warning space-low: m1 uses 85 % of its space: 1.7 GB of 2.0 GB"],
@@ -315,6 +331,13 @@ describe("what is said", () => {
     expect(findings.find(({ name }) => name === "alarm")?.meaning).toContain(
       "most is in jobs/ (about 24 MB) and 'my app/' (about 1.0 kB); 'litectl tree --sort history' has more.",
     );
+  });
+
+  it("blames a NOSPACE alarm on the quota only if the database is near it", () => {
+    const helpAt = (dbSize: bigint) =>
+      diagnose(withStatus({ dbSize, errors: ["memberID:1 alarm:NOSPACE"] })).findings[0]?.help;
+    expect(helpAt(40_000n)).toMatch(/^Check the free space on the disk/);
+    expect(helpAt(2_000_000_000n)).toContain("--quota-backend-bytes");
   });
 
   it("names what a member does not tell this user", () => {

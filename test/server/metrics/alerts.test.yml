@@ -103,3 +103,25 @@ tests:
           - { labels: '{alertname="LitecdWalGrows"}', value: 1 }
           - { labels: '{alertname="LitecdEventLoopBusy"}', value: 1 }
           - { labels: '{alertname="LitecdFilesRunOut"}', value: 1 }
+  - name: a disk fills up
+    interval: 1m
+    input_series:
+      - { series: 'litecd_disk_free_bytes{instance="a", dir="/d"}', values: "4096x5 1536x14 512x5" }
+      - { series: 'litecd_disk_needed_bytes{instance="a", dir="/d"}', values: "1024x30" }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: LitecdDiskFillsUp, exp_alerts: [] }
+      - { eval_time: 18m, alertname: LitecdDiskFull, exp_alerts: [] }
+      - eval_time: 18m
+        alertname: LitecdDiskFillsUp
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, dir: /d }
+            exp_annotations:
+              summary: a has only 1.5kiB free in /d
+              description: Free space on that disk or enlarge it, before the member has to pause.
+      - eval_time: 22m
+        alertname: LitecdDiskFull
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, dir: /d }
+            exp_annotations:
+              summary: "The disk of a is nearly full: 512B free in /d"
+              description: The member pauses, or the cluster refuses writes if no quorum has space. Both end when there is space.

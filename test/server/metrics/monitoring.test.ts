@@ -91,7 +91,7 @@ describe("dashboard and rules", () => {
   let member: Member;
 
   beforeAll(async () => {
-    member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+    member = await Member.create(litecd, []);
     await member.start();
   });
 
