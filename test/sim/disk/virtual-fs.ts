@@ -359,4 +359,6 @@ export function accessSync(): never {
   throw new Error("the simulated disk has no permissions");
 }
 
-export const chmodSync: () => never = accessSync;
+export function chmodSync(): never {
+  return accessSync();
+}
