@@ -117,7 +117,7 @@ interface TraceSlot {
   term: number;
   /** The index, id or round that the event is about. */
   index: number;
-  /** Entries in an append, bytes in a proposal. */
+  /** Entries in an append, bytes in a proposal or in the reserve (-1: the disk is not low). */
   size: number;
 }
 
@@ -126,12 +126,16 @@ function describe(slot: TraceSlot): string {
   return `${head}index=${slot.index} size=${slot.size}`;
 }
 
-function fill(slot: TraceSlot, event: RaftEvent): void {
-  slot.kind = event.kind;
+function reset(slot: TraceSlot, kind: string): void {
+  slot.kind = kind;
   slot.from = 0n;
   slot.term = 0;
   slot.index = 0;
   slot.size = 0;
+}
+
+function fill(slot: TraceSlot, event: RaftEvent): void {
+  reset(slot, event.kind);
   switch (event.kind) {
     case "message":
       fillMessage(slot, event.message);
@@ -152,8 +156,7 @@ function fill(slot: TraceSlot, event: RaftEvent): void {
       slot.index = event.index;
       return;
     case "diskSpace":
-      slot.kind = event.reserveBytes === undefined ? "diskSpace" : "diskSpace(low)";
-      slot.size = event.reserveBytes ?? 0;
+      slot.size = event.reserveBytes ?? -1;
       return;
     case "peerUnreachable":
       slot.from = event.peer;
