@@ -2,7 +2,7 @@
  * The lock of a data directory, for offline commands that only read. A member holds an exclusive SQLite lock on raft.db. A reader
  * holds a shared one, so readers and members exclude each other, those of earlier releases included.
  */
-import { closeSync, openSync, realpathSync } from "node:fs";
+import { closeSync, existsSync, openSync, realpathSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { directoryInUse, logFile } from "../raft-log/log-store.js";
 import { type BaseRow, logBase, logSchema } from "../raft-log/schema.js";
@@ -56,6 +56,8 @@ export class ReadLock implements Disposable {
 
 /** Locks the data directory of a state file, also through a link. Undefined for any other file, such as a snapshot. */
 export function lockDirectoryOf(file: string): ReadLock | undefined {
+  // Whoever opens the file reports that it is missing or cannot be reached.
+  if (!existsSync(file)) return undefined;
   const path = isLink(file) ? realpathSync(file) : file;
   const dir = dirname(path);
   return stateFilePattern.test(basename(path)) && holdsMember(dir) ? new ReadLock(dir) : undefined;

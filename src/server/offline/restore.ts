@@ -2,21 +2,23 @@
  * A data directory made from a snapshot: the first member, or one of several, of a new cluster with the snapshot's keys,
  * leases and users.
  */
-import { existsSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { setImmediate as nextTick } from "node:timers/promises";
 import { compareVersions, serverVersion } from "../../base/versions.js";
 import { clusterIdOf, memberIdOf } from "../config/bootstrap-checks.js";
 import type { InitialMember } from "../config/config.js";
-import { openLogStore } from "../raft-log/log-store.js";
 import { restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
-import { placeLog } from "../raft-log/wal-directory.js";
-import { StorageFailure } from "../sqlite/failure.js";
-import { createDirectory, firstStateFile, syncDirectory } from "../sqlite/files.js";
-import { inspectStateFile } from "../state/inspect.js";
+import type { Bootstrap } from "../raft-log/types.js";
+import { copyWal } from "../sqlite/at-rest.js";
+import { firstStateFile, syncDirectory } from "../sqlite/files.js";
+import { findDamage, migrateStateFile } from "../state/inspect.js";
 import { RevisionLimit, restoreState } from "../state/restore.js";
 import type { Member } from "../state/types.js";
 import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd.js";
-import { assertOurFile, copyDatabase, isBboltFile, OfflineRefused } from "./files.js";
+import { assertOurFile, copyDatabase, hasDigest, isBboltFile, OfflineRefused } from "./files.js";
+import { lockDirectoryOf } from "./lock.js";
+import { NewDirectory } from "./new-directory.js";
 import { damaged } from "./read.js";
 
 export interface RestoreOptions {
@@ -36,6 +38,8 @@ export interface RestoreOptions {
   readonly bumpRevision: bigint;
   /** Told how much is copied, in bytes. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
+  /** Aborts the restore, which then removes what it has written. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Who the restored member is. */
@@ -49,59 +53,65 @@ export interface Restored {
  * same snapshot with the same flags. Rejects with OfflineRefused, StorageRefused, StorageFailure and the system's errors.
  */
 export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
-  assertPlace(options);
-  const dir = join(options.dataDir, "member");
-  const hadDataDir = existsSync(options.dataDir);
+  const target = new NewDirectory(options);
   try {
-    return await restoreInto(dir, options);
+    await copyState(target, options);
+    return await restoreInto(target, options);
   } catch (error) {
-    rmSync(hadDataDir ? dir : options.dataDir, { recursive: true, force: true });
-    if (options.walDir !== undefined) rmSync(options.walDir, { recursive: true, force: true });
+    target.discard();
     throw error instanceof RevisionLimit ? new OfflineRefused("unsupported", error.message, { cause: error }) : error;
   }
 }
 
-function assertPlace({ dataDir, walDir }: RestoreOptions): void {
-  if (existsSync(dataDir) && !isEmptyDirectory(dataDir)) {
-    throw new OfflineRefused("place", `data-dir ${JSON.stringify(dataDir)} not empty or could not be read`);
-  }
-  if (walDir === undefined) return;
-  if (existsSync(walDir)) throw new OfflineRefused("place", `wal-dir ${JSON.stringify(walDir)} exists`);
-}
-
-function isEmptyDirectory(path: string): boolean {
-  try {
-    return readdirSync(path).length === 0;
-  } catch {
-    return false; // "could not be read": the caller says so
-  }
-}
-
-/** The state first: without a log there is no member, so a restore that is cut off cannot be taken for one. */
-async function restoreInto(dir: string, options: RestoreOptions): Promise<Restored> {
-  const { snapshot, hashCheck, onProgress, bumpRevision } = options;
-  const path = join(dir, firstStateFile);
+/** Locks the new directory, and copies or converts the snapshot into its first state file. */
+async function copyState(target: NewDirectory, options: RestoreOptions): Promise<void> {
+  const { snapshot, hashCheck, signal } = options;
+  const path = join(target.dir, firstStateFile);
+  const onProgress = (doneBytes: number, totalBytes: number): void => {
+    signal?.throwIfAborted();
+    options.onProgress?.(doneBytes, totalBytes);
+  };
   const prepare = (): string | undefined => {
     const isEtcds = isBboltFile(snapshot);
-    createDirectory(dir);
+    target.lock();
     return isEtcds ? undefined : path;
   };
+  using _source = lockDirectoryOf(snapshot);
   await copyDatabase({ from: snapshot, hashCheck, onProgress, prepare });
-  if (existsSync(path)) assertOurFile(path);
-  else await withBackend(snapshot, (backend) => convert(backend, { dir, file: firstStateFile, onProgress }));
-  const { identity, members } = newCluster(options);
-  try {
-    const digest = restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
-    writeOriginRecord(dir, { origin: restoredOrigin(digest) });
-  } catch (error) {
-    if (error instanceof StorageFailure && error.reason === "corrupt") throw damaged(snapshot);
-    throw error;
+  if (!existsSync(path)) {
+    return await withBackend(snapshot, (backend) =>
+      convert(backend, { dir: target.dir, file: firstStateFile, onProgress }),
+    );
   }
-  if (inspectStateFile(path) === undefined) throw damaged(snapshot);
+  // The state file of a killed member has its newest commits in the WAL.
+  if (!hasDigest(statSync(snapshot).size)) copyWal(snapshot, path);
+  assertOurFile(path);
+}
+
+/** The identity comes last, so a restore that is cut off cannot be taken for a member. */
+async function restoreInto(target: NewDirectory, options: RestoreOptions): Promise<Restored> {
+  const { snapshot, bumpRevision, signal } = options;
+  const { dir } = target;
+  const { identity, members } = newCluster(options);
+  const path = join(dir, firstStateFile);
+  if (!migrateStateFile(path)) throw damaged(snapshot);
+  // Before the rewrite, since a bumped revision would hide changes that are newer than the stored one.
+  const why = findDamage(path);
+  if (why !== undefined) throw damaged(snapshot, why);
+  await throwIfInterrupted(signal);
+  const digest = restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
+  writeOriginRecord(dir, { origin: restoredOrigin(digest) });
   syncDirectory(dir);
-  placeLog({ dir, walDir: options.walDir, hasData: false });
-  beginLog(dir, identity, members);
+  await throwIfInterrupted(signal);
+  target.finish(bootstrapOf(identity, members));
   return identity;
+}
+
+/** A signal that arrived during synchronous work is delivered when the event loop next polls, which takes up to two ticks. */
+async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void> {
+  await nextTick();
+  await nextTick();
+  signal?.throwIfAborted();
 }
 
 /** An etcd that is newer than what this program knows may keep things that would be lost without a word. */
@@ -139,8 +149,8 @@ function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { i
  * The log of a founder, with one difference: it does not name the founders, from whom a state file that is lost would be made
  * again, without the snapshot's keys.
  */
-function beginLog(dir: string, identity: Restored, members: readonly Member[]): void {
+function bootstrapOf(identity: Restored, members: readonly Member[]): Bootstrap {
   const membership = { voters: members.map(({ id }) => id), learners: [] };
   const createdSeconds = Math.floor(Date.now() / 1000);
-  openLogStore({ dir, bootstrap: { kind: "found", identity, membership, founders: [], createdSeconds } }).close();
+  return { kind: "found", identity, membership, founders: [], createdSeconds };
 }

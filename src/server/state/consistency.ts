@@ -31,6 +31,7 @@ export function checkConsistency(database: Database): void {
     const [verdict] = database.rawStatement<[], [string]>("PRAGMA integrity_check(1)").get() ?? [];
     assertConsistent(verdict === "ok", () => "its pages or indexes do not fit together");
     tables.meta.verify();
+    tables.meta.clusterId();
     const bounds = readBounds(tables);
     checkCounters(tables, bounds);
     checkSmallTables(tables, bounds);

@@ -30,16 +30,21 @@ export type Reception =
  * Throws StorageRefused (`olderVersion`, `unsupportedVersion`), and StorageFailure if the file cannot be read.
  */
 export function checkStateFile(path: string): Reception {
-  if (!existsSync(path)) return damaged;
+  const why = findDamage(path);
+  if (why !== undefined) return { kind: "refused", why };
+  const facts = withFile(path, factsOf);
+  return facts === undefined ? damaged : { kind: "sound", facts };
+}
+
+/** The check of {@link checkStateFile}, also for a state that has no cluster yet. Returns what is wrong, if anything is. */
+export function findDamage(path: string): string | undefined {
+  if (!existsSync(path)) return unusable;
   try {
-    return withFile(path, (database) => {
-      checkConsistency(database);
-      const facts = factsOf(database);
-      return facts === undefined ? damaged : { kind: "sound", facts };
-    });
+    withFile(path, checkConsistency);
+    return undefined;
   } catch (error) {
-    if (error instanceof Inconsistent) return { kind: "refused", why: `it is inconsistent: ${error.message}` };
-    if (isUnusable(error)) return damaged;
+    if (error instanceof Inconsistent) return `it is inconsistent: ${error.message}`;
+    if (isUnusable(error)) return unusable;
     throw error;
   }
 }
@@ -73,7 +78,8 @@ export function migrateStateFile(path: string): boolean {
   }
 }
 
-const damaged: Reception = { kind: "refused", why: "it is damaged or no state file" };
+const unusable = "it is damaged or no state file";
+const damaged: Reception = { kind: "refused", why: unusable };
 
 /** What a file says that was just written from a sound one; undefined if it holds no state. */
 export function readStateFacts(path: string): StateFileFacts | undefined {

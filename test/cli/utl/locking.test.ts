@@ -1,9 +1,12 @@
 /** Offline commands and members exclude each other, and reading changes nothing in a data directory. Needs `dist`. */
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { ReadLock } from "../../../src/server/offline/lock.js";
+import { type RestoreOptions, restoreSnapshot } from "../../../src/server/offline/restore.js";
+import { openLogDatabase, openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { createScratchDirectory } from "../../../src/server/sqlite/files.js";
 import { litecd, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
@@ -66,6 +69,12 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member was ended by %s
     expect(onReadOnlyMount("utl", "hashkv", member.dataDir)).toEqual({ stdout, stderr: "" });
   });
 
+  it("its state file is restored with all writes", async () => {
+    const target = join(member.dataDir, `restored-${signal}`);
+    await run("utl", "snapshot", "restore", join(dir, "state-1.db"), "--skip-hash-check", "--data-dir", target);
+    expect(await run("utl", "hashkv", target)).toBe(await run("utl", "hashkv", member.dataDir));
+  });
+
   it("the member cannot start during a read, and other readers can", async () => {
     using lock = new ReadLock(dir);
     lock.stateFile();
@@ -73,6 +82,53 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member was ended by %s
     member.launch();
     expect(await member.gone()).toBe(1);
     expect(member.log).toContain(inUse);
+  });
+});
+
+describe("a restore", () => {
+  function restore(name: string, more: Partial<RestoreOptions>): Promise<unknown> {
+    const initialCluster = [{ name: "a", peerUrls: ["http://localhost:2380"] }];
+    const places = { snapshot: join(dir, "state-1.db"), dataDir: join(member.dataDir, name), walDir: undefined };
+    return restoreSnapshot({
+      ...places,
+      initialCluster,
+      name: "a",
+      clusterToken: "t",
+      hashCheck: "skip",
+      bumpRevision: 0n,
+      ...more,
+    });
+  }
+
+  it("keeps members out of its source and its target, and leaves nothing when it is interrupted", async () => {
+    const [target, walDir] = [join(member.dataDir, "interrupted"), join(member.dataDir, "interrupted-wal")];
+    const controller = new AbortController();
+    const onProgress = (): void => {
+      for (const locked of [dir, join(target, "member")]) expect(() => openLogStore({ dir: locked })).toThrow(inUse);
+      controller.abort(new Error("interrupted"));
+    };
+    await expect(restore("interrupted", { walDir, onProgress, signal: controller.signal })).rejects.toThrow(
+      /^interrupted$/,
+    );
+    expect([existsSync(target), existsSync(walDir)]).toEqual([false, false]);
+  });
+
+  it("deletes nothing of a member that took the directory first", async () => {
+    const restoring = restore("taken", {});
+    const log = openLogDatabase({ dir: join(member.dataDir, "taken", "member") });
+    onTestFinished(() => log.close());
+    await expect(restoring).rejects.toThrow(inUse);
+    expect(existsSync(log.path)).toBe(true);
+  });
+
+  it("refuses a torn file, also when it bumps the revision", async () => {
+    const snapshot = join(member.dataDir, "torn.db");
+    copyFileSync(join(dir, "state-1.db"), snapshot);
+    const database = new BetterSqlite3(snapshot);
+    database.exec("UPDATE meta SET v = 6, crc = NULL WHERE k = 'revision'");
+    database.close();
+    await expect(restore("torn", { snapshot, bumpRevision: 100n })).rejects.toThrow("its stored revision is 6");
+    expect(existsSync(join(member.dataDir, "torn"))).toBe(false);
   });
 });
 

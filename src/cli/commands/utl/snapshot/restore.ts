@@ -2,6 +2,7 @@
 import { textName } from "../../../../base/file-names.js";
 import { goQuote } from "../../../../base/go.js";
 import { hexId } from "../../../../base/shown-numbers.js";
+import { dieOf, interruption } from "../../../../base/signals.js";
 import { badArguments, ExitCode, Failure } from "../../../../explore/failure.js";
 import { type Call, oclifFlags } from "../../../command.js";
 import { peerUrlProblem } from "../../../command-line/argument-checks.js";
@@ -50,9 +51,10 @@ export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
     const dataDir = values["data-dir"] === "" ? `${values.name}.etcd` : values["data-dir"];
     const members = initialCluster(values);
     await writeLog("info", "restoring snapshot", { path: snapshot, "data-dir": dataDir });
-    const { clusterId, memberId } = await withProgress((tools, onProgress) =>
+    const { clusterId, memberId } = await withProgress((tools, onProgress, signal) =>
       tools.restoreSnapshot({
         onProgress,
+        signal,
         snapshot: textName(snapshot),
         dataDir,
         walDir: values["wal-dir"] === "" ? undefined : values["wal-dir"],
@@ -69,8 +71,8 @@ export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
 }
 
 /** Shows progress in numbers while the snapshot is copied, which takes most of the time of a large one. */
-function withProgress<T>(
-  work: (tools: Offline, onProgress: (done: number, total: number) => void) => Promise<T>,
+async function withProgress<T>(
+  work: (tools: Offline, onProgress: (done: number, total: number) => void, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const meter = byteMeter();
   let amount: Amount = { done: 0, total: undefined };
@@ -82,7 +84,13 @@ function withProgress<T>(
   const onProgress = (done: number, total: number): void => {
     amount = { done, total };
   };
-  return ProgressLine.during(shown, () => offline((tools) => work(tools, onProgress)));
+  const signal = interruption();
+  try {
+    return await ProgressLine.during(shown, () => offline((tools) => work(tools, onProgress, signal)), "ends-itself");
+  } catch (error) {
+    if (signal.aborted) dieOf(signal);
+    throw error;
+  }
 }
 
 /** A member of the new cluster; its URLs are sorted. */

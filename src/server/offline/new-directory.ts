@@ -1,0 +1,93 @@
+/** The data directory that a restore writes: locked from its first file on, and removed again if the restore fails. */
+import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { logFile, openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
+import type { Bootstrap } from "../raft-log/types.js";
+import { linkLog } from "../raft-log/wal-directory.js";
+import type { Database } from "../sqlite/database.js";
+import { createDirectory } from "../sqlite/files.js";
+import { isSystemError } from "../sqlite/system-errors.js";
+import { OfflineRefused } from "./files.js";
+
+export interface NewPlace {
+  /** Created if it is missing; must be empty. */
+  readonly dataDir: string;
+  /** Where the log is to be, if not in the data directory; must not exist. */
+  readonly walDir: string | undefined;
+}
+
+export class NewDirectory {
+  /** The member's own directory. */
+  readonly dir: string;
+  readonly #place: NewPlace;
+  /** Directories that did not exist before, innermost first. */
+  readonly #created: readonly string[];
+  #log: Database | undefined;
+
+  /** Changes nothing yet. Throws OfflineRefused if the place is taken. */
+  constructor(place: NewPlace) {
+    const { dataDir, walDir } = place;
+    if (existsSync(dataDir) && !isEmptyDirectory(dataDir)) throw notEmpty(dataDir);
+    if (walDir !== undefined && existsSync(walDir)) {
+      throw new OfflineRefused("place", `wal-dir ${JSON.stringify(walDir)} exists`);
+    }
+    this.dir = join(dataDir, "member");
+    this.#place = place;
+    this.#created = [...(walDir === undefined ? [] : [walDir]), this.dir, dataDir].filter((path) => !existsSync(path));
+  }
+
+  /** Creates the directory with an empty log, which is its lock. Throws if a member has started there meanwhile. */
+  lock(): void {
+    const { dataDir, walDir } = this.#place;
+    createDirectory(this.dir);
+    if (walDir !== undefined) linkLog(this.dir, walDir);
+    const log = openLogDatabase({ dir: this.dir });
+    if (existsSync(join(this.dir, sentinelFile))) {
+      log.close();
+      throw notEmpty(dataDir);
+    }
+    this.#log = log;
+  }
+
+  /** Writes the member's identity and releases the lock. A directory without an identity is never taken for a member. */
+  finish(bootstrap: Bootstrap): void {
+    openLogStore({ dir: this.dir, bootstrap }, this.#log).close();
+  }
+
+  /** Deletes the files that were written under the lock, and the directories that were created and are empty then. */
+  discard(): void {
+    const { walDir } = this.#place;
+    if (this.#log !== undefined) {
+      for (const name of readdirSync(this.dir)) if (!name.startsWith(logFile)) rmSync(join(this.dir, name));
+      // Windows cannot delete an open file. Elsewhere the lock is held until the log is gone.
+      if (process.platform === "win32") this.#log.abandon();
+      if (walDir !== undefined) removeLog(walDir);
+      removeLog(this.dir);
+      this.#log.abandon();
+    }
+    for (const path of this.#created) removeIfEmpty(path);
+  }
+}
+
+/** The WAL goes first: once raft.db is gone, a member may create both files again. */
+function removeLog(dir: string): void {
+  for (const name of [`${logFile}-wal`, logFile]) rmSync(join(dir, name), { force: true });
+}
+
+function removeIfEmpty(path: string): void {
+  if (isEmptyDirectory(path)) rmdirSync(path);
+}
+
+function isEmptyDirectory(path: string): boolean {
+  try {
+    return readdirSync(path).length === 0;
+  } catch (error) {
+    // Missing, a file, or not readable.
+    if (isSystemError(error)) return false;
+    throw error;
+  }
+}
+
+function notEmpty(dataDir: string): OfflineRefused {
+  return new OfflineRefused("place", `data-dir ${JSON.stringify(dataDir)} not empty or could not be read`);
+}
