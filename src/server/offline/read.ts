@@ -31,7 +31,7 @@ export interface SnapshotStatus {
  */
 export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
   if (!statSync(path).isDirectory() && isBboltFile(path)) return withBackend(path, statusOf);
-  using _lock = lockDirectoryOf(path);
+  using _ = lockDirectoryOf(path);
   assertOurFile(path);
   return readAtRest({ path, schema: stateSchema }, (current) => {
     const checked = checkStateFile(current);
@@ -75,7 +75,7 @@ export async function hashKvAt(path: string, revision: number): Promise<HashResu
   if (isBboltFile(file)) {
     return withBackend(file, (backend) => readingBackend(backend, (reader) => reader.hashKv(revision)));
   }
-  using _lock = lockDirectoryOf(file);
+  using _ = lockDirectoryOf(file);
   return hashStateFile(file, revision);
 }
 

@@ -76,7 +76,7 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
     target.lock();
     return isEtcds ? undefined : path;
   };
-  using _source = lockDirectoryOf(snapshot);
+  using _ = lockDirectoryOf(snapshot);
   await copyDatabase({ from: snapshot, hashCheck, onProgress, prepare });
   if (!existsSync(path)) {
     return await withBackend(snapshot, (backend) =>

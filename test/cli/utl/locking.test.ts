@@ -85,21 +85,21 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member was ended by %s
   });
 });
 
-describe("a restore", () => {
-  function restore(name: string, more: Partial<RestoreOptions>): Promise<unknown> {
-    const initialCluster = [{ name: "a", peerUrls: ["http://localhost:2380"] }];
-    const places = { snapshot: join(dir, "state-1.db"), dataDir: join(member.dataDir, name), walDir: undefined };
-    return restoreSnapshot({
-      ...places,
-      initialCluster,
-      name: "a",
-      clusterToken: "t",
-      hashCheck: "skip",
-      bumpRevision: 0n,
-      ...more,
-    });
-  }
+function restore(name: string, more: Partial<RestoreOptions>): Promise<unknown> {
+  const initialCluster = [{ name: "a", peerUrls: ["http://localhost:2380"] }];
+  const places = { snapshot: join(dir, "state-1.db"), dataDir: join(member.dataDir, name), walDir: undefined };
+  return restoreSnapshot({
+    ...places,
+    initialCluster,
+    name: "a",
+    clusterToken: "t",
+    hashCheck: "skip",
+    bumpRevision: 0n,
+    ...more,
+  });
+}
 
+describe("a restore", () => {
   it("keeps members out of its source and its target, and leaves nothing when it is interrupted", async () => {
     const [target, walDir] = [join(member.dataDir, "interrupted"), join(member.dataDir, "interrupted-wal")];
     const controller = new AbortController();
