@@ -24,7 +24,11 @@ const title = `the service of the Debian package${reason === undefined ? "" : ` 
 const script = `
 quiet() { "$@" >/srv/log 2>&1 || { echo "FAILED $*"; cat /srv/log; journalctl --no-pager --unit litecd; }; }
 quiet dpkg --install /srv/*.deb
-echo "installed: $(systemctl is-enabled litecd) $(systemctl is-active litecd) $(stat --format '%U %a' /var/lib/litecd)"
+echo "installed: $(systemctl is-enabled litecd) $(systemctl is-active litecd)"
+quiet dpkg --install /srv/*.deb
+echo "upgraded before the first start: $(systemctl is-enabled litecd) $(systemctl is-active litecd)"
+quiet systemctl enable --now litecd
+echo "started: $(systemctl is-enabled litecd) $(systemctl is-active litecd) $(stat --format '%U %a' /var/lib/litecd)"
 litectl put kept yes
 quiet dpkg --install /srv/*.deb
 echo "upgraded: $(systemctl is-active litecd) $(litectl get kept --print-value-only)"
@@ -60,10 +64,12 @@ describe.skipIf(reason !== undefined)(title, { timeout: 300_000 }, () => {
   }, 300_000);
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  it("starts with the installation, lives through upgrades, ends with the removal and leaves its data", () => {
+  it("starts only when asked to, lives through upgrades, ends with the removal and leaves its data", () => {
     const args = ["--mount", join(root, "test/release/machine.sh"), join(folder, "machine")];
     expect(execFileSync("unshare", args, { encoding: "utf8" }).split("\n")).toEqual([
-      "installed: enabled active litecd 700",
+      "installed: disabled inactive",
+      "upgraded before the first start: disabled inactive",
+      "started: enabled active litecd 700",
       "OK",
       "upgraded: active yes",
       "disabled before an upgrade: disabled",
