@@ -29,7 +29,7 @@ export type ClientErrorCode =
   | "TimeUnknown" // the server does not know which revision it had at a time
   | "UnknownMember" // no endpoint is the member that was named
   | "Unsupported" // the server does not know the method
-  | "WrongCluster" // the endpoint answers for another cluster than the client's
+  | "WrongCluster" // an endpoint is of another cluster, or two are separate stores
   | "Other"; // a status that no table names: see `grpcStatus` and `serverMessage`
 
 /** What went wrong: a name of etcd's own errors, such as "LeaseNotFound", or a failure that the client found. */

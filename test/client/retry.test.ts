@@ -55,7 +55,7 @@ class ScriptedTransport implements Transport {
 
   private async answer<Req, Res>(endpoint: string, method: Method<Req, Res>, call: WireCall): Promise<Res> {
     // Only calls of the test count as attempts.
-    if (method.path.endsWith("/Status")) return method.decode(Buffer.alloc(0));
+    if (/\/(Status|MemberList)$/.test(method.path)) return method.decode(Buffer.alloc(0));
     this.attempts.push({ endpoint, path: method.path, metadata: call.metadata, deadlineMs: call.deadlineMs });
     this.meanwhile();
     const answer = this.answers.shift() ?? "ok";

@@ -292,7 +292,9 @@ describe("learners", () => {
     const client = clientOf(cluster, { routing: "spread" });
     const { code, message } = status.NotSupportedForLearner;
     cluster.member("learner").learner = true;
-    cluster.member("learner").failures.push(new TransportError(message, { grpcStatus: code, sent: true }));
+    // The first read is accompanied by a request for the member list, which a learner refuses too.
+    for (let call = 0; call < 2; call++)
+      cluster.member("learner").failures.push(new TransportError(message, { grpcStatus: code, sent: true }));
     for (let index = 0; index < 8; index++) await client.get("k");
     expect(["voter", "learner"].map((name) => readsAt(cluster, name))).toEqual([8, 1]);
   });

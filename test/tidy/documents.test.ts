@@ -23,7 +23,8 @@ const scripts = Object.keys((JSON.parse(read("package.json")) as { scripts: Reco
 /** Files and folders in backquotes: what ends in a slash or in a source suffix, but no pattern and no placeholder. */
 function pathsIn(text: string): string[] {
   const quoted = [...text.matchAll(/`([\w./-]+(?:\/|\.(?:ts|mjs|json|md)))`/g)].map(([, path]) => path ?? "");
-  return quoted.filter((path) => !path.startsWith("/"));
+  // origin.json is in a member's data directory.
+  return quoted.filter((path) => !path.startsWith("/") && !path.endsWith("origin.json"));
 }
 
 function scriptsIn(text: string): string[] {

@@ -21,7 +21,8 @@
  * in the list. So all endpoints are asked for their Status before the first write at the latest: the cluster of most of them is the
  * client's. A write is sent only on a connection whose cluster is known, which costs one Status after each reconnect.
  * Answers name their cluster, too, and one of another cluster does not reach the caller, unless it asked that endpoint by
- * name. A client with one endpoint, or with pinned routing, takes the cluster that answers first.
+ * name. A client with one endpoint, or with pinned routing, takes the cluster that answers first. Separate stores that
+ * share a cluster id are the subject of `store-check.ts`.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -47,7 +48,7 @@ import {
   timedOut,
   unknownMember,
 } from "./failures.js";
-import { calledFor, queues, serializableRange } from "./methods.js";
+import { authMethods, calledFor, queues, serializableRange } from "./methods.js";
 import type { CallOptions, Target } from "./options.js";
 import { backoffMs, type Judgement, judge } from "./retry.js";
 import type { CallScope } from "./scope.js";
@@ -101,6 +102,8 @@ export class Attempts {
   #token: string | undefined;
   /** How many answers the endpoint had given before the attempt. */
   private answersBefore = 0;
+  /** The highest revision that the client had seen before the attempt. */
+  private revisionBefore = 0n;
   private pauses = 0;
   /** When a member first said that there is no leader. */
   private leaderlessSinceMs: number | undefined;
@@ -166,12 +169,17 @@ export class Attempts {
     const connection = endpoint.connection(channel);
     if (!connection.isReady()) await this.connect(endpoint, channel);
     if (this.method.kind === "write") await this.verify(endpoint);
+    if (!this.#context.stores.isClear) await this.refuseSeparateStores();
     const token = this.#context.token(this.method.path);
     this.#token = token instanceof Promise ? await this.scope.within(token) : token;
     this.checkBounds();
     this.inFlight = true;
     this.answersBefore = endpoint.answers;
-    this.sentAtMs = this.#context.settings.clock.now();
+    const { stores, statusProbe, settings } = this.#context;
+    this.revisionBefore = stores.revision;
+    const isBlindRead = !statusProbe.isSettled && settings.routing === "spread" && this.method.kind === "read";
+    if (isBlindRead && channel === "calls" && this.isStoreChecked) stores.countMembersOnce(endpoint);
+    this.sentAtMs = settings.clock.now();
     const remainingMs = this.scope.remainingMs();
     return {
       connection,
@@ -193,7 +201,23 @@ export class Attempts {
       return;
     }
     this.#context.accept(endpoint, header, this.method);
+    this.#context.stores.observeResponse(endpoint, header, this.method, this.revisionBefore);
     if (this.method === serializableRange) this.#context.checkReadOrder(endpoint, header);
+  }
+
+  /** Waits for comparisons of endpoints in flight, and throws if the endpoints are separate stores. */
+  async refuseSeparateStores(): Promise<void> {
+    if (!this.isStoreChecked) return;
+    const { stores } = this.#context;
+    await this.waitFor(stores.pending());
+    const refusal = stores.refusal();
+    if (refusal !== undefined) throw refusal;
+  }
+
+  /** A call that names its endpoint is exempt, and so is the login that it may need. */
+  private get isStoreChecked(): boolean {
+    const isNamed = typeof this.target === "object" && "endpoint" in this.target;
+    return !isNamed && this.method.path !== authMethods.authenticate.path;
   }
 
   /** Returns when it is time for another attempt; throws the caller's EtcdError if there is to be none. */

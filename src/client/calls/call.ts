@@ -190,6 +190,7 @@ export class Calls {
       isPatient: options.timeoutMs === undefined && context.settings.isPatient,
       signal: context.closing,
     };
+    const revisionBefore = context.stores.revision;
     endpoint.begin("calls");
     try {
       let response: Res;
@@ -199,10 +200,22 @@ export class Calls {
         endpoint.end("calls");
       }
       context.accept(endpoint, headerOf(response), facts);
+      context.stores.observeResponse(endpoint, headerOf(response), facts, revisionBefore);
       if (facts === serializableRange) context.checkReadOrder(endpoint, headerOf(response));
+      if (facts.kind === "read" && !context.stores.isClear) await this.confirmStore(request, attempt.sentAtMs);
       return response;
     } catch (error) {
       return (await this.run(request, undefined, { endpoint, failed: { ...attempt, error } })).response;
+    }
+  }
+
+  /** Holds back the response to a read while it may be from another store. Throws an EtcdError if it is. */
+  private async confirmStore<Req, Res>({ facts, options }: Request<Req, Res>, sentAtMs: number): Promise<void> {
+    const scope = this.scope(options, "default", sentAtMs);
+    try {
+      await new Attempts(this.context, facts, options, scope).refuseSeparateStores();
+    } finally {
+      scope.dispose();
     }
   }
 
@@ -211,7 +224,7 @@ export class Calls {
     const { context } = this;
     const { target = "any", signal, sendWhile, timeoutMs = 1 } = options;
     const plain = signal === undefined && sendWhile === undefined && typeof target === "string" && timeoutMs > 0;
-    if (!plain || context.closing.aborted) return undefined;
+    if (!plain || context.closing.aborted || !context.stores.isClear) return undefined;
     if (context.preparations(target, facts) !== undefined) return undefined;
     if (context.leaderSearch(target, facts) !== undefined) return undefined;
     const leader = context.leaderFor(target, facts);
@@ -261,7 +274,7 @@ export class Calls {
 
   /** One attempt; undefined if it failed and there is to be another. */
   private async attempt<Req, Res>(
-    { method, message }: Request<Req, Res>,
+    { method, facts, message }: Request<Req, Res>,
     attempts: Attempts,
     endpoint: Endpoint,
     observed: ObservedCall | undefined,
@@ -272,6 +285,7 @@ export class Calls {
       const { connection, wire } = await attempts.prepare(endpoint, "calls");
       const response = await connection.unary(method, message, wire);
       attempts.succeeded(endpoint, response);
+      if (facts.kind === "read" && !this.context.stores.isClear) await attempts.refuseSeparateStores();
       observed?.attemptEnded(endpoint.name);
       return response;
     } catch (error) {

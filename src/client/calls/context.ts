@@ -9,6 +9,7 @@ import { type Endpoint, type Endpoints, type Preference, wrongCluster } from "..
 import { type MethodFacts, TransportError } from "../transport/transport.js";
 import { authMethods, serializableRange } from "./methods.js";
 import type { CallOptions, Target } from "./options.js";
+import { StoreCheck } from "./store-check.js";
 import { type LeaderTracker, StatusProbe } from "./topology.js";
 
 /** All endpoints are asked for an unknown leader at most this often. */
@@ -34,6 +35,7 @@ export class ClientContext {
   readonly leader: LeaderTracker;
   readonly board: StatusBoard;
   readonly statusProbe: StatusProbe;
+  readonly stores: StoreCheck;
   readonly links: Links;
   private readonly closer = new AbortController();
   private askedMs = Number.NEGATIVE_INFINITY;
@@ -64,7 +66,9 @@ export class ClientContext {
       // Until the client's cluster is settled, no endpoint is of another one.
       if (this.statusProbe.isSettled) this.checkCluster(endpoint);
     };
-    this.statusProbe = new StatusProbe({ ...parts, closing: this.closing, onCluster });
+    this.stores = new StoreCheck({ ...parts, closing: this.closing });
+    const onStatus = this.stores.observeStatus.bind(this.stores);
+    this.statusProbe = new StatusProbe({ ...parts, closing: this.closing, onCluster, onStatus });
   }
 
   /** Aborts when the client closes. */
@@ -81,6 +85,7 @@ export class ClientContext {
     this.endpoints.close();
     await this.background;
     await this.statusProbe.close();
+    await this.stores.close();
     this.board.close();
   }
 

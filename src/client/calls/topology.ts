@@ -35,6 +35,7 @@ export interface StatusProbeParts {
   readonly closing: AbortSignal;
   /** Called with the cluster behind an endpoint, which may not be this client's. */
   readonly onCluster: (endpoint: Endpoint, clusterId: bigint) => void;
+  readonly onStatus: (endpoint: Endpoint, status: rpc.StatusResponse) => void;
 }
 
 /** Asks endpoints for their Status, and settles by the answers which cluster the client is of. */
@@ -183,6 +184,7 @@ export class StatusProbe {
     this.mark(endpoint, reply.isLearner ? "learner" : "voter");
     this.learnCluster(endpoint, reply.header?.clusterId ?? 0n);
     this.answers.set(endpoint, reply);
+    this.parts.onStatus(endpoint, reply);
     if (this.isSettled || this.parts.endpoints.size < 2) this.learnLeader();
     return reply;
   }

@@ -76,6 +76,24 @@ function clustersDiffer({ clusters }: Facts): Outcome {
   });
 }
 
+function separateStores({ separateStores: pairs = [] }: Facts): Outcome {
+  const [first, ...more] = pairs;
+  if (first === undefined) return nothing;
+  const others = more.map(({ endpoints }) => endpoints.join(" and ")).join("; ");
+  return found({
+    level: "critical",
+    what:
+      `${first.endpoints.join(" and ")} are separate stores with the same cluster id: ${first.reason}` +
+      (others === "" ? "" : `. So are ${others}`),
+    meaning:
+      "A write reaches only one of them, and reads from the others miss it. Usually each member first started alone, so that " +
+      "--initial-cluster has been ignored since, or --force-new-cluster has split the cluster.",
+    help:
+      "Save each store with 'litectl snapshot save'. Keep one, and add the other members to it with 'litectl member add' and " +
+      "empty data directories. Or restore all members from one snapshot.",
+  });
+}
+
 function endpointSilent({ strangers }: Facts): Outcome {
   return found(
     ...strangers.map(({ endpoint, why }): Finding => {
@@ -311,6 +329,7 @@ export const clusterChecks: readonly Check[] = [
   { name: "no-leader", needs: "api", look: noLeader },
   { name: "alarm", needs: "api", look: withStatus(alarm) },
   { name: "clusters-differ", needs: "api", look: clustersDiffer },
+  { name: "separate-stores", needs: "api", look: separateStores },
   { name: "data-differs", needs: "api", look: dataDiffers },
   { name: "endpoint-silent", needs: "api", look: endpointSilent },
   { name: "member-silent", needs: "api", look: memberSilent },

@@ -30,6 +30,8 @@ export interface Facts {
   readonly clusters: readonly { readonly endpoint: string; readonly clusterId: bigint }[];
   /** Endpoints of the command line that do not answer, and that no member advertises. */
   readonly strangers: readonly { readonly endpoint: string; readonly why: string }[];
+  /** Pairs of those endpoints that are separate stores with one cluster id; none if absent. */
+  readonly separateStores?: readonly SeparateStores[];
   readonly leases: Answer<number>;
   /** Whether writes were answered between the two looks at the metrics of each member. */
   readonly writes: Answer<true>;
@@ -39,6 +41,12 @@ export interface Facts {
   readonly keys: Answer<number> | undefined;
   /** `--cert` of the command line, if it was given. */
   readonly ownCertificate: Certificate | undefined;
+}
+
+export interface SeparateStores {
+  readonly endpoints: readonly [string, string];
+  /** What proves it. */
+  readonly reason: string;
 }
 
 export interface MemberFacts {

@@ -2,6 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status as errors } from "../../../proto/status.js";
+import { proveSeparate, type StoreCalls } from "../../base/separate-stores.js";
 import { type CallOptions, isEtcdError } from "../../client/index.js";
 import { largestParts } from "../keys/kept-history.js";
 import { certificatesAt, ownCertificate } from "../members/certificates.js";
@@ -10,7 +11,7 @@ import { Metrics } from "../members/metrics.js";
 import { answerOf, type Look, type Surveyed, surveyMembers, timeRead } from "../members/survey.js";
 import { type Page, readPage } from "../members/web-pages.js";
 import type { ReachedCluster } from "../reached-cluster.js";
-import { type Answer, type Facts, known, type MemberFacts, unknown } from "./facts.js";
+import { type Answer, type Facts, known, type MemberFacts, type SeparateStores, unknown } from "./facts.js";
 import { answers, highShare, newestIndex } from "./judging.js";
 
 /** From as many leases on it is worth counting the keys. */
@@ -33,6 +34,7 @@ export async function gather(cluster: ReachedCluster): Promise<Facts> {
     nowMs: Date.now(),
     members: await withLater(look, hashed),
     clusters,
+    separateStores: await findSeparateStores(cluster, clusters),
     strangers,
     leases,
     writes,
@@ -230,5 +232,56 @@ async function withLater(look: Look, members: readonly MemberFacts[]): Promise<r
 
 async function statusOf({ cluster, timeoutMs }: Look, endpoint: string): Promise<StatusResponse | undefined> {
   const answer = await answerOf(cluster.client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs })));
+  return answer.kind === "known" ? answer.value : undefined;
+}
+
+/** A linearizable call waits for a quorum that may not exist; other checks report that. */
+const compareCallMsMax = 1_000;
+
+interface Compared {
+  readonly endpoint: string;
+  readonly clusterId: bigint;
+  readonly memberId: bigint | undefined;
+  readonly calls: StoreCalls;
+}
+
+/**
+ * Compares all pairs of the endpoints that responded. Call it after `writeNothing`, which advances the log of one store only, which
+ * exposes even stores that are identical in all else.
+ */
+async function findSeparateStores(
+  cluster: ReachedCluster,
+  clusters: Facts["clusters"],
+): Promise<readonly SeparateStores[]> {
+  if (clusters.length < 2) return [];
+  const all = await Promise.all(
+    clusters.map(async (reached): Promise<Compared> => {
+      const calls = callsAt(cluster, reached.endpoint);
+      return { ...reached, calls, memberId: (await calls.status())?.header?.memberId };
+    }),
+  );
+  const reachable = all.filter(({ memberId }) => memberId !== undefined);
+  const proofs = reachable.flatMap((one, at) => reachable.slice(at + 1).map((other) => compareStores(one, other)));
+  return (await Promise.all(proofs)).filter((proof) => proof !== undefined);
+}
+
+async function compareStores(one: Compared, other: Compared): Promise<SeparateStores | undefined> {
+  // The check clusters-differ reports these.
+  if (one.clusterId !== other.clusterId) return undefined;
+  const reason = await proveSeparate([one.calls, other.calls], one.memberId !== other.memberId);
+  return reason === undefined ? undefined : { endpoints: [one.endpoint, other.endpoint], reason };
+}
+
+function callsAt(cluster: ReachedCluster, endpoint: string): StoreCalls {
+  const { raw } = cluster.client;
+  const timeoutMs = Math.min(cluster.deadline().timeoutMs, compareCallMsMax);
+  const options = cluster.at(endpoint, { timeoutMs });
+  return {
+    status: () => answerOf(raw.maintenance.status({}, options)).then(valueIfKnown),
+    memberList: (linearizable) => answerOf(raw.cluster.memberList({ linearizable }, options)).then(valueIfKnown),
+  };
+}
+
+function valueIfKnown<T>(answer: Answer<T>): T | undefined {
   return answer.kind === "known" ? answer.value : undefined;
 }

@@ -110,6 +110,7 @@ export const chapters: readonly Chapter[] = [
     terms: [
       ["member/raft.db", "The log, and who this member is. With --wal-dir a link to it."],
       ["member/state-N.db", "Keys, leases, users and members: SQLite, to be read with sqlite3 while it runs."],
+      ["member/origin.json", "Which data the cluster started from, and whether --force-new-cluster was used."],
       ["fixtures/", "Certificates that --auto-tls and --peer-auto-tls have made."],
       ["litecd.conf.yml", "In the package's deploy/: a config file with every option and its default."],
     ],
@@ -130,7 +131,7 @@ export const chapters: readonly Chapter[] = [
     terms: [
       ["0", "Ended after a signal, or because the cluster has removed this member."],
       ["1", "Could not start: a bad config, a port or a data directory in use, no cluster to join."],
-      ["2", "The command line could not be read."],
+      ["2", "The command line could not be read, or --force-new-cluster was refused."],
       ["70", "What is on the disk cannot be trusted. Look at the disk first, then replace this member."],
       ["130, 143", "Ended at once by a second signal."],
       ["141", "Ended in order, because nobody read its stdout or stderr any more, as after `litecd 2>&1 | head`."],

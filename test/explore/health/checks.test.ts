@@ -66,6 +66,13 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
     ["critical clusters-differ: b:2379 and a:2379 belong to different clusters"],
   ],
   [
+    "separate-stores",
+    cluster(three, { separateStores: [{ endpoints: ["a:2379", "b:2379"], reason: "they list different members" }] }),
+    [
+      "critical separate-stores: a:2379 and b:2379 are separate stores with the same cluster id: they list different members",
+    ],
+  ],
+  [
     "data-differs",
     cluster([member(1), member(2, { hash: hash(2) }), member(3)]),
     ["critical data-differs: The data of m2 differs from that of m1 and m3 at the same revision"],

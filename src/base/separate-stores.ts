@@ -1,0 +1,94 @@
+/**
+ * Proves that two endpoints with the same cluster id are separate stores. Ids depend only on peer URLs and the token, so members that
+ * were bootstrapped separately can share them. Only behaviour that a single store cannot show counts as proof.
+ */
+
+/** What one endpoint reported about one member. */
+interface StoreSample {
+  readonly memberId: bigint;
+  /** Whether a quorum confirmed, before the sample was taken, that the member is up to date. */
+  readonly isCurrent: boolean;
+  readonly revision: bigint;
+  readonly raftIndex: bigint;
+  /** The member list in a comparable form; undefined if a proxy listed itself instead. */
+  readonly members: string | undefined;
+}
+
+interface Header {
+  readonly clusterId: bigint;
+  readonly memberId: bigint;
+  readonly revision: bigint;
+}
+
+/** The parts of etcd's responses that are used here. */
+interface Status {
+  readonly header?: Header | undefined;
+  readonly version: string;
+  readonly raftIndex: bigint;
+}
+
+interface MemberList {
+  readonly header?: Header | undefined;
+  readonly members: readonly { readonly ID: bigint; readonly name: string; readonly clientURLs: readonly string[] }[];
+}
+
+/** The calls of one endpoint. They resolve with undefined when they fail, since a failure proves nothing. */
+export interface StoreCalls {
+  status(): Promise<Status | undefined>;
+  memberList(linearizable: boolean): Promise<MemberList | undefined>;
+}
+
+/** One contradiction may be a restart or a restore between two samples. It must appear again to count. */
+const rounds = 2;
+
+/**
+ * What proves the two endpoints to be separate stores; undefined if nothing does. They are sampled alternately, so each sample is
+ * known to be later than the one before. Different members can only be compared with `linearizable`, which needs a quorum.
+ */
+export async function proveSeparate(
+  [one, other]: readonly [StoreCalls, StoreCalls],
+  linearizable: boolean,
+): Promise<string | undefined> {
+  let before = await takeSample(one, linearizable);
+  let proof: string | undefined;
+  for (let round = 0; round < rounds; round++) {
+    const between = before && (await takeSample(other, linearizable));
+    const after = between && (await takeSample(one, linearizable));
+    proof = before && between && after && contradiction(before, between, after);
+    if (proof === undefined) return undefined;
+    before = after;
+  }
+  return proof;
+}
+
+async function takeSample(calls: StoreCalls, linearizable: boolean): Promise<StoreSample | undefined> {
+  const list = await calls.memberList(linearizable);
+  const status = await calls.status();
+  if (status?.header === undefined) return undefined;
+  const { memberId, revision } = status.header;
+  // A load balancer may send the two calls to different members, and a gRPC proxy may list proxies.
+  const isOwnList = list?.header?.memberId === memberId && list.members.some(({ ID }) => ID === memberId);
+  const members = isOwnList
+    ? list.members.map(({ ID, name, clientURLs }) => `${ID} ${name} ${clientURLs.join()}`)
+    : undefined;
+  // Before 3.5, etcd ignores `linearizable` in MemberList.
+  const isCurrent = linearizable && isOwnList && !/^3\.[0-4]\./.test(status.version);
+  return { memberId, isCurrent, revision, raftIndex: status.raftIndex, members: members?.toSorted().join("\n") };
+}
+
+function contradiction(before: StoreSample, between: StoreSample, after: StoreSample): string | undefined {
+  const isOneMember = before.memberId === between.memberId && between.memberId === after.memberId;
+  // Another member may simply lag.
+  if (!isOneMember && !(before.isCurrent && between.isCurrent && after.isCurrent)) return undefined;
+  const areListed = before.members !== undefined && between.members !== undefined;
+  if (areListed && before.members === after.members && before.members !== between.members) {
+    return "they list different members";
+  }
+  if (between.revision < before.revision || after.revision < between.revision) {
+    return `one is at revision ${after.revision} while the other is at ${between.revision}`;
+  }
+  if (isOneMember && (between.raftIndex < before.raftIndex || after.raftIndex < between.raftIndex)) {
+    return `one is at Raft index ${after.raftIndex} while the other, with the same member id, is at ${between.raftIndex}`;
+  }
+  return undefined;
+}

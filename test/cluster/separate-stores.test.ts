@@ -1,0 +1,101 @@
+/** The SDK, the CLI and doctor on endpoints that are separate stores with one cluster id, and on those that only look so. */
+import { execFile } from "node:child_process";
+import { afterEach, expect, it, vi } from "vitest";
+import { createClient } from "../../src/client/index.js";
+import { Cluster, quickTicks } from "../support/cluster.js";
+import { onClusterTargets } from "../support/cluster-targets.js";
+import { litectl, type Member } from "../support/member.js";
+
+const refused = { code: "WrongCluster", outcome: "not-applied", message: expect.stringContaining("separate stores") };
+const asPackaged = ["--initial-advertise-peer-urls=http://localhost:2380", "--name=default"];
+
+function run(endpoints: readonly string[], ...args: readonly string[]): Promise<{ failed: boolean; output: string }> {
+  return new Promise((resolve) => {
+    execFile(litectl.command, [...litectl.args, `--endpoints=${endpoints.join()}`, ...args], (error, stdout, stderr) =>
+      resolve({ failed: error !== null, output: stdout + stderr }),
+    );
+  });
+}
+
+const alias = ({ endpoint }: Member): string => `http://${endpoint}`;
+
+onClusterTargets("Separate stores", ({ program, flags }) => {
+  let cluster: Cluster;
+  afterEach(() => cluster.dispose());
+
+  async function startAlone(extra: readonly string[] = []): Promise<void> {
+    cluster = await Cluster.create({ program, size: 2, flags: [...flags, ...quickTicks] });
+    const alone = [...asPackaged, "--initial-cluster=default=http://localhost:2380", ...extra];
+    await Promise.all(cluster.members.map((member) => member.start(alone)));
+  }
+
+  it("are refused by the SDK and the CLI and reported by doctor, until the endpoints are corrected", async () => {
+    await startAlone();
+    const { endpoints } = cluster;
+    await using client = createClient({ endpoints });
+    await expect(client.put("key", "value")).rejects.toMatchObject(refused);
+    await expect(client.get("key")).rejects.toMatchObject(refused);
+    for (const args of [["get", "key"], ["put", "key", "value"], ["doctor"]]) {
+      expect(await run(endpoints, ...args)).toEqual({
+        failed: true,
+        output: expect.stringContaining("separate stores"),
+      });
+    }
+    expect((await run(endpoints, "endpoint", "status")).failed).toBe(false);
+    client.setEndpoints(endpoints.slice(1));
+    await client.put("key", "value");
+  });
+
+  it("that are identical at first are refused before a read misses a write", async () => {
+    await startAlone(["--advertise-client-urls=http://localhost:2379"]);
+    await using client = createClient({ endpoints: cluster.endpoints });
+    const writeAndRead = async (): Promise<void> => {
+      await client.put("key", "value");
+      for (let read = 0; read < 4; read++) expect(await client.get("key")).toBeDefined();
+    };
+    await expect(writeAndRead()).rejects.toMatchObject(refused);
+    await cluster.member(2).stop();
+    await vi.waitFor(() => client.get("key"), { timeout: 10_000 });
+  });
+
+  it("are refused after two members were each forced to go on alone", async () => {
+    cluster = await Cluster.start({ program, size: 2, flags: [...flags, ...quickTicks] });
+    await Promise.all(cluster.members.map((member) => member.end("SIGTERM")));
+    // On other peer ports, so that they cannot reach each other.
+    const apart = ["--force-new-cluster", "--listen-peer-urls=http://127.0.0.1:0"];
+    await Promise.all(cluster.members.map((member) => member.start(apart)));
+    await using client = createClient({ endpoints: cluster.endpoints });
+    await expect(client.put("key", "value")).rejects.toMatchObject(refused);
+  });
+
+  it("are not seen in members with two addresses each, under load and through restarts", {
+    timeout: 60_000,
+  }, async () => {
+    cluster = await Cluster.start({ program, size: 3, flags: [...flags, ...quickTicks] });
+    const endpoints = [...cluster.endpoints, ...cluster.members.map(alias)];
+    const warnings: string[] = [];
+    const stop = new AbortController();
+    const load = (async () => {
+      while (!stop.signal.aborted) {
+        await using client = createClient({
+          endpoints,
+          timeoutMs: 1000,
+          log: ({ message }) => void warnings.push(message),
+        });
+        await Promise.allSettled([client.put("key", "value"), client.get("key")]);
+      }
+    })();
+    try {
+      expect((await run(endpoints, "doctor")).output).not.toContain("separate stores");
+      for (const member of cluster.members) {
+        await member.stop();
+        await member.start();
+      }
+    } finally {
+      stop.abort();
+      await load;
+    }
+    expect(warnings.filter((message) => message.includes("separate stores"))).toEqual([]);
+    expect((await run(endpoints, "get", "key")).output).toContain("value");
+  });
+});
