@@ -23,12 +23,12 @@ const emptyRanges: readonly KeyRange[] = [
   { from: "log/2026", to: "log/2025" },
 ];
 const names = (kvs: readonly { readonly key: string }[]): string[] => kvs.map(({ key }) => key);
+const someBytes = (minLength: number) =>
+  fc.array(fc.constantFrom(0, 1, 254, 255), { minLength, maxLength: 2 }).map((all) => Buffer.from(all));
 const untyped = (value: unknown): never => value as never;
 
 describe("a range with several fields", () => {
   it("is their intersection on the wire, in a namespace and as an interval", () => {
-    const someBytes = (minLength: number) =>
-      fc.array(fc.constantFrom(0, 1, 254, 255), { minLength, maxLength: 2 }).map((all) => Buffer.from(all));
     const anyRange = fc.record(
       { prefix: someBytes(0), from: someBytes(0), to: someBytes(0) },
       { requiredKeys: ["prefix"] },

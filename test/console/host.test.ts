@@ -293,6 +293,20 @@ describe("writing", () => {
     },
   );
 
+  it("imports nothing from a file that is refused at its end", async () => {
+    const valid = Array.from({ length: 700 }, (_, at) => `{"key":"refused/${at}","value":""}\n`).join("");
+    for (const last of ['{"key":"refused/0","value":"other"}', '{"key":"refused/z","value":"","lease":"7"}']) {
+      const asked = {
+        prefix: "",
+        content: Buffer.from(valid + last).toString("base64"),
+        existing: "skip",
+        withLeases: true,
+      };
+      expect(JSON.stringify((await ask(writing, "import", asked)).answer)).toContain("line 701");
+    }
+    expect(await client.count({ prefix: "refused/" })).toBe(0);
+  });
+
   it("leaves JSON as JSON, unless the page insists", async () => {
     const asked = { key: "json", value: '{"a":}', ifRevision: 0 };
     expect((await ask(writing, "put", { ...asked, syntax: "JSON" })).answer["kind"]).toBe("malformed");

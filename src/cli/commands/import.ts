@@ -22,11 +22,12 @@ export default class Import extends BaseCommand<typeof flags> {
   static override description =
     "Reads the file, or stdin, and writes its keys in transactions. A key that is there already and is the same counts as\n" +
     "imported, so that an import that was interrupted is simply repeated; one that differs is refused, or what --existing\n" +
-    "says. A file is read to its end before anything is written: if it is not whole, or a key would be refused, nothing\n" +
-    "is. From stdin keys are written as they come.\n\n" +
+    "says. The input is read to its end before anything is written: if it is not whole, or a key would be refused, nothing\n" +
+    "is. More than 32 MiB from a pipe are buffered in a temporary file.\n\n" +
     'Lines by hand or of a script need no more than a key and a value: {"key":"greeting","value":"hello"}.\n' +
     "What 'etcdctl get --prefix -w json' has printed is taken, too, also indented, from the gateway, or as the list of its\n" +
-    "keys alone. It says nothing of leases but their ids, so that keys with one need --no-leases.\n\n" +
+    "keys alone. It says nothing of leases but their ids, so that keys with one need --no-leases. Output of --keys-only,\n" +
+    "--count-only or --limit is refused. The file of 'consul kv export' is read too, if all its flags are 0.\n\n" +
     "-w json prints {written, unchanged, replaced, kept, expired, auth, leases}: how many keys were new, were there already,\n" +
     "replaced another value, gave way to one, or had a lease that had ended; how many users and roles, and how many leases.\n" +
     "With --dry-run it is what would become of them.";

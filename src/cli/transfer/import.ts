@@ -1,18 +1,26 @@
 /**
- * `import`, from the file or stdin to the summary. A file is read twice: first to see that it is whole and that nothing stands against
- * it, then to write its records.
+ * `import`, from the file or stdin to the summary. The input is read twice: first to see that it is whole and that nothing stands
+ * against it, then to write its records.
  */
-import { createHash } from "node:crypto";
+import { randomUUID } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { stat } from "node:fs/promises";
+import { type FileHandle, open, stat, unlink } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { fileName } from "../../base/file-names.js";
-import { byteText, goQuote } from "../../base/go.js";
+import { byteText } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
 import { openFailure } from "../../base/system-errors.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
-import { contentOf, type Findings, notAnExport, type ReadOptions } from "../../explore/transfer/export-file.js";
-import { conflictFailure, Import, type ImportCounts, type ImportPlan } from "../../explore/transfer/import.js";
-import { movedKey } from "../../explore/transfer/moved-keys.js";
+import {
+  checkRecords,
+  conflictFailure,
+  Import,
+  type ImportCounts,
+  type ImportPlan,
+  refuseSecondValues,
+} from "../../explore/transfer/import.js";
+import { contentOf, type Findings, type ReadOptions } from "../../explore/transfer/import-reader.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
@@ -23,8 +31,6 @@ interface Input {
   readonly name: string;
   readonly chunks: () => AsyncIterable<Uint8Array>;
   readonly hash: ReadOptions["hash"];
-  /** Whether it can be read a second time. */
-  readonly isFile: boolean;
   /** Set when it was read to its end. */
   findings?: Findings;
 }
@@ -38,8 +44,9 @@ export async function importFrom(
   path: string | undefined,
   { plan, hash }: { readonly plan: ImportPlan; readonly hash: ReadOptions["hash"] },
 ): Promise<void> {
-  const input: Input = { ...(await inputAt(path)), hash };
-  const isRehearsed = plan.mode === "write" && input.isFile;
+  await using spool = new Spool();
+  const input: Input = { ...(await inputAt(path, spool)), hash };
+  const isRehearsed = plan.mode === "write";
   const total = isRehearsed ? await rehearse(session, plan, input) : undefined;
   if (isRehearsed) await review(plan, input);
   using work = new Import(session, plan);
@@ -64,18 +71,65 @@ export async function importFrom(
 
 const chunkBytes = 256 * 1024;
 
+const spoolMemoryBytes = 32 * 1024 * 1024;
+
+/** Stores the data of a pipe so that it can be read twice: the beginning in memory, and the rest in a temporary file. */
+class Spool implements AsyncDisposable {
+  private readonly start: Uint8Array[] = [];
+  private file: FileHandle | undefined;
+
+  async fill(chunks: AsyncIterable<Uint8Array>): Promise<Input["chunks"]> {
+    let size = 0;
+    for await (const chunk of chunks) {
+      size += chunk.length;
+      if (size <= spoolMemoryBytes) this.start.push(Uint8Array.from(chunk));
+      else await this.spill(chunk);
+    }
+    return () => this.read();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.file?.close();
+  }
+
+  private async spill(chunk: Uint8Array): Promise<void> {
+    try {
+      if (this.file === undefined) {
+        const path = join(tmpdir(), `litectl-import-${randomUUID()}`);
+        this.file = await open(path, "wx+", 0o600);
+        // Without a name, the file is gone however the process ends.
+        await unlink(path);
+      }
+      await this.file.appendFile(chunk);
+    } catch (error) {
+      const problem = `cannot buffer the input (${openFailure(tmpdir(), error)}): import a file, or set TMPDIR`;
+      throw new Failure(ExitCode.Error, problem, { cause: error });
+    }
+  }
+
+  private async *read(): AsyncGenerator<Uint8Array> {
+    yield* this.start;
+    for (let position = 0; this.file !== undefined; ) {
+      const { buffer, bytesRead } = await this.file.read(Buffer.alloc(chunkBytes), 0, chunkBytes, position);
+      if (bytesRead === 0) return;
+      position += bytesRead;
+      yield buffer.subarray(0, bytesRead);
+    }
+  }
+}
+
 /** Throws Failure (1) if there is no such file. */
-async function inputAt(path: string | undefined): Promise<Omit<Input, "hash">> {
+async function inputAt(path: string | undefined, spool: Spool): Promise<Omit<Input, "hash">> {
   if (path === undefined || path === "-")
-    return { name: "what came on stdin", chunks: () => standardInput.chunks(), isFile: false };
+    return { name: "what came on stdin", chunks: await spool.fill(standardInput.chunks()) };
   try {
     const name = fileName(path);
     const stats = await stat(name);
     if (stats.isDirectory()) throw Object.assign(new Error("is a directory"), { code: "EISDIR" });
     const chunks = (): AsyncIterable<Uint8Array> => createReadStream(name, { highWaterMark: chunkBytes });
-    return { name: path, chunks, isFile: stats.isFile() };
+    return { name: path, chunks: stats.isFile() ? chunks : await spool.fill(chunks()) };
   } catch (error) {
-    throw new Failure(ExitCode.Error, openFailure(path, error), { cause: error });
+    throw error instanceof Failure ? error : new Failure(ExitCode.Error, openFailure(path, error), { cause: error });
   }
 }
 
@@ -92,30 +146,9 @@ async function review(plan: ImportPlan, input: Input): Promise<void> {
   if (findings?.edit !== undefined) {
     await writeError(`Warning: ${input.name} was edited after it was exported: ${findings.edit}`);
   }
-  if (findings?.isInOrder === false && input.isFile && plan.existing === "refuse")
-    await refuseSecondValues(plan, input);
-}
-
-/**
- * Throws Failure for a key with two values. Only a file whose keys are out of order can have one. Takes memory for each key, which
- * exports are spared, as their keys are in order.
- */
-async function refuseSecondValues({ move }: ImportPlan, input: Input): Promise<void> {
-  const seen = new Map<string, { readonly line: number; readonly content: string }>();
-  for await (const records of recordsOf(input)) {
-    for (const { record, line } of records) {
-      if (record.kind !== "key" || movedKey(move, record.key) === undefined) continue;
-      const content = createHash("sha256").update(`${record.lease} `).update(record.value).digest("base64");
-      const name = Buffer.from(record.key).toString("latin1");
-      const first = seen.get(name);
-      if (first === undefined) seen.set(name, { line, content });
-      else if (first.content !== content) {
-        const key = goQuote(record.key);
-        throw notAnExport(
-          `line ${line} gives ${key} another value than line ${first.line} (--existing=overwrite takes the last)`,
-        );
-      }
-    }
+  if (findings?.ignored !== undefined) await writeError(`Warning: ${findings.ignored}`);
+  if (findings?.isInOrder === false && plan.existing === "refuse") {
+    await refuseSecondValues(plan, recordsOf(input), "--existing=overwrite takes the last");
   }
 }
 
@@ -130,11 +163,7 @@ async function rehearse(session: Session, plan: ImportPlan, input: Input): Promi
     if (trial.counts.conflict > 0) throw conflictFailure(trial);
     return trial.done;
   }
-  let keys = 0;
-  for await (const records of recordsOf(input)) {
-    for (const { record } of records) if (record.kind === "key" && movedKey(plan.move, record.key)) keys++;
-  }
-  return keys;
+  return await checkRecords(plan, recordsOf(input));
 }
 
 /** Whether the destination has no key under the prefix. */

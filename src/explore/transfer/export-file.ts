@@ -3,15 +3,10 @@
  * in base64 under a name that says so. An export also describes itself in its first and last lines, by which a reader finds out
  * whether it was cut off or edited.
  */
-import { isUtf8 } from "node:buffer";
-import { createHash } from "node:crypto";
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import { goQuote, InputError, parseInteger } from "../../base/go.js";
-import { counted, leaseId } from "../../base/shown-numbers.js";
-import { utf8Chunks } from "../../base/text.js";
-import { ExitCode, Failure } from "../failure.js";
+import { leaseId } from "../../base/shown-numbers.js";
 import { bytesMember } from "../values/report-json.js";
-import { type Item, ItemReader, isDocument, keyOf } from "./json-documents.js";
 
 /**
  * In the first line, for all lines after it. The hash in the last line is of lines exactly as `lineOf` writes them, so any change of
@@ -82,7 +77,7 @@ export interface UserRecord {
   readonly roles: readonly string[];
 }
 /** The last line: without it, something is missing. */
-interface EndRecord {
+export interface EndRecord {
   readonly kind: "end";
   readonly keys: number;
   readonly leases: number;
@@ -128,11 +123,14 @@ function keyLine({ key, value, lease, createRevision, modRevision, version, modT
   return `{${bytesMember("key", key)},${bytesMember("value", value)}${attached},${history}${time}${user}}\n`;
 }
 
-type Members = Readonly<Record<string, unknown>>;
+export type Members = Readonly<Record<string, unknown>>;
 
 /** What a line says. Throws InputError for what is no line of an export; its text continues a sentence that begins with "line 7". */
 export function recordOf(line: string): ExportRecord {
-  const members = parsed(line);
+  return recordIn(membersOf(line));
+}
+
+export function recordIn(members: Members): ExportRecord {
   if ("key" in members || "key_base64" in members) return keyRecord(members);
   if ("lease_id" in members) {
     const [id, grantedTtl] = [idIn(members, "lease_id"), countIn(members, "granted_ttl")];
@@ -157,18 +155,24 @@ export function recordOf(line: string): ExportRecord {
   );
 }
 
-function parsed(line: string): Members {
+export function membersOf(
+  line: string,
+  notJson = "is no JSON: each line is an object of its own, as jq -c writes them",
+): Members {
   let value: unknown;
   try {
     value = JSON.parse(line);
   } catch {
     // JavaScript's own error quotes the text, which may be a secret.
-    throw new InputError("is no JSON: each line is an object of its own, as jq -c writes them");
+    throw new InputError(
+      /\}\r\s*\{/.test(line) ? "has several objects separated by CR: save it with LF or CRLF" : notJson,
+    );
   }
   if (typeof value !== "object" || value === null || Array.isArray(value)) throw new InputError("is no JSON object");
   // A member that is null counts as missing: jq writes null for every member that it was asked for and did not find.
+  // Consul's flags stay, because they show that the value is base64.
   return Object.values(value).includes(null)
-    ? Object.fromEntries(Object.entries(value).filter(([, content]) => content !== null))
+    ? Object.fromEntries(Object.entries(value).filter(([name, content]) => content !== null || name === "flags"))
     : (value as Members);
 }
 
@@ -210,6 +214,8 @@ function permissionOf(value: unknown): PermissionRecord {
   const members: Members = { ...(typeof value === "object" ? value : undefined) };
   const permission = permissionKinds.find((kind) => kind === members["permission"]);
   if (permission === undefined) throw new InputError("has a permission that is not read, write or readwrite");
+  const unknown = Object.keys(members).find((name) => !/^(?:permission|(?:key|range_end)(?:_base64)?)$/.test(name));
+  if (unknown !== undefined) throw new InputError(`has a permission with the unknown field ${fieldName(unknown)}`);
   const [key, rangeEnd] = [bytesIn(members, "key"), bytesIn(members, "range_end")];
   return { permission, key: key ?? new Uint8Array(), rangeEnd: rangeEnd ?? new Uint8Array() };
 }
@@ -218,7 +224,6 @@ function permissionOf(value: unknown): PermissionRecord {
 const halfCharacter = /\p{Surrogate}/u;
 /** A quick test before the slow one: seldom has a text any surrogates, paired or not. */
 const anyHalf = /[\ud800-\udfff]/;
-const base64 = /^[A-Za-z0-9+/]*={0,2}$/;
 
 /** undefined if the member is there under neither of its names. */
 function bytesIn(members: Members, name: string): Uint8Array | undefined {
@@ -226,8 +231,7 @@ function bytesIn(members: Members, name: string): Uint8Array | undefined {
   if (plain === undefined && encoded === undefined) return undefined;
   if (plain !== undefined && encoded !== undefined) throw new InputError(`has both ${name} and ${name}_base64`);
   if (typeof plain === "string") return Buffer.from(textOf(plain, name));
-  if (typeof encoded === "string" && encoded.length % 4 === 0 && base64.test(encoded))
-    return Buffer.from(encoded, "base64");
+  if (isBase64(encoded)) return Buffer.from(encoded, "base64");
   throw new InputError(
     plain === undefined ? `has a ${name}_base64 that is no base64` : `has a ${name} that is no text`,
   );
@@ -274,208 +278,12 @@ function idIn(members: Members, name: string): bigint {
   }
 }
 
-/** The longest line that is read. A value of 1.5 MiB, which is what servers take unless told otherwise, makes at most 3 MiB. */
-const lineBytesMaxDefault = 64 * 1024 * 1024;
-const lineFeed = 0x0a;
+const alphabet = /^[A-Za-z0-9+/]*={0,2}$/;
 
-export interface ReadOptions {
-  /** "skip" accepts an export that was filtered or edited; its last line still has to be there. */
-  readonly hash: "check" | "skip";
-  readonly lineBytesMax?: number;
-  /** Called when everything was read and nothing was refused. */
-  readonly onEnd?: (findings: Findings) => void;
+export function isBase64(text: unknown): text is string {
+  return typeof text === "string" && text.length % 4 === 0 && alphabet.test(text);
 }
 
-export interface Findings {
-  /** What shows that an export was edited; undefined if nothing does, or if there is no last line to tell. */
-  readonly edit: string | undefined;
-  /** Whether the keys stand in the order of their bytes, and so each only once. */
-  readonly isInOrder: boolean;
-}
-
-/** A record, and the number of its line, from 1. */
-export interface Numbered<T> {
-  readonly record: T;
-  readonly line: number;
-}
-
-/**
- * The records between the first and the last line of an export, of lines that were written by hand, or of what etcd has printed, in any
- * encoding that an editor saves. Throws Failure (3) for other lines, and at the end for an export that was cut off.
- */
-export async function* contentOf(
-  chunks: AsyncIterable<Uint8Array>,
-  { hash: checking, lineBytesMax = lineBytesMaxDefault, onEnd }: ReadOptions,
-): AsyncGenerator<readonly Numbered<ContentRecord>[]> {
-  const reader = new ExportReader(checking);
-  const text = await begun(utf8Chunks(chunks));
-  if (text.isDocument) yield* documentRecords(text.chunks, reader, lineBytesMax);
-  else {
-    for await (const lines of linesOf(text.chunks, lineBytesMax)) {
-      const records = lines.flatMap((line) => reader.take(line));
-      if (records.length > 0) yield records;
-    }
-  }
-  const findings = reader.finish();
-  onEnd?.(findings);
-}
-
-/** Looks at the beginning. What is no document is taken for lines, and refused as such. */
-async function begun(
-  chunks: AsyncIterable<Uint8Array>,
-): Promise<{ readonly isDocument: boolean; readonly chunks: AsyncIterable<Uint8Array> }> {
-  const rest = chunks[Symbol.asyncIterator]();
-  const seen: Uint8Array[] = [];
-  let isOne: boolean | undefined;
-  while (isOne === undefined) {
-    const { done, value } = await rest.next();
-    if (done === true) break;
-    seen.push(Uint8Array.from(value));
-    isOne = isDocument(Buffer.concat(seen).toString());
-  }
-  async function* all(): AsyncGenerator<Uint8Array> {
-    yield* seen;
-    for (let next = await rest.next(); next.done !== true; next = await rest.next()) yield next.value;
-  }
-  return { isDocument: isOne === true, chunks: all() };
-}
-
-/** The keys in what `etcdctl get -w json` or the gateway has printed, or the lines of an export that were made a list. */
-async function* documentRecords(
-  chunks: AsyncIterable<Uint8Array>,
-  reader: ExportReader,
-  bytesMax: number,
-): AsyncGenerator<readonly Numbered<ContentRecord>[]> {
-  const document = new ItemReader(bytesMax);
-  for await (const chunk of chunks) {
-    const records = document.take(chunk).flatMap((item) => reader.takeItem(item));
-    if (records.length > 0) yield records;
-  }
-  if (document.cutIn !== undefined) throw notAnExport(`it is cut off in line ${document.cutIn}`);
-}
-
-/** The whole lines of each chunk, with their line feeds. Throws at a line that is too long, after it has given those before it. */
-async function* linesOf(chunks: AsyncIterable<Uint8Array>, bytesMax: number): AsyncGenerator<readonly Buffer[]> {
-  let held: Buffer[] = [];
-  let heldBytes = 0;
-  for await (const chunk of chunks) {
-    const lines: Buffer[] = [];
-    let rest = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength);
-    for (let end = rest.indexOf(lineFeed); end !== -1 && heldBytes + end <= bytesMax; end = rest.indexOf(lineFeed)) {
-      const line = rest.subarray(0, end + 1);
-      lines.push(heldBytes === 0 ? line : Buffer.concat([...held, line]));
-      [held, heldBytes] = [[], 0];
-      rest = rest.subarray(end + 1);
-    }
-    if (lines.length > 0) yield lines;
-    if (rest.length > 0) held.push(rest);
-    heldBytes += rest.length;
-    if (heldBytes > bytesMax) throw notAnExport(`a line is longer than ${bytesMax} bytes`);
-  }
-  if (heldBytes > 0) yield [Buffer.concat(held)];
-}
-
-/** Reads an export line by line, and checks it against what it says of itself. */
-class ExportReader {
-  private readonly checking: ReadOptions["hash"];
-  /** Of the lines as `lineOf` writes them, and not of the bytes that were read: an editor may have changed blanks and line ends. */
-  private readonly hash = createHash("sha256");
-  private readonly found = { keys: 0, leases: 0 };
-  private line = 0;
-  /** Whether the first line of an export was seen. */
-  private isExport = false;
-  private end: EndRecord | undefined;
-  /** Whether there are records before the first line of the export, or after its last one. */
-  private isExtended = false;
-  private isEmpty = true;
-  private isInOrder = true;
-  private lastKey: Uint8Array = new Uint8Array();
-
-  constructor(checking: ReadOptions["hash"]) {
-    this.checking = checking;
-  }
-
-  /** The record of the next line; none for a blank line, and for the first and the last line of an export. */
-  take(bytes: Buffer): readonly Numbered<ContentRecord>[] {
-    this.line++;
-    const record = this.read(bytes);
-    return record === undefined ? [] : this.sorted(record);
-  }
-
-  /** The same for an object of a document. */
-  takeItem({ text, line }: Item): readonly Numbered<ContentRecord>[] {
-    this.line = line;
-    try {
-      return this.sorted(keyOf(text) ?? recordOf(text));
-    } catch (error) {
-      // JavaScript's own error quotes the text, which may be a secret.
-      if (error instanceof SyntaxError) throw this.refusal("has an object that is no JSON");
-      throw error instanceof InputError ? this.refusal(error.message) : error;
-    }
-  }
-
-  private sorted(record: ExportRecord): readonly Numbered<ContentRecord>[] {
-    this.isEmpty = false;
-    if (record.kind === "end") {
-      if (this.end !== undefined) throw this.refusal("ends another export: two files in one?");
-      this.end = record;
-      return [];
-    }
-    if (record.kind === "header") {
-      if (this.isExport) throw this.refusal("begins another export: two files in one?");
-      this.isExport = true;
-    }
-    if (!this.isExport || this.end !== undefined) this.isExtended = true;
-    else if (this.checking === "check") this.hash.update(lineOf(record));
-    if (record.kind === "header") return [];
-    if (record.kind === "key") this.count(record.key);
-    if (record.kind === "lease") this.found.leases++;
-    return [{ record, line: this.line }];
-  }
-
-  /** Throws if a part of an export is missing. */
-  finish(): Findings {
-    if (this.isEmpty) throw notAnExport("it is empty");
-    if (this.isExport && this.end === undefined) {
-      throw notAnExport(`it is cut off after line ${this.line}: its last line is missing`);
-    }
-    if (!this.isExport && this.end !== undefined) throw notAnExport("it is cut off: its first line is missing");
-    return { edit: this.end === undefined ? undefined : this.editOf(this.end), isInOrder: this.isInOrder };
-  }
-
-  private editOf({ keys, leases, sha256 }: EndRecord): string | undefined {
-    if (this.checking === "skip") return undefined;
-    const { found } = this;
-    if (keys !== found.keys) return `it has ${counted(found.keys, "key")}, and had ${keys}`;
-    if (leases !== found.leases) return `it has ${counted(found.leases, "lease")}, and had ${leases}`;
-    return this.isExtended || this.hash.digest("hex") !== sha256 ? "its hash is of other lines" : undefined;
-  }
-
-  private count(key: Uint8Array): void {
-    this.found.keys++;
-    if (Buffer.compare(this.lastKey, key) >= 0) this.isInOrder = false;
-    this.lastKey = key;
-  }
-
-  /** undefined for a blank line. */
-  private read(bytes: Buffer): ExportRecord | undefined {
-    const isCut = this.isExport && this.end === undefined && bytes.at(-1) !== lineFeed;
-    try {
-      if (!isUtf8(bytes)) throw new InputError("is no UTF-8");
-      // A byte order mark counts as a blank, too: files that were joined have one in the middle.
-      const text = bytes.toString().trim();
-      return text === "" ? undefined : recordOf(text);
-    } catch (error) {
-      if (!(error instanceof InputError)) throw error;
-      throw isCut ? notAnExport(`it is cut off in line ${this.line}`) : this.refusal(error.message);
-    }
-  }
-
-  private refusal(problem: string): Failure {
-    return notAnExport(`line ${this.line} ${problem}`);
-  }
-}
-
-export function notAnExport(problem: string): Failure {
-  return new Failure(ExitCode.InvalidInput, `this export cannot be used: ${problem}`);
+export function fieldName(name: string): string {
+  return goQuote(Buffer.from(name.slice(0, 40)));
 }

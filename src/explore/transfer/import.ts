@@ -1,9 +1,11 @@
 /** Writes the records of an export into a cluster, or finds out what would become of them. */
+import { createHash } from "node:crypto";
 import { goQuote } from "../../base/go.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { ClusterCalls } from "../reached-cluster.js";
-import { type ContentRecord, type KeyRecord, type Numbered, notAnExport } from "./export-file.js";
+import type { ContentRecord, KeyRecord } from "./export-file.js";
 import { BatchWriter, type Entry, type Existing, type WriteOutcome } from "./guarded-batches.js";
+import { type Numbered, notAnExport } from "./import-reader.js";
 import { LeaseMoves, type LeaseTime } from "./leases.js";
 import { type KeyMove, movedKey } from "./moved-keys.js";
 import { AuthMoves } from "./users-and-roles.js";
@@ -34,6 +36,45 @@ const keyTimes = 3;
 /** What an entry takes in a transaction beside its key and value. */
 const entryBytes = 64;
 const batchesAtOnce = 4;
+
+const emptyKey = "has a key of which nothing is left without its prefix";
+const unknownLease = "is attached to a lease that no line before it tells of (--no-leases leaves leases out)";
+
+type Records = AsyncIterable<readonly Numbered<ContentRecord>[]>;
+
+/** Reads all records without a call to the cluster, and throws Failure for one that an Import would refuse. Returns the number of keys. */
+export async function checkRecords({ move, leaseTime }: ImportPlan, input: Records): Promise<number> {
+  const leases = new Set([0n]);
+  let keys = 0;
+  for await (const records of input) {
+    for (const { record, line } of records) {
+      if (record.kind === "lease") leases.add(record.id);
+      const key = record.kind === "key" ? movedKey(move, record.key) : undefined;
+      if (record.kind !== "key" || key === undefined) continue;
+      if (key.length === 0) throw refusal(line, emptyKey);
+      if (leaseTime !== "none" && !leases.has(record.lease)) throw refusal(line, unknownLease);
+      keys++;
+    }
+  }
+  return keys;
+}
+
+/** Throws Failure for a key with two values. Takes memory for each key; input whose keys are in order needs no such check. */
+export async function refuseSecondValues({ move }: ImportPlan, input: Records, advice: string): Promise<void> {
+  const seen = new Map<string, { readonly line: number; readonly content: string }>();
+  for await (const records of input) {
+    for (const { record, line } of records) {
+      if (record.kind !== "key" || movedKey(move, record.key) === undefined) continue;
+      const content = createHash("sha256").update(`${record.lease} `).update(record.value).digest("base64");
+      const name = Buffer.from(record.key).toString("latin1");
+      const first = seen.get(name);
+      if (first === undefined) seen.set(name, { line, content });
+      else if (first.content !== content) {
+        throw refusal(line, `gives ${goQuote(record.key)} another value than line ${first.line} (${advice})`);
+      }
+    }
+  }
+}
 
 /** An entry whose lease may not be granted yet. */
 type Waiting = Omit<Entry, "lease"> & { readonly lease: bigint | Promise<bigint> };
@@ -125,10 +166,10 @@ export class Import implements Disposable {
   private async takeKey(record: KeyRecord, line: number): Promise<void> {
     const key = movedKey(this.plan.move, record.key);
     if (key === undefined) return;
-    if (key.length === 0) throw refusal(line, "has a key of which nothing is left without its prefix");
+    if (key.length === 0) throw refusal(line, emptyKey);
     const lease = this.leases.idOf(record.lease);
     if (lease === "unknown") {
-      throw refusal(line, "is attached to a lease that no line before it tells of (--no-leases leaves leases out)");
+      throw refusal(line, unknownLease);
     }
     if (lease === "gone") {
       this.counts.expired++;

@@ -3,11 +3,15 @@
  * it. Such a document can be as large as a store, so it is read key by key.
  */
 import { InputError } from "../../base/go.js";
+import { counted } from "../../base/shown-numbers.js";
+import { fieldName } from "./export-file.js";
+import type { Container } from "./foreign-keys.js";
 
 /** An object of the document, and the line in which it ends. */
 export interface Item {
-  readonly text: string;
+  readonly bytes: Buffer;
   readonly line: number;
+  readonly container: Container;
 }
 
 /** How a text begins that is no line of an export. undefined as long as it is too short to tell. */
@@ -22,8 +26,18 @@ export function isDocument(start: string): boolean | undefined {
 const [quote, backslash, lineFeed] = [0x22, 0x5c, 0x0a];
 const [openBrace, closeBrace, openBracket, closeBracket] = [0x7b, 0x7d, 0x5b, 0x5d];
 
-/** Finds the objects in the list of a document: the outermost one, or that of the member "kvs". */
+const comma = 0x2c;
+const spaces: ReadonlySet<number> = new Set([0x20, 0x09, 0x0d, lineFeed]);
+/** Limit for a response without its keys. */
+const envelopeBytesMax = 64 * 1024;
+
+/**
+ * Finds the objects in the list of each document: the outermost one, or that of the member "kvs". Checks everything around them.
+ * Its methods throw InputError with a whole sentence.
+ */
 export class ItemReader {
+  /** Set if a response has another number of keys than its count. */
+  edit: string | undefined;
   private line = 1;
   private depth = 0;
   private isInText = false;
@@ -35,51 +49,73 @@ export class ItemReader {
   /** What there is of an object that goes on in the next chunk. */
   private held: Uint8Array[] = [];
   private heldBytes = 0;
+  /** The current document without the content of its list, and the number of objects in that list. */
+  private envelope: number[] = [];
+  private items = 0;
+  /** Keys that the last response left out because of a limit. The next response may be the next page. */
+  private missing: number | undefined;
   private readonly bytesMax: number;
 
   constructor(bytesMax: number) {
     this.bytesMax = bytesMax;
   }
 
-  /** Throws InputError for an object that is too large. */
   take(chunk: Uint8Array): readonly Item[] {
     const items: Item[] = [];
     let start = this.held.length > 0 ? 0 : -1;
     for (let at = 0; at < chunk.length; at++) {
-      const byte = chunk[at];
+      const byte = chunk[at] ?? 0;
       if (byte === lineFeed) this.line++;
-      if (this.isInText) this.inText(byte ?? 0);
-      else if (byte === quote) {
-        this.isInText = true;
-        if (this.depth === 1) this.name = "";
-      } else if (byte === openBrace || byte === openBracket) {
-        if (byte === openBrace && this.depth === this.listDepth && this.listDepth > 0) start = at;
-        if (
-          byte === openBracket &&
-          (this.depth === 0 || (this.depth === 1 && this.name === "kvs" && this.listDepth === 0))
-        ) {
-          this.listDepth = this.depth + 1;
-        }
-        this.depth++;
-      } else if (byte === closeBrace || byte === closeBracket) {
-        this.depth--;
-        if (byte === closeBracket && this.depth < this.listDepth) this.listDepth = 0;
-        if (byte !== closeBrace || start === -1 || this.depth !== this.listDepth) continue;
-        items.push({ text: Buffer.concat([...this.held, chunk.subarray(start, at + 1)]).toString(), line: this.line });
-        [this.held, this.heldBytes, start] = [[], 0, -1];
-      }
+      if (start === -1 && this.beginsItem(byte)) start = at;
+      this.step(byte);
+      if (start === -1 || this.depth !== this.listDepth) continue;
+      const bytes = Buffer.concat([...this.held, chunk.subarray(start, at + 1)]);
+      items.push({ bytes, line: this.line, container: this.listDepth === 1 ? "array" : "kvs" });
+      [this.held, this.heldBytes, start] = [[], 0, -1];
+      this.items++;
     }
     if (start !== -1) {
       this.held.push(Uint8Array.from(chunk.subarray(start)));
       this.heldBytes += chunk.length - start;
-      if (this.heldBytes > this.bytesMax) throw new InputError(`has an object of more than ${this.bytesMax} bytes`);
+      if (this.heldBytes > this.bytesMax) throw this.refusal(`has an object of more than ${this.bytesMax} bytes`);
     }
     return items;
   }
 
-  /** The line in which a document was cut off; undefined if it is whole. */
-  get cutIn(): number | undefined {
-    return this.depth === 0 && !this.isInText ? undefined : this.line;
+  /** Throws if the input is incomplete. */
+  finish(): void {
+    if (this.depth !== 0 || this.isInText) throw new InputError(`it is cut off in line ${this.line}`);
+    if (this.missing !== undefined) throw limited();
+  }
+
+  /** For a byte outside of the list's objects. */
+  private beginsItem(byte: number): boolean {
+    if (spaces.has(byte) && !this.isInText) return false;
+    if (this.listDepth > 0 && byte !== closeBracket) {
+      if (byte !== openBrace && byte !== comma) throw this.refusal("has a list element that is not an object");
+      return byte === openBrace;
+    }
+    // Files that were joined may have a byte order mark between them.
+    if (this.depth === 0 && [0xef, 0xbb, 0xbf].includes(byte)) return false;
+    if (this.depth === 0 && byte !== openBrace && byte !== openBracket) throw this.refusal("has text after the JSON");
+    if (this.envelope.push(byte) > envelopeBytesMax) throw this.refusal("has too much data outside of kvs");
+    return false;
+  }
+
+  private step(byte: number): void {
+    if (this.isInText) this.inText(byte);
+    else if (byte === quote) {
+      this.isInText = true;
+      if (this.depth === 1) this.name = "";
+    } else if (byte === openBrace || byte === openBracket) {
+      const isList = this.depth === 0 || (this.depth === 1 && this.name === "kvs" && this.listDepth === 0);
+      if (byte === openBracket && isList) this.listDepth = this.depth + 1;
+      this.depth++;
+    } else if (byte === closeBrace || byte === closeBracket) {
+      this.depth--;
+      if (this.depth < this.listDepth) this.listDepth = 0;
+      if (this.depth === 0) this.endDocument();
+    }
   }
 
   private inText(byte: number): void {
@@ -88,32 +124,39 @@ export class ItemReader {
     else if (byte === quote) this.isInText = false;
     else if (this.depth === 1 && this.name.length < 4) this.name += String.fromCharCode(byte);
   }
+
+  private endDocument(): void {
+    const { items } = this;
+    const { header: _, kvs, more, count: given, ...others } = this.parseEnvelope();
+    [this.envelope, this.items] = [[], 0];
+    const [unknown] = Object.keys(others);
+    if (unknown !== undefined)
+      throw this.refusal(`has the field ${fieldName(unknown)}, which the output of get -w json does not have`);
+    if (!Array.isArray(kvs ?? [])) throw this.refusal("has no list under kvs");
+    const count = Number(given ?? items);
+    if (this.missing !== undefined && count !== this.missing) throw limited();
+    if (items === 0 && count > 0)
+      throw new InputError("it has a count but no keys, like the output of get --count-only");
+    this.missing = more === true ? count - items : undefined;
+    if (more !== true && count !== items) this.edit ??= `it has ${counted(items, "key")}, and had ${count}`;
+  }
+
+  private parseEnvelope(): Readonly<Record<string, unknown>> {
+    try {
+      return JSON.parse(Buffer.from(this.envelope).toString()) as Record<string, unknown>;
+    } catch {
+      // JavaScript's own error quotes the text, which may be a secret.
+      throw this.refusal("ends a document that is not valid JSON");
+    }
+  }
+
+  private refusal(problem: string): InputError {
+    return new InputError(`line ${this.line} ${problem}`);
+  }
 }
 
-const base64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;
-
-/** A key as etcd puts it into JSON, with its bytes in base64; undefined for an object that is something else. */
-export function keyOf(text: string) {
-  const members = JSON.parse(text) as Readonly<Record<string, unknown>>;
-  const { key, value = "" } = members;
-  const isKey = typeof key === "string" && typeof value === "string" && "mod_revision" in members;
-  if (!isKey || key === "" || !base64.test(key) || !base64.test(value)) return undefined;
-  // Ids of leases have more digits than a number of JavaScript.
-  const [, lease = "0"] = /"lease"\s*:\s*"?(-?\d+)/.exec(text) ?? [];
-  return {
-    kind: "key" as const,
-    key: Buffer.from(key, "base64"),
-    value: Buffer.from(value, "base64"),
-    lease: BigInt(lease),
-    createRevision: BigInt(numberIn(members, "create_revision")),
-    modRevision: BigInt(numberIn(members, "mod_revision")),
-    version: numberIn(members, "version"),
-  };
-}
-
-/** The gateway has numbers of 64 bits as text. */
-function numberIn(members: Readonly<Record<string, unknown>>, name: string): number {
-  const value = Number(members[name] ?? 0);
-  if (Number.isSafeInteger(value)) return value;
-  throw new InputError(`has no whole number under ${name}`);
+function limited(): InputError {
+  return new InputError(
+    'it has only a part of the keys ("more" is true): run get without --limit, or import just these with jq .kvs',
+  );
 }

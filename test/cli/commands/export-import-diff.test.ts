@@ -118,10 +118,10 @@ describe.each(directions)("$name", { timeout: testMsMax }, ({ endpoints }) => {
     await expect(piped(["import", to, "--max-txn-ops=1"], `${cut}\n`)).resolves.toEqual({
       exitCode: 3,
       stdout: "",
-      stderr:
-        "The import is not complete: 1 key had been written when it failed.\n" +
-        "Error: this export cannot be used: it is cut off after line 3: its last line is missing\n",
+      stderr: "Error: this export cannot be used: it is cut off after line 3: its last line is missing\n",
     });
+    expect(await destination.count({ all: true })).toBe(0);
+    await destination.put("a", "a");
     await expect(imported()).resolves.toMatchObject({ stdout: "Imported 4 keys (there already: 1)\n" });
     const { header } = await destination.list({ all: true });
     await expect(imported()).resolves.toMatchObject({ stdout: "Imported 4 keys (there already: 4)\n" });
@@ -245,6 +245,25 @@ describe("lines by hand", () => {
       stdout: "Imported 2 keys (there already: 2)\n",
       stderr: "",
     });
+  });
+
+  it("are checked to their end before anything is written, also from a pipe that is buffered on disk", async () => {
+    const padding = `${" ".repeat(1024 * 1024)}\n`.repeat(33);
+    const lines = `{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n${padding}{"key":"c","value":"3","comment":"x"`;
+    const argv = ["import", `--endpoints=${ours.endpoint}`, "--max-txn-ops=1"];
+    for (const end of ["", ',"lease":"7"}']) expect(await piped(argv, lines + end)).toMatchObject({ exitCode: 3 });
+    expect(await client.count({ all: true })).toBe(0);
+    expect(await piped(argv, `${lines}}`)).toEqual({
+      exitCode: 0,
+      stdout: "Imported 3 keys\n",
+      stderr: 'Warning: unknown fields are not imported: "comment"\n',
+    });
+  });
+
+  it("report how many keys were written if the server refuses one", async () => {
+    const lines = `{"key":"a","value":"1"}\n{"key":"b","value":"${"x".repeat(1_600_000)}"}`;
+    const { stderr } = await importedLines(lines, "--max-txn-ops=1");
+    expect(stderr).toContain("The import is not complete: 1 key had been written when it failed.");
   });
 
   it("that give a key two values are refused before anything is written, unless it is said which one counts", async () => {

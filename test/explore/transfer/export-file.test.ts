@@ -1,14 +1,8 @@
 /** The lines of an export: their form, that they keep every byte, and which lines are refused. */
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
-import {
-  contentOf,
-  type ExportRecord,
-  type KeyRecord,
-  lineOf,
-  type ReadOptions,
-  recordOf,
-} from "../../../src/explore/transfer/export-file.js";
+import { type ExportRecord, type KeyRecord, lineOf, recordOf } from "../../../src/explore/transfer/export-file.js";
+import { contentOf, type ReadOptions } from "../../../src/explore/transfer/import-reader.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 const key: KeyRecord = {

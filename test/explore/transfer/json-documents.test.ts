@@ -1,7 +1,7 @@
 /** Keys in what etcdctl and the gateway print, read as an import reads them. */
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
-import { contentOf } from "../../../src/explore/transfer/export-file.js";
+import { contentOf } from "../../../src/explore/transfer/import-reader.js";
 
 interface Pair {
   readonly key: string;
@@ -56,6 +56,19 @@ describe("keys are read from", () => {
     ["a list in many lines", `\n${JSON.stringify(kvs, undefined, 2)}\n`],
     ["a document without a header", JSON.stringify({ kvs, count: 3 })],
     ["lines of an export that were made a list", JSON.stringify(pairs)],
+    [
+      "consul kv export",
+      JSON.stringify(
+        pairs.map(({ key, value }) => ({ key, flags: 0, value: base64(value) })),
+        undefined,
+        "\t",
+      ),
+    ],
+    [
+      "consecutive pages",
+      JSON.stringify({ kvs: kvs.slice(0, 1), more: true, count: 3 }) + JSON.stringify({ kvs: kvs.slice(1), count: 2 }),
+    ],
+    ["kvs without revisions", JSON.stringify({ kvs: kvs.map(({ key, value }) => ({ key, value })) })],
   ])("%s, however it is cut into pieces", async (_, text) => {
     expect(await read(text)).toEqual(pairs);
     await fc.assert(
@@ -72,6 +85,36 @@ it.each([
   ["has no keys", '{"header":{"revision":1}}', /it is empty/],
   ["has something else in its list", '[{"secret":"x"}]', /line 1 is no line of an export/],
   ["is no JSON", '[{"key":x}]', /line 1 has an object that is no JSON$/],
+  [
+    "is from --keys-only",
+    JSON.stringify({ ...answer, kvs: kvs.map((kv) => ({ ...kv, value: undefined })) }),
+    /no values.*--keys-only/,
+  ],
+  ["is from --count-only", JSON.stringify({ ...answer, kvs: undefined }), /--count-only/],
+  ["is from --limit", JSON.stringify({ ...answer, more: true, count: 9 }), /--limit/],
+  ["lacks a page", JSON.stringify({ ...answer, more: true, count: 9 }) + JSON.stringify(answer), /--limit/],
+  ["is followed by an error message", `${JSON.stringify(answer)}\nError: timeout`, /line 2 has text after the JSON/],
+  ["is followed by a line", `${JSON.stringify(answer)}\n{"key":"a","value":"b"}`, /line 2 has the field "key"/],
+  ["has a string in its list", '[{"key":"a","value":"b"},"c"]', /not an object/],
+  ["has text in kvs", '{"kvs":[{"key":"a/b","value":"c","mod_revision":2}]}', /no key in base64/],
+  ["mixes base64 and text", JSON.stringify([...kvs, { key: "a/b", value: "c", mod_revision: 2 }]), /mixes keys/],
+  ["was split into lines", JSON.stringify(kvs[0]), /may be a key of etcd in base64/],
+  ["has Consul flags", '[{"key":"a","flags":42,"value":""}]', /Consul flags/],
+  ["has null as Consul flags", '[{"key":"a","flags":null,"value":"Yg=="}]', /Consul flags/],
+  ["has CR as line ends", '{"key":"a","value":""}\r{"key":"b","value":""}', /separated by CR/],
+  ["has a Consul namespace", '[{"key":"a","flags":0,"value":"","namespace":"team"}]', /Consul namespace/],
+  ["has a ttl", '{"key":"a","value":"b","ttl":5}', /the field "ttl"/],
+  ["has an encoding", '[{"key":"a","value":"Yg==","encoding":"base64"}]', /the field "encoding"/],
+  [
+    "has a permission on a prefix",
+    '{"role":"r","permissions":[{"permission":"read","key":"a","prefix":true}]}',
+    /field "prefix"/,
+  ],
 ])("a document that %s is refused", async (_, text, message) => {
   await expect(read(text)).rejects.toThrow(message);
+});
+
+it("reads exported keys in a list as text, even if they look like base64", async () => {
+  const exported = { key: "name", value: "shop", create_revision: 2, mod_revision: 2, version: 1 };
+  expect(await read(JSON.stringify([exported]))).toEqual([{ key: "name", value: "shop" }]);
 });

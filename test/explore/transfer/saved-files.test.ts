@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import type { ContentRecord } from "../../../src/explore/transfer/export-file.js";
-import { contentOf, type Findings, type ReadOptions } from "../../../src/explore/transfer/export-file.js";
+import { contentOf, type Findings, type ReadOptions } from "../../../src/explore/transfer/import-reader.js";
 
 /** Written by the first release with this format, and never to be written anew: such files must stay readable. */
 const released = readFileSync(new URL("released-export.jsonl", import.meta.url), "utf8");

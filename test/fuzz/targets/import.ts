@@ -3,16 +3,13 @@ import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { InputError } from "../../../src/base/go.js";
 import { ExitCode, Failure } from "../../../src/explore/failure.js";
+import { type ContentRecord, type ExportRecord, lineOf, recordOf } from "../../../src/explore/transfer/export-file.js";
 import {
-  type ContentRecord,
   contentOf,
-  type ExportRecord,
   type Findings,
-  lineOf,
   type Numbered,
   type ReadOptions,
-  recordOf,
-} from "../../../src/explore/transfer/export-file.js";
+} from "../../../src/explore/transfer/import-reader.js";
 import { agree, cut, lengthened, type Reading } from "../pieces.js";
 import { must, mustBePrintable, type Target, takenOrTold } from "../target.js";
 

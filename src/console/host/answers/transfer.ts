@@ -1,8 +1,8 @@
 /** Keys that travel: to another name, or out of a file. It is loaded for --write alone. */
 import { Readable } from "node:stream";
 import { bytesOf, byteText } from "../../../base/go.js";
-import { contentOf } from "../../../explore/transfer/export-file.js";
-import { Import, type ImportPlan } from "../../../explore/transfer/import.js";
+import { checkRecords, Import, type ImportPlan, refuseSecondValues } from "../../../explore/transfer/import.js";
+import { contentOf, type Findings } from "../../../explore/transfer/import-reader.js";
 import { mayFail, type Relocation, RelocationRun } from "../../../explore/transfer/relocation.js";
 import type { Answer, Arrivals, Asked } from "../../messages.js";
 import { type Asking, wordsOf } from "../question.js";
@@ -57,7 +57,21 @@ function unfinished(error: unknown, arrived: number): unknown {
 /** What servers take in one transaction unless they are told otherwise; of others, less is asked. */
 const opsMax = 128;
 
-/** The page asks with "look" first, so that a file that is not whole is refused before anything is written. */
+/** Throws Failure for a file that cannot be imported. Returns the warnings about it. */
+async function checkFile(plan: ImportPlan, content: Buffer): Promise<string> {
+  let findings: Findings | undefined;
+  const onEnd = (found: Findings): void => {
+    findings = found;
+  };
+  const records = (): ReturnType<typeof contentOf> => contentOf(Readable.from([content]), { hash: "check", onEnd });
+  await checkRecords(plan, records());
+  const { edit, ignored, isInOrder }: Partial<Findings> = findings ?? {};
+  if (isInOrder === false) await refuseSecondValues(plan, records(), "remove one of them");
+  const remarks = [edit && `The file was edited after it was exported: ${edit}`, ignored && `Warning: ${ignored}`];
+  return remarks.filter((remark) => remark !== undefined).join(". ");
+}
+
+/** The whole file is checked before anything is written. */
 export async function importFile({ scope }: Asking, asked: Asked<"import">): Promise<Answer<"import">> {
   const { existing, withLeases } = asked;
   const prefix = bytesOf(asked.prefix);
@@ -69,14 +83,11 @@ export async function importFile({ scope }: Asking, asked: Asked<"import">): Pro
     opsMax,
     mode: existing === "look" ? "look" : "write",
   };
+  const content = Buffer.from(asked.content, "base64");
+  const remark = await checkFile(plan, content);
   using work = new Import(scope.cluster, plan);
-  let [keys, remark] = [0, ""];
-  const file = contentOf(Readable.from([Buffer.from(asked.content, "base64")]), {
-    hash: "check",
-    onEnd: ({ edit }) => {
-      if (edit !== undefined) remark = `The file was edited after it was exported: ${edit}`;
-    },
-  });
+  let keys = 0;
+  const file = contentOf(Readable.from([content]), { hash: "skip" });
   try {
     for await (const records of file) {
       keys += records.filter(({ record }) => record.kind === "key").length;

@@ -1,0 +1,82 @@
+/** Keys in the JSON of other programs, and fields that an import does not know. */
+import { InputError } from "../../base/go.js";
+import { type ExportRecord, fieldName, isBase64, type KeyRecord, type Members } from "./export-file.js";
+
+/** Where an object was found: in a line of its own, in a top-level array, or in `kvs` of an etcd response. */
+export type Container = "line" | "array" | "kvs";
+
+/**
+ * Whether the object is a key as etcd prints it, with key and value in base64. Our own lines have the same fields as text, but in
+ * another order. Throws InputError if it could be either.
+ */
+export function isEtcdKey(members: Members, container: Container): boolean {
+  if (container === "kvs") return true;
+  if ("value_base64" in members) return false;
+  const { key, value = "" } = members;
+  if (!("mod_revision" in members || "modRevision" in members) || !isBase64(key) || !isBase64(value)) return false;
+  if (/^key,value,(?:lease,)?create_revision,/.test(Object.keys(members).join())) return false;
+  if (container === "array") return true;
+  throw new InputError(
+    "may be a key of etcd in base64, or text: import the whole output of get -w json, or remove mod_revision if it is text",
+  );
+}
+
+/** `text` is the object's JSON: lease ids have more digits than a JavaScript number. */
+export function etcdKey(members: Members, text: string): KeyRecord {
+  const { key, value = "" } = members;
+  if (!isBase64(key) || key === "") throw new InputError("has no key in base64, as etcd prints it");
+  if (!isBase64(value)) throw new InputError("has a value that is not base64, as etcd prints it");
+  const [, lease] = /"lease"\s*:\s*"?(-?\d+)"?\s*[,}]/.exec(text) ?? [];
+  if (lease === undefined && "lease" in members) throw new InputError("has a lease that is not a decimal id");
+  return {
+    kind: "key",
+    key: Buffer.from(key, "base64"),
+    value: Buffer.from(value, "base64"),
+    lease: BigInt(lease ?? 0),
+    createRevision: BigInt(numberIn(members, "create_revision")),
+    modRevision: BigInt(numberIn(members, "mod_revision")),
+    version: numberIn(members, "version"),
+  };
+}
+
+/** The gateway prints 64-bit numbers as strings. */
+function numberIn(members: Members, name: string): number {
+  const value = Number(members[name] ?? 0);
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new InputError(`has no whole number under ${name}`);
+}
+
+/** An entry of `consul kv export`, whose key is text and whose value is base64, with the fields of our own lines. */
+export function fromConsul({ flags, value = "", namespace, partition, ...others }: Members): Members {
+  if (flags !== 0 && flags !== "0")
+    throw new InputError("has Consul flags other than 0, which etcd cannot store: set them to 0 to import it");
+  if (![namespace, partition].every((name) => name === undefined || name === "" || name === "default")) {
+    throw new InputError("is in a Consul namespace or partition, which etcd does not have: move the name into the key");
+  }
+  if (!isBase64(value)) throw new InputError("has flags, as in consul kv export, but its value is not base64");
+  return { ...others, value_base64: value };
+}
+
+const fields = (names: string): ReadonlySet<string> => new Set(names.split(" "));
+const knownFields: Readonly<Record<ExportRecord["kind"], ReadonlySet<string>>> = {
+  header: fields("format format_version cluster_id revision prefix prefix_base64 time"),
+  key: fields(
+    "key key_base64 value value_base64 lease create_revision mod_revision createRevision modRevision version mod_time mod_user",
+  ),
+  lease: fields("lease_id granted_ttl remaining_ttl"),
+  role: fields("role permissions"),
+  user: fields("user roles"),
+  end: fields("end keys leases sha256"),
+};
+
+/** Names that say when a key expires, how it is encoded, where it belongs, or that it is not a plain key and value. */
+const meaningful =
+  /ttl|expir|lease|session|encod|base64|b64|compress|encrypt|namespace|partition|prefix|delet|tombstone|password|truncat|^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values?)$/i;
+
+/** The fields that the record does not contain. Throws InputError if dropping one would change the meaning of the data. */
+export function ignoredFields(members: Members, kind: ExportRecord["kind"]): readonly string[] {
+  const unknown = Object.keys(members).filter((name) => !knownFields[kind].has(name));
+  const refused = unknown.find((name) => meaningful.test(name));
+  if (refused === undefined) return unknown;
+  throw new InputError(`has the field ${fieldName(refused)}, whose meaning an import would lose: convert or remove it`);
+}
