@@ -113,7 +113,7 @@ export async function replace(member: Member, program: Program): Promise<void> {
 
 /** Members go on, with {@link shortLog}, until the missing member needs a snapshot from one of them. */
 export async function outrun(members: readonly Member[], load: Load): Promise<void> {
-  // A member that has a copy at hand, because another one needed it, keeps the log that follows for a minute.
+  // A released member keeps its copy for a minute after a transfer, and the log that follows it.
   await vi.waitFor(() => expect(members.flatMap(copies)).toEqual([]), { ...patience, timeout: 2 * patience.timeout });
   await load.rush(keptEntriesMax + 100);
 }

@@ -1,6 +1,5 @@
 /** The Maintenance service, and the standard health service, whose answer a defragmentation may change. */
 import { createHash } from "node:crypto";
-import { type FileHandle, open, rm } from "node:fs/promises";
 import {
   type HealthCheckResponse,
   HealthCheckResponse_ServingStatus as Serving,
@@ -20,6 +19,7 @@ import {
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
+import type { SnapshotStream } from "../replica/types.js";
 import { abortErrorOr, CallOptions, WakeUp } from "../replica/waiting.js";
 import type { Alarm } from "../state/types.js";
 import type { GuardedDependencies } from "./dependencies.js";
@@ -28,7 +28,7 @@ import { type CallContext, type HealthHandlers, headerAt, headerNow, type Mainte
 
 export function createMaintenance(deps: GuardedDependencies, serving: ServingStatus): MaintenanceHandlers {
   const { replica, guard, limits } = deps;
-  const copies = { count: 0 };
+  const transfers = new Set<object>();
   return {
     alarm: (request, context) => alarm(deps, request, context),
     status: async (_request, context) => {
@@ -50,7 +50,7 @@ export function createMaintenance(deps: GuardedDependencies, serving: ServingSta
       await guard.admin(context);
       return hashKv(deps, request);
     },
-    snapshot: (_request, context) => snapshot(deps, context, copies),
+    snapshot: (_request, context) => snapshot(deps, context, transfers),
     moveLeader: async ({ targetID }, context) => {
       await guard.admin(context);
       await replica.members.transfer(targetID, context);
@@ -126,58 +126,50 @@ const blobBytes = 32_768;
 /** So much is read at once. */
 const pieceBytes = 8 * blobBytes;
 
-/** Each takes an open file, and as much of the disk as the state, for as long as its reader likes. */
-const copiesMax = 16;
+/** Snapshots that clients may read or wait for at the same time. */
+const transfersMax = 16;
 
-/**
- * Streams a copy of the state in blobs, followed by the SHA-256 of them all. The copy is deleted however the call ends.
- * `copies` counts those of all calls.
- */
+/** Streams the state in blobs, followed by the SHA-256 of them all. `transfers` counts those of all calls. */
 async function* snapshot(
   { replica, guard }: GuardedDependencies,
   context: CallContext,
-  copies: { count: number },
+  transfers: Set<object>,
 ): AsyncGenerator<rpc.SnapshotResponse> {
   await guard.admin(context);
-  if (copies.count >= copiesMax) throw new WireError(status.TooManyRequests);
-  copies.count += 1;
+  if (transfers.size >= transfersMax) throw new WireError(status.TooManyRequests);
+  const slot = {};
+  transfers.add(slot);
+  let stream: SnapshotStream | undefined;
   try {
-    yield* copyOfState(replica, context);
+    stream = await replica.maintenance.openSnapshot(context);
+    // A stalled client never resumes this generator.
+    onAbort(stream.signal, () => transfers.delete(slot));
+    yield* blobsOf(stream, storageVersionIn(replica.state.clusterVersion()), context);
   } finally {
-    copies.count -= 1;
+    stream?.close();
+    transfers.delete(slot);
   }
 }
 
-async function* copyOfState(
-  replica: GuardedDependencies["replica"],
+async function* blobsOf(
+  stream: SnapshotStream,
+  version: string,
   { signal }: CallContext,
 ): AsyncGenerator<rpc.SnapshotResponse> {
-  const version = storageVersionIn(replica.state.clusterVersion());
-  const { path, sizeBytes } = await replica.maintenance.exportSnapshot();
-  try {
-    await using file = await open(path);
-    const digest = createHash("sha256");
-    for (let sent = 0; sent < sizeBytes; ) {
-      const piece = await readPiece(file, Math.min(pieceBytes, sizeBytes - sent));
-      digest.update(piece);
-      for (let at = 0; at < piece.length; at += blobBytes) {
-        if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
-        const blob = piece.subarray(at, at + blobBytes);
-        sent += blob.length;
-        yield message(sizeBytes - sent, blob, version);
-      }
+  const digest = createHash("sha256");
+  for (let remaining = stream.sizeBytes; remaining > 0; ) {
+    const piece = new Uint8Array(Math.min(pieceBytes, remaining));
+    const bytes = await stream.read(piece);
+    invariant(bytes === piece.length, "a snapshot is shorter than announced", { bytes, remaining });
+    digest.update(piece);
+    for (let at = 0; at < piece.length; at += blobBytes) {
+      if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
+      const blob = piece.subarray(at, at + blobBytes);
+      remaining -= blob.length;
+      yield message(remaining, blob, version);
     }
-    yield message(0, digest.digest(), version);
-  } finally {
-    await rm(path, { force: true });
   }
-}
-
-async function readPiece(file: FileHandle, length: number): Promise<Uint8Array> {
-  const piece = new Uint8Array(length);
-  const { bytesRead } = await file.read(piece, 0, length);
-  invariant(bytesRead > 0, "an exported snapshot is as long as it was said to be", { length });
-  return piece.subarray(0, bytesRead);
+  yield message(0, digest.digest(), version);
 }
 
 function message(remainingBytes: number, blob: Uint8Array, version: string): rpc.SnapshotResponse {

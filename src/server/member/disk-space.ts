@@ -37,11 +37,13 @@ export interface SpaceWatchOptions {
 }
 
 const intervalMs = 500;
+/** A shorter write-ahead log is not worth truncating. */
+const walBytesMin = 1024 * 1024;
 /** The ballast is written late: a start has other things to write, and short-lived members need none. */
 const ballastAfterMs = 10_000;
 
 type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
-type DiskListener = Pick<LocalReplica, "diskMeasured">;
+type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitStateWal">;
 type MeasuredDisk = DiskSpace & DiskShortage;
 /** They run apart: raising an alarm may wait for seconds, in which a disk can fill. */
 type CheckName = "quota" | "disks";
@@ -142,6 +144,9 @@ export class SpaceWatch {
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
         .toSorted((a, b) => reserveBytes(a) - reserveBytes(b));
       replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) });
+      // On a small disk the write-ahead log alone could cause a shortage, and would never shrink while writes are refused.
+      const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
+      replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
       if (lowest === undefined) for (const disk of disks) await this.keepBallast(disk);
     } catch (error) {
       if (!this.ended.signal.aborted) logger.warn("failed to check the free disk space", { error });

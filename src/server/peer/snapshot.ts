@@ -1,14 +1,13 @@
 /** Snapshots between members: one sends its state file in chunks, the other passes it on only if every byte is right. */
 import { createHash } from "node:crypto";
-import { type FileHandle, open } from "node:fs/promises";
 import { type SnapshotEnd, SnapshotPart, type SnapshotStart } from "../../../proto/gen/internal/raft.js";
 import { Code } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
+import { linkSignals, onAbort } from "../../base/abort.js";
 import { invariant } from "../../base/invariant.js";
 import { encodeFrame, frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import { framePayloadBytes } from "../../http2/protocol.js";
 import type { MemberId } from "../raft/types.js";
-import type { OutgoingSnapshot, SnapshotHead, SnapshotSink } from "../replica/types.js";
+import type { OutgoingSnapshot, SnapshotContent, SnapshotHead, SnapshotSink } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import { OutgoingCall } from "./call.js";
 import { type Connection, methods } from "./connection.js";
@@ -56,27 +55,29 @@ const creditMs = 10;
 const replyBytesMax = 1024;
 
 /**
- * Resolves when the peer says that it has installed the snapshot. Rejects with {@link SnapshotSendError} or an error of
- * the file.
+ * Resolves when the peer reports that it has installed the snapshot. Rejects with {@link SnapshotSendError}, or with the error of the
+ * snapshot's content if that cannot be read or is cancelled.
  */
 export async function sendSnapshotFile(snapshot: OutgoingSnapshot, route: SnapshotRoute): Promise<void> {
-  let file: FileHandle | undefined;
+  const ended = linkSignals(route.signal, snapshot.content.signal);
   try {
-    file = await open(snapshot.path, "r");
-    await sendOver(new SnapshotCall(route), file, snapshot);
+    await sendOver(new SnapshotCall({ ...route, signal: ended.signal }), snapshot);
+  } catch (error) {
+    snapshot.content.signal.throwIfAborted();
+    throw error;
   } finally {
+    ended.dispose();
     route.connection.close();
-    await file?.close();
   }
 }
 
-async function sendOver(call: SnapshotCall, file: FileHandle, snapshot: OutgoingSnapshot): Promise<void> {
+async function sendOver(call: SnapshotCall, snapshot: OutgoingSnapshot): Promise<void> {
   const { from, senderTerm, index, term, sizeBytes } = snapshot;
   const numbers = { senderTerm: BigInt(senderTerm), index: BigInt(index), term: BigInt(term) };
   try {
     await call.opened;
     await call.write(encode({ $case: "start", value: { from, ...numbers, sizeBytes: BigInt(sizeBytes) } }));
-    const chunks = new FileChunks(file, sizeBytes);
+    const chunks = new FileChunks(snapshot.content, sizeBytes);
     await sendData(call, chunks);
     await call.write(encode({ $case: "end", value: { sizeBytes: BigInt(sizeBytes), sha256: chunks.digest() } }));
     await call.finish();
@@ -103,37 +104,35 @@ async function sendData(call: SnapshotCall, chunks: FileChunks): Promise<void> {
 /** Memory for some messages of data, one after the other. */
 class Chunk {
   readonly bytes = Buffer.allocUnsafeSlow(chunkParts * partBytes);
-  /** Where their data goes. */
-  readonly parts = Array.from({ length: chunkParts }, (_, part) =>
-    this.bytes.subarray(part * partBytes + partHeadBytes, (part + 1) * partBytes),
-  );
 
-  /** Writes the heads of messages that hold so much data together. Returns the messages. */
-  framed(dataBytes: number): Buffer {
+  /** Splits `data` into messages, and returns them. */
+  framed(data: Uint8Array): Buffer {
     const { bytes } = this;
     let end = 0;
-    for (let left = dataBytes; left > 0; left -= partDataBytes) {
-      const length = Math.min(left, partDataBytes);
+    for (let at = 0; at < data.length; at += partDataBytes) {
+      const length = Math.min(data.length - at, partDataBytes);
       const message = bytes.subarray(end, end + partHeadBytes + length);
       writeFrameHeader(message);
       message[frameHeaderBytes] = dataTag;
       message[frameHeaderBytes + 1] = (length & 0x7f) | 0x80;
       message[frameHeaderBytes + 2] = length >>> 7;
+      message.set(data.subarray(at, at + length), partHeadBytes);
       end += message.length;
     }
     return bytes.subarray(0, end);
   }
 }
 
-/** Reads a file as messages, and computes the SHA-256 of its bytes. */
+/** Reads a snapshot as messages, and computes the SHA-256 of its bytes. */
 class FileChunks {
-  private readonly file: FileHandle;
+  private readonly content: SnapshotContent;
   private readonly sizeBytes: number;
+  private readonly buffer = Buffer.allocUnsafeSlow(chunkParts * partDataBytes);
   private readonly hash = createHash("sha256");
   private position = 0;
 
-  constructor(file: FileHandle, sizeBytes: number) {
-    this.file = file;
+  constructor(content: SnapshotContent, sizeBytes: number) {
+    this.content = content;
     this.sizeBytes = sizeBytes;
   }
 
@@ -143,18 +142,14 @@ class FileChunks {
 
   /** The next messages in their frames, a view of `chunk`; undefined at the end. */
   async next(chunk: Chunk): Promise<Buffer | undefined> {
-    const { file, sizeBytes, position } = this;
+    const { content, buffer, sizeBytes, position } = this;
     if (position === sizeBytes) return undefined;
-    const { bytesRead } = await file.readv(chunk.parts, position);
-    if (bytesRead === 0) throw new SnapshotSendError(`the file ends at ${position} of ${sizeBytes} bytes`);
-    const dataBytes = Math.min(bytesRead, sizeBytes - position);
-    this.position += dataBytes;
-    for (let part = 0, left = dataBytes; left > 0; part += 1, left -= partDataBytes) {
-      const data = chunk.parts[part];
-      invariant(data !== undefined, "more was read than a chunk holds", { dataBytes });
-      this.hash.update(data.subarray(0, left));
-    }
-    return chunk.framed(dataBytes);
+    const bytes = await content.read(buffer.subarray(0, sizeBytes - position));
+    if (bytes === 0) throw new SnapshotSendError(`the file ends at ${position} of ${sizeBytes} bytes`);
+    this.position += bytes;
+    const data = buffer.subarray(0, bytes);
+    this.hash.update(data);
+    return chunk.framed(data);
   }
 }
 

@@ -15,28 +15,26 @@ import type { HashOutcome, LogRunner, StateFacts, StateRunner } from "../workers
 import { workBytes } from "./ballast.js";
 import { CompactionHashes } from "./corruption.js";
 import type { ReplicaLimits, ReplicaObserver, ReplicaOptions } from "./options.js";
+import type { SnapshotSource } from "./snapshot-source.js";
 import type { FileLock, Reports } from "./snapshots.js";
-import type { ReplicaMaintenance, SnapshotFiles } from "./types.js";
+import type { ReplicaMaintenance, SnapshotFiles, SnapshotStream, WaitOptions } from "./types.js";
+import { deadline, orAborted } from "./waiting.js";
 
 export interface MaintenanceOptions {
   readonly state: StateRunner;
   readonly clock: Clock;
-  readonly dataDir: string;
-  readonly files: Pick<SnapshotFiles, "names" | "remove">;
+  readonly logger: Logger;
+  readonly core: Pick<RaftCore, "leader">;
+  readonly source: Pick<SnapshotSource, "open">;
+  readonly linearizableRead: () => Promise<void>;
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
   readonly reports: Reports;
   readonly defragmentation: Pick<Defragmentation, "run">;
   readonly observer: ReplicaObserver | undefined;
 }
 
-/** A copy of the state, in a file that the caller deletes. */
-interface ExportedState {
-  readonly path: string;
-  readonly sizeBytes: number;
-  readonly facts: StateFacts;
-}
-
-const snapshotName = /^snapshot-\d+\.db\.tmp(-journal|-wal|-shm)?$/;
+/** Maximum wait for a quorum before a snapshot. */
+const catchUpBeforeSnapshotMs = 2000;
 
 /** Puts wait for a step of a compaction, so it takes about so long: the rows of a large store lie further apart. */
 const stepMs = 5;
@@ -48,14 +46,13 @@ export class Maintenance implements ReplicaMaintenance {
   private compacting = false;
   /** When the compaction under way found something to do. */
   private compactingSinceMs: number | undefined;
-  /** Copies and hashes under way: each keeps one read transaction open. */
+  /** Hashes in flight: each keeps one read transaction open. */
   longReads = 0;
   /** A compact revision was applied since the last step began: one more step is needed. */
   private again = false;
   private readonly hashes: CompactionHashes;
   /** Up to where anything may be deleted. */
   private compactRevision: number;
-  private snapshotNumber = 0;
   /** What the next step of a compaction looks at. */
   private stepRows = Infinity;
 
@@ -63,7 +60,6 @@ export class Maintenance implements ReplicaMaintenance {
     this.options = options;
     this.hashes = new CompactionHashes(options.state);
     this.compactRevision = options.state.reader.compactRevision();
-    this.removeSnapshots();
     // A compaction that a crash interrupted goes on where its cursor stands.
     this.compact();
   }
@@ -99,14 +95,30 @@ export class Maintenance implements ReplicaMaintenance {
     this.compact();
   }
 
-  async exportSnapshot(): Promise<ExportedState> {
-    this.snapshotNumber += 1;
-    const path = join(this.options.dataDir, `snapshot-${this.snapshotNumber}.db.tmp`);
-    const facts = await this.measured(
-      () => this.exportTo(path),
-      (durationMs) => this.options.observer?.exported(durationMs),
-    );
-    return { path, sizeBytes: facts.sizeBytes, facts };
+  async openSnapshot(options: WaitOptions): Promise<SnapshotStream> {
+    const { source, state, logger } = this.options;
+    if (!(await this.catchUp())) {
+      // A backup must work without a quorum: it is the first step of a recovery.
+      const revision = state.reader.revision();
+      logger.warn("taking a snapshot without confirmation by a quorum; it may lack the latest writes", { revision });
+    }
+    return source.open(options);
+  }
+
+  /** Waits until this member has applied every acknowledged write. False if no quorum confirms that in time. */
+  private async catchUp(): Promise<boolean> {
+    const { core, clock, linearizableRead } = this.options;
+    if (core.leader === undefined) return false;
+    const limit = deadline(clock, catchUpBeforeSnapshotMs);
+    try {
+      await orAborted(linearizableRead(), limit.signal);
+      return true;
+    } catch (error) {
+      if (error instanceof WireError) return false;
+      throw error;
+    } finally {
+      limit.cancel();
+    }
   }
 
   async hashKv(revision: number): Promise<HashResult> {
@@ -153,20 +165,6 @@ export class Maintenance implements ReplicaMaintenance {
     }
   }
 
-  private async exportTo(path: string): Promise<StateFacts> {
-    const result = await this.options.reports.wait<StateFacts | ExportFailed>((done) =>
-      this.options.state.copyTo(path, done),
-    );
-    if (result instanceof ExportFailed) throw new WireError({ code: Code.UNAVAILABLE, message: result.message });
-    return result;
-  }
-
-  /** Deletes copies of an earlier process, whose readers ended with it. */
-  private removeSnapshots(): void {
-    const { files } = this.options;
-    for (const name of files.names()) if (snapshotName.test(name)) files.remove(name);
-  }
-
   private tellCompacted(): void {
     if (this.compactingSinceMs === undefined) return;
     this.options.observer?.compacted(this.options.clock.monotonicMs() - this.compactingSinceMs);
@@ -211,7 +209,7 @@ export class Maintenance implements ReplicaMaintenance {
 
 export interface DefragmentationOptions {
   readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "entries">;
-  readonly state: Pick<StateRunner, "file" | "reader" | "exportTo" | "applyToCopy" | "leaveCopy" | "open">;
+  readonly state: Pick<StateRunner, "file" | "reader" | "exportTo" | "applyToCopy" | "syncCopy" | "leaveCopy" | "open">;
   readonly log: Pick<LogRunner, "switchStateFile">;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly logger: Logger;
@@ -327,7 +325,7 @@ export class Defragmentation {
     return copied.appliedIndex;
   }
 
-  /** Applies to the copy what came after entry `from`. Resolves in a pause of applying in which nothing is missing. */
+  /** Applies to the copy what came after entry `from`. Resolves in a pause of applying, when the copy is complete and durable. */
   private async follow(
     file: string,
     from: number,
@@ -335,12 +333,17 @@ export class Defragmentation {
     const { core, clock, pauseApply, reports } = this.options;
     for (let last = from; ; ) {
       last = await this.comeNear(file, last);
+      // So that little is left to sync in the pause.
+      await this.sync();
+      last = await this.comeNear(file, last);
       const pausedMs = clock.monotonicMs();
       const resume = await pauseApply();
       try {
         while (last < core.appliedIndex && clock.monotonicMs() - pausedMs < catchUpMsMax) {
           last = await this.step(file, last, "paused");
         }
+        // The log may already have dropped entries that only the old file holds durably.
+        if (last === core.appliedIndex) await this.sync();
         if (reports.closed) throw new WireError(status.Stopped);
       } catch (error) {
         resume();
@@ -376,6 +379,12 @@ export class Defragmentation {
     );
     if (failure !== undefined) throw noRoom(failure);
     return last + entries.length;
+  }
+
+  private async sync(): Promise<void> {
+    const { state, reports } = this.options;
+    const failure = await reports.wait<ExportFailed | undefined>((done) => state.syncCopy(done));
+    if (failure !== undefined) throw noRoom(failure);
   }
 
   private async takePlace(file: string): Promise<void> {

@@ -89,7 +89,7 @@ export interface ReplicaOptions {
 export interface ReplicaObserver extends WorkObserver {
   /** The state file was rewritten. */
   defragmented(durationMs: number): void;
-  /** A copy of the state was written. */
+  /** A snapshot is ready to be streamed. */
   exported(durationMs: number): void;
   /** The state is on the disk, so that the log before it may go. */
   madeDurable(durationMs: number): void;

@@ -14,7 +14,9 @@ import { AppliedWait, Proposals } from "./proposals.js";
 import { LeaderCalls, Questions } from "./questions.js";
 import { LinearReads } from "./reads.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
-import { FileLock, Reports, SnapshotSender } from "./snapshots.js";
+import { SnapshotSender } from "./snapshot-sender.js";
+import { SnapshotSource } from "./snapshot-source.js";
+import { FileLock, Reports } from "./snapshots.js";
 import { TimeMarks } from "./time-marks.js";
 
 /** What the parts ask of the replica that they belong to. */
@@ -102,17 +104,19 @@ function createCommon(options: ReplicaOptions, { step }: ReplicaHooks) {
 }
 
 /** What writes files beside the log and the state. */
-function createFileParts(options: ReplicaOptions, { step, pauseApplying }: ReplicaHooks) {
+function createFileParts(options: ReplicaOptions, { step, pauseApplying, linearizableRead }: ReplicaHooks) {
   const { identity, limits } = options;
   const shared = { ...options, ...identity, step, lock: new FileLock(), reports: new Reports() };
-  const sender = new SnapshotSender({ ...shared, retryMs: limits.electionMs });
+  const source = new SnapshotSource(shared);
+  const sender = new SnapshotSender({ ...shared, source, retryMs: limits.electionMs });
   const defragmentation = new Defragmentation({ ...shared, pauseApply: pauseApplying });
   return {
+    source,
     sender,
     defragmentation,
     receiver: new SnapshotReceiver(shared),
     logCompactor: new LogCompactor({ ...shared, pinned: () => lowest(sender.pinned(), defragmentation.pinned()) }),
-    maintenance: new Maintenance({ ...shared, defragmentation }),
+    maintenance: new Maintenance({ ...shared, source, defragmentation, linearizableRead }),
   };
 }
 
@@ -127,7 +131,7 @@ export interface ReplicaCounts {
   readonly slowReads: number;
   readonly failedReads: number;
   readonly leaderChanges: number;
-  /** Copies and hashes of the state under way. */
+  /** Read transactions that are open for snapshots and hashes. */
   readonly longReads: number;
   /** The state file is being rewritten. */
   readonly defragmenting: boolean;
@@ -136,7 +140,7 @@ export interface ReplicaCounts {
 }
 
 export function countsOf(
-  { proposals, reads, maintenance, defragmentation, receiver }: Parts,
+  { proposals, reads, source, maintenance, defragmentation, receiver }: Parts,
   leaderChanges: number,
 ): ReplicaCounts {
   return {
@@ -145,7 +149,7 @@ export function countsOf(
     slowReads: reads.slowCount,
     failedReads: reads.failedCount,
     leaderChanges,
-    longReads: maintenance.longReads,
+    longReads: maintenance.longReads + source.openCount,
     defragmenting: defragmentation.pinned() !== undefined,
     installingSnapshot: receiver.isInstalling,
   };

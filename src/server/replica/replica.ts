@@ -15,7 +15,6 @@ import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership.js";
 import type { ReplicaOptions } from "./options.js";
 import { countsOf, createParts, type Parts, type RaftStatus, type ReplicaCounts, raftStatusOf } from "./parts.js";
-import { outgoingName } from "./snapshots.js";
 import { Turn } from "./turn.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
@@ -38,9 +37,8 @@ export class LocalReplica implements Replica {
   private closed = false;
 
   constructor(options: ReplicaOptions) {
-    const { files, state } = options;
+    const { state } = options;
     this.options = options;
-    for (const name of files.names()) if (outgoingName.test(name)) files.remove(name);
     this.turn = this.createTurn();
     this.parts = createParts(options, {
       step: (event) => this.turn.step(event),
@@ -86,9 +84,8 @@ export class LocalReplica implements Replica {
   async close(how: { readonly transfer?: boolean } = {}): Promise<void> {
     if (how.transfer === true) await this.handOver();
     this.stop();
-    this.parts.sender.close();
     this.maintenance.close();
-    await this.parts.receiver.close();
+    await Promise.all([this.parts.source.close(), this.parts.receiver.close()]);
   }
 
   status(): ReplicaStatus {
@@ -147,6 +144,11 @@ export class LocalReplica implements Replica {
   /** Numbers for metrics. */
   counts(): ReplicaCounts {
     return countsOf(this.parts, this.leaderChanges);
+  }
+
+  /** Frees the disk space of the state's write-ahead log if that takes more than `bytesMax`. */
+  limitStateWal(bytesMax: number): void {
+    if (!this.closed && this.stateWalBytes() > bytesMax) this.options.state.truncateWal();
   }
 
   /** Bytes of the state file's write-ahead log. */

@@ -10,9 +10,12 @@ import type { Logger } from "../runtime/logger.js";
 import { nextStateFile } from "../sqlite/files.js";
 import type { Reception } from "../state/inspect.js";
 import type { StateRunner } from "../workers/types.js";
-import type { ReplicaObserver } from "./options.js";
+import { workBytes } from "./ballast.js";
+import type { ReplicaObserver, ReplicaOptions } from "./options.js";
 import type { FileLock } from "./snapshots.js";
 import type { FileWriter, SnapshotFiles, SnapshotHead, SnapshotSink } from "./types.js";
+
+const mebibyte = 1024 * 1024;
 
 /** A snapshot that this member does not take; the sender is told why. */
 class SnapshotRefused extends Error {
@@ -26,6 +29,7 @@ interface SnapshotReceiverOptions {
   readonly logger: Logger;
   readonly files: SnapshotFiles;
   readonly dataDir: string;
+  readonly diskSpace?: ReplicaOptions["diskSpace"];
   readonly lock: FileLock;
   readonly step: (event: RaftEvent) => void;
   readonly observer?: Pick<ReplicaObserver, "snapshotStored"> | undefined;
@@ -192,8 +196,22 @@ class IncomingSnapshot implements SnapshotSink {
   /** The name is chosen only now: the former holder of the lock may have put another state file in place. */
   private async open(): Promise<IncomingFile> {
     const { files, state } = this.options;
+    await this.assertSpace();
     const name = nextStateFile(state.file);
     return { name, writer: await files.create(name) };
+  }
+
+  /** A snapshot that fills the disk would stop the member, which could no longer write its log. */
+  private async assertSpace(): Promise<void> {
+    const { diskSpace, dataDir, head } = this.options;
+    const space = await diskSpace?.();
+    if (space === undefined) return;
+    const neededBytes = head.sizeBytes + workBytes(space);
+    if (space.freeBytes >= neededBytes) return;
+    const [needed, free] = [Math.ceil(neededBytes / mebibyte), Math.floor(space.freeBytes / mebibyte)];
+    throw new SnapshotRefused(
+      `not enough disk space: it needs ${needed} MiB in ${dataDir}, which has ${free} MiB free`,
+    );
   }
 
   private async complete({ name, writer }: IncomingFile): Promise<void> {
@@ -211,9 +229,10 @@ class IncomingSnapshot implements SnapshotSink {
   }
 
   private async discard(): Promise<void> {
+    // If the file was never opened, `abort` has logged why.
+    const [opening] = await Promise.allSettled([this.opened]);
     try {
-      const { writer } = await this.opened;
-      await writer.discard();
+      if (opening.status === "fulfilled") await opening.value.writer.discard();
     } catch (error) {
       // The next start deletes what may be left.
       this.options.logger.warn("failed to discard a snapshot", { error });

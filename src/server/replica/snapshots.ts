@@ -1,180 +1,12 @@
-/**
- * Snapshots for peers that need more than the log still holds, the files that they come and go in, and the lock on the
- * next state file.
- */
+/** The files that snapshots are received in and sent from, and the lock on the next state file. */
 import { readdirSync, renameSync } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import { syncHandle } from "../../base/disk-sync.js";
-import type { RaftCore } from "../raft/core.js";
-import type { MemberId, RaftEvent } from "../raft/types.js";
-import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { ExportFailed } from "../sqlite/failure.js";
 import { removeDatabase } from "../sqlite/files.js";
-import type { StateFacts, StateRunner } from "../workers/types.js";
-import type { FileWriter, Peers, SnapshotFiles } from "./types.js";
-import { pause } from "./waiting.js";
-
-/** A copy serves peers that need one within this time. */
-const reuseMs = 60_000;
-/** The log after a copy is kept for so long after its last use, so that the receiver can catch up from there. */
-const pinnedAfterMs = 30_000;
-
-export const outgoingName = /^outgoing-\d+\.db\.tmp$/;
-
-interface SnapshotSenderOptions {
-  readonly memberId: MemberId;
-  readonly core: Pick<RaftCore, "role" | "term" | "appliedIndex" | "firstIndex">;
-  readonly state: Pick<StateRunner, "copyTo">;
-  readonly peers: Pick<Peers, "sendSnapshot">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly files: SnapshotFiles;
-  readonly dataDir: string;
-  /** Pause after a failure before the core may ask again, milliseconds. */
-  readonly retryMs: number;
-  readonly step: (event: RaftEvent) => void;
-}
-
-/** A copy of the state on its way to peers. */
-interface Copy {
-  readonly name: string;
-  /** What the copy holds at least, until it is written and says so itself. */
-  readonly appliedIndex: number;
-  readonly facts: Promise<StateFacts>;
-  readonly madeMs: number;
-  index: number | undefined;
-  usedMs: number;
-  users: number;
-}
-
-/**
- * Sends snapshots. A copy of the state is used again for a second peer, and the log after it is kept until its
- * receivers can follow.
- */
-export class SnapshotSender {
-  private readonly options: SnapshotSenderOptions;
-  private readonly copies = new Set<Copy>();
-  private readonly underWay = new Set<MemberId>();
-  private newest: Copy | undefined;
-  private number = 0;
-  private closed = false;
-
-  constructor(options: SnapshotSenderOptions) {
-    this.options = options;
-  }
-
-  /** Serves each of these peers and then tells the core. */
-  send(peers: readonly MemberId[]): void {
-    for (const peer of peers) {
-      if (this.underWay.has(peer)) continue;
-      this.underWay.add(peer);
-      void this.serve(peer);
-    }
-  }
-
-  /** The last entry in the oldest copy that a peer may still build on; the log after it is needed. */
-  pinned(): number | undefined {
-    let lowest: number | undefined;
-    for (const { index, appliedIndex } of this.copies) lowest = Math.min(lowest ?? Infinity, index ?? appliedIndex);
-    return lowest;
-  }
-
-  /** Deletes copies that are no longer needed; called once a tick. */
-  tick(nowMs: number): void {
-    for (const copy of this.copies) {
-      const idle = copy.users === 0 && nowMs - copy.madeMs >= reuseMs && nowMs - copy.usedMs >= pinnedAfterMs;
-      if (idle) this.drop(copy);
-    }
-  }
-
-  close(): void {
-    this.closed = true;
-    for (const copy of this.copies) this.drop(copy);
-  }
-
-  private async serve(peer: MemberId): Promise<void> {
-    const ok = await this.attempt(peer);
-    if (!ok) await pause(this.options.clock, this.options.retryMs);
-    this.underWay.delete(peer);
-    this.options.step({ kind: "snapshotSent", peer, ok });
-  }
-
-  private async attempt(peer: MemberId): Promise<boolean> {
-    const { logger } = this.options;
-    const copy = this.copy();
-    copy.users += 1;
-    try {
-      const facts = await copy.facts;
-      await this.deliver(peer, copy, facts);
-      logger.info("sent a snapshot", { "remote-peer-id": peer, "snapshot-index": facts.appliedIndex });
-      return true;
-    } catch (error) {
-      logger.warn("failed to send a snapshot", { "remote-peer-id": peer, error });
-      if (error instanceof ExportFailed) this.drop(copy);
-      return false;
-    } finally {
-      copy.users -= 1;
-      copy.usedMs = this.options.clock.monotonicMs();
-    }
-  }
-
-  private async deliver(peer: MemberId, { name }: Copy, facts: StateFacts): Promise<void> {
-    const { core, memberId, peers, dataDir } = this.options;
-    if (this.closed || core.role !== "leader") throw new Error("this member does not lead any more");
-    await peers.sendSnapshot(peer, {
-      from: memberId,
-      senderTerm: core.term,
-      index: facts.appliedIndex,
-      term: facts.appliedTerm,
-      sizeBytes: facts.sizeBytes,
-      path: join(dataDir, name),
-    });
-  }
-
-  /** The newest copy, if the log goes on where it ends and it is not too old; else a new one. */
-  private copy(): Copy {
-    const { clock, core } = this.options;
-    const { newest } = this;
-    const nowMs = clock.monotonicMs();
-    if (newest !== undefined && this.copies.has(newest) && nowMs - newest.madeMs < reuseMs) {
-      if ((newest.index ?? newest.appliedIndex) >= core.firstIndex - 1) return newest;
-    }
-    this.newest = this.make(nowMs);
-    return this.newest;
-  }
-
-  private make(nowMs: number): Copy {
-    const { state, dataDir, core } = this.options;
-    this.number += 1;
-    const name = `outgoing-${this.number}.db.tmp`;
-    const facts = new Promise<StateFacts>((resolve, reject) => {
-      state.copyTo(join(dataDir, name), (result) => {
-        if (result instanceof ExportFailed) reject(result);
-        else resolve(result);
-      });
-    });
-    const { appliedIndex } = core;
-    const copy: Copy = { name, appliedIndex, facts, madeMs: nowMs, usedMs: nowMs, index: undefined, users: 0 };
-    this.copies.add(copy);
-    facts.then(
-      ({ appliedIndex: index }) => {
-        copy.index = index;
-        if (this.closed) this.drop(copy);
-      },
-      // The users of the copy await the same promise.
-      () => undefined,
-    );
-    return copy;
-  }
-
-  private drop(copy: Copy): void {
-    this.copies.delete(copy);
-    this.options.files.remove(copy.name);
-  }
-}
+import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
 
 /**
  * Lets one at a time write the next state file, be it a snapshot that comes in or a defragmentation: both use the same
@@ -230,7 +62,21 @@ export function snapshotFilesIn(dir: string, logger: Pick<Logger, "warn">): Loca
       const file = await open(join(dir, name), "wx", fileMode);
       return new LocalFileWriter(file, { dir, name, remove });
     },
+    open: async (name) => readerOf(await open(join(dir, name), "r")),
     settled: () => removals.settled(),
+  };
+}
+
+function readerOf(file: FileHandle): FileReader {
+  return {
+    read: async (target, position) => {
+      for (let at = 0; at < target.length; ) {
+        const { bytesRead } = await file.read(target, at, target.length - at, position + at);
+        if (bytesRead === 0) throw new Error(`the copy of the state ends early, at ${position + at} bytes`);
+        at += bytesRead;
+      }
+    },
+    close: () => file.close(),
   };
 }
 

@@ -88,6 +88,29 @@ export interface SnapshotFiles {
   remove(name: string): void;
   /** Opens a new file; an old one of this name is replaced. */
   create(name: string): Promise<FileWriter>;
+  open(name: string): Promise<FileReader>;
+}
+
+export interface FileReader {
+  /** Fills `target`; rejects if the file is too short. */
+  read(target: Uint8Array, position: number): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** The bytes of a snapshot, in order. */
+export interface SnapshotContent {
+  /** Fills `buffer` unless the snapshot ends first. Resolves to the number of bytes, 0 at the end. One call at a time. */
+  read(buffer: Uint8Array): Promise<number>;
+  /** Aborts with a WireError when the member cancels the transfer; `read` then rejects with it. */
+  readonly signal: AbortSignal;
+}
+
+/** A consistent state file, as of the entry with this index and term. */
+export interface SnapshotStream extends SnapshotContent {
+  readonly index: number;
+  readonly term: number;
+  readonly sizeBytes: number;
+  close(): void;
 }
 
 export interface FileWriter {
@@ -126,8 +149,8 @@ export interface LeaseTime {
 export interface ReplicaMaintenance {
   /** Rewrites the state file without free pages and switches to it. */
   defragment(): Promise<void>;
-  /** Writes a consistent copy of the state to a new temporary file that the caller deletes. */
-  exportSnapshot(): Promise<{ readonly path: string; readonly sizeBytes: number }>;
+  /** A snapshot with every write that was acknowledged before, if a quorum is reachable. The caller closes it. */
+  openSnapshot(options: WaitOptions): Promise<SnapshotStream>;
   /**
    * etcd's HashKV at a revision (0: the newest), of this member; at the revision of a compaction since its start, as it
    * was before. Rejects with FutureRev, Compacted or Stopped.
@@ -184,7 +207,7 @@ export interface SnapshotHead {
 }
 
 export interface OutgoingSnapshot extends SnapshotHead {
-  readonly path: string;
+  readonly content: SnapshotContent;
 }
 
 /** A proposal on its way to the leader. */

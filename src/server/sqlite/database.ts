@@ -266,6 +266,7 @@ export class Database {
   /**
    * Moves frames from the write-ahead log into the file. PASSIVE does not wait for readers; TRUNCATE also empties the log. On a
    * full disk they stay where they are, and that is no failure: on such a disk a member has to open, or nothing could be deleted.
+   * A reader may also leave it incomplete, so no caller relies on how far it got.
    */
   checkpoint(mode: "PASSIVE" | "TRUNCATE"): void {
     this.#assertUsable();
@@ -274,6 +275,19 @@ export class Database {
     } catch (error) {
       if (!isDiskFull(asFailure(error, this.path))) throw this.#failure(error);
     }
+  }
+
+  /** Empties the write-ahead log's file, unless a reader uses it for longer than `waitMs`. Writers are blocked meanwhile. */
+  truncateWal(waitMs: number): void {
+    const usualMs = this.pragma("busy_timeout");
+    this.read(() => assertPragma(this.#connection, "busy_timeout", waitMs, waitMs));
+    this.checkpoint("TRUNCATE");
+    this.read(() => assertPragma(this.#connection, "busy_timeout", usualMs, usualMs));
+  }
+
+  /** Changes {@link DatabaseOptions.walAutocheckpointPages}. */
+  setAutocheckpoint(pages: number): void {
+    this.read(() => assertPragma(this.#connection, "wal_autocheckpoint", pages, pages));
   }
 
   #runCheckpoint(mode: "NOOP" | "PASSIVE" | "TRUNCATE"): readonly [busy: number, frames: number, moved: number] {

@@ -17,7 +17,16 @@ import { CommandMachine } from "./machine.js";
 import { LocalReader } from "./reader.js";
 import { StateStore } from "./store.js";
 import { Times } from "./times.js";
-import type { Applied, CheckpointPart, CopyPace, Machine, Member, State, StateCopy, StateProbe } from "./types.js";
+import type {
+  Applied,
+  CheckpointPart,
+  CopyPace,
+  HeldReadPoint,
+  Member,
+  State,
+  StateCopy,
+  StateProbe,
+} from "./types.js";
 
 export interface StateOptions {
   readonly dir: string;
@@ -168,6 +177,10 @@ class SqliteState implements State {
     this.#store.exportTo(path);
   }
 
+  holdReadPoint(): HeldReadPoint | undefined {
+    return this.#store.holdReadPoint();
+  }
+
   openCopy(file: string): StateCopy {
     const { dir, options } = this.#store;
     const { youngKeys, unsafeNoFsync } = options;
@@ -214,9 +227,9 @@ export function defragState(state: State, log: LogStore, dir: string): void {
  */
 export class FollowingCopy implements StateCopy {
   readonly #store: StateStore;
-  readonly #machine: Machine;
+  readonly #machine: Pick<State, "apply" | "makeDurable">;
 
-  constructor(store: StateStore, machine: Machine) {
+  constructor(store: StateStore, machine: Pick<State, "apply" | "makeDurable">) {
     this.#store = store;
     this.#machine = machine;
   }
@@ -226,9 +239,19 @@ export class FollowingCopy implements StateCopy {
   }
 
   apply(entries: readonly Entry[], pace: CopyPace): void {
-    try {
+    this.#write(() => {
       this.#machine.apply(entries);
       if (pace === "running") this.#store.checkpoint("most");
+    });
+  }
+
+  makeDurable(): void {
+    this.#write(() => this.#machine.makeDurable());
+  }
+
+  #write(work: () => void): void {
+    try {
+      work();
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       throw new ExportFailed(`no space for ${this.#store.file}`, { cause: error });

@@ -4,8 +4,9 @@ import { dirname, join } from "node:path";
 import { Database, neverWriting } from "../sqlite/database.js";
 import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from "../sqlite/failure.js";
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../sqlite/files.js";
+import { versionFor, versionOf } from "../sqlite/migrations.js";
 import { leaveFileTo } from "../sqlite/older-files.js";
-import { copyPages } from "../sqlite/page-copy.js";
+import { inWords, isSystemError } from "../sqlite/system-errors.js";
 import { PermissionTable, RoleTable, UserTable } from "./auth.js";
 import { KeyTable, type YoungKeys } from "./keys.js";
 import { MomentTable } from "./moments.js";
@@ -21,7 +22,7 @@ import {
   MetaTable,
   RemovedTable,
 } from "./small-tables.js";
-import type { CheckpointPart, StateSize } from "./types.js";
+import type { CheckpointPart, HeldReadPoint, StateSize } from "./types.js";
 
 export interface StateStoreOptions {
   readonly dir: string;
@@ -47,8 +48,8 @@ const longWalFrames = 20_000;
 /** A commit that finds this many pages waiting checkpoints by itself, so that the log can not grow for ever. */
 const checkpointFencePages = 32_000;
 
-/** With more free pages than the rest, to copy them would take longer than to leave them out. */
-const inUseShareMin = 3 / 4;
+/** Maximum wait for readers before the write-ahead log is truncated. Nothing is applied meanwhile. */
+const truncateWaitMs = 50;
 
 /** What a member writes to again and again; the system keeps the rest of the file. */
 const writerCacheKib = 32 * 1024;
@@ -88,6 +89,8 @@ export class StateStore implements StateSource {
   #file: string;
   #database: Database;
   #tables: StateTables;
+  /** The connections that hold read points in the open file. */
+  #readPoints = new Set<Database>();
 
   /** Throws StorageRefused (`notInitialized`, `unsupportedVersion`) and StorageFailure. */
   constructor(options: StateStoreOptions) {
@@ -130,6 +133,7 @@ export class StateStore implements StateSource {
     this.#file = file;
     this.#database = database;
     this.#tables = tables;
+    this.#readPoints = new Set();
     old.close();
     removeDatabase(old.path);
   }
@@ -173,11 +177,45 @@ export class StateStore implements StateSource {
    * (`most`), and the write-ahead log grows; when the one that writes copies the `rest`, it begins anew.
    */
   checkpoint(part: CheckpointPart): void {
-    if (part === "rest") {
-      if (this.#database.walFrames().all >= longWalFrames) this.#database.checkpoint("PASSIVE");
+    const database = this.#database;
+    if (part === "most") {
+      if (database.pendingWalFrames() >= checkpointFramesMin) database.checkpoint("PASSIVE");
       return;
     }
-    if (this.#database.pendingWalFrames() >= checkpointFramesMin) this.#database.checkpoint("PASSIVE");
+    if (this.#readPoints.size > 0) return;
+    if (part === "rest") {
+      if (database.walFrames().all >= longWalFrames) database.checkpoint("PASSIVE");
+      return;
+    }
+    database.truncateWal(truncateWaitMs);
+    database.setAutocheckpoint(checkpointFencePages);
+  }
+
+  /**
+   * See `State.holdReadPoint`. Only for the connection that writes: no commit can then come between the start of the read transaction
+   * and the count of its frames. After the last release, a checkpoint with `truncate` must follow.
+   */
+  holdReadPoint(): HeldReadPoint | undefined {
+    const { meta } = this.#tables;
+    const release = this.read(() => meta.text("cluster_version"));
+    if (release !== undefined && versionFor(stateSchema, release) !== versionOf(stateSchema)) return undefined;
+    const [database, readPoints] = [this.#database, this.#readPoints];
+    const limits = { cacheSizeKib: 100, busyTimeoutMs: 5000 };
+    const reader = new Database({ path: database.path, ...neverWriting, ...limits, schema: stateSchema });
+    reader.holdSnapshot();
+    readPoints.add(reader);
+    // Each commit would otherwise sort the whole write-ahead log for a checkpoint that the reader blocks.
+    database.setAutocheckpoint(0);
+    const { all, moved } = database.walFrames();
+    const [index = 0, term = 0] = this.read(() => [meta.number("applied_index"), meta.number("applied_term")]);
+    return {
+      // Once all frames are in the file, the reader may be ignoring the write-ahead log, and the next commit may overwrite it.
+      facts: { index, term, pageCount: reader.pragma("page_count"), walFrames: moved === all ? 0 : all },
+      release: () => {
+        readPoints.delete(reader);
+        reader.close();
+      },
+    };
   }
 
   /**
@@ -186,38 +224,14 @@ export class StateStore implements StateSource {
    * StorageFailure if the state can not be read.
    */
   exportTo(path: string): void {
-    this.#copyWith(path, () => this.#database.run("VACUUM INTO ?", path));
-  }
-
-  /** Like `exportTo`, with the free pages if they are not many, and in a fraction of the time. For `source` see {@link copyPages}. */
-  copyTo(path: string, source: number): void {
-    const { allocatedBytes, inUseBytes } = this.size();
-    if (inUseBytes < allocatedBytes * inUseShareMin) return this.exportTo(path);
-    const reader = new Database({
-      path: this.#database.path,
-      ...neverWriting,
-      cacheSizeKib: 100,
-      busyTimeoutMs: 5000,
-      schema: stateSchema,
-    });
-    try {
-      this.#copyWith(path, () => {
-        const copied = copyPages({ source, writer: this.#database, reader, target: path });
-        if (!copied) this.#database.run("VACUUM INTO ?", path);
-      });
-    } finally {
-      reader.close();
-    }
-  }
-
-  #copyWith(path: string, copy: () => void): void {
     try {
       createNewFile(path);
     } catch (error) {
-      throw new ExportFailed(`can not create ${path}`, { cause: error });
+      if (!isSystemError(error)) throw error;
+      throw new ExportFailed(`cannot create ${path}: ${inWords(error)}`, { cause: error });
     }
     try {
-      copy();
+      this.#database.run("VACUUM INTO ?", path);
       const release = this.read(() => this.#tables.meta.text("cluster_version"));
       if (release !== undefined) leaveFileTo(release, path, stateSchema);
       this.read(() => syncFile(path));

@@ -254,8 +254,30 @@ export type MomentAnswer =
   /** The revision has so many changes that others are to have a turn first. */
   | { readonly kind: "more"; readonly position: number };
 
-/** Most of what waits in the write-ahead log, while another connection writes; or the rest, by the one that writes. */
-export type CheckpointPart = "most" | "rest";
+/**
+ * `most`: what waits in the write-ahead log, while another connection writes. `rest`: the remainder, by the connection that writes.
+ * `truncate`: the same, and the log's file is emptied.
+ */
+export type CheckpointPart = "most" | "rest" | "truncate";
+
+/** Where the pages of one commit are. */
+export interface CommitPages {
+  readonly pageCount: number;
+  /** Frames of the write-ahead log up to the commit; 0 if the database file already held all of them. */
+  readonly walFrames: number;
+}
+
+/** A commit of the state file: the last entry that it holds, and where its pages are. */
+export interface ReadPointFacts extends CommitPages {
+  readonly index: number;
+  readonly term: number;
+}
+
+/** A read transaction that keeps the pages of a commit in place. The write-ahead log grows until it is released. */
+export interface HeldReadPoint {
+  readonly facts: ReadPointFacts;
+  release(): void;
+}
 
 /** The state of one member: applied to, read from, copied and closed. */
 export interface State extends Machine {
@@ -272,6 +294,8 @@ export interface State extends Machine {
   checkpoint(part: CheckpointPart): void;
   /** Writes a compact, consistent copy to `path`, durable when this returns. The path must not exist. */
   exportTo(path: string): void;
+  /** Holds the latest commit. Undefined if the cluster's version needs an older schema, which only `exportTo` can write. */
+  holdReadPoint(): HeldReadPoint | undefined;
   /** Opens a copy in another file of the same directory, to be brought up to date. The caller closes it. */
   openCopy(file: string): StateCopy;
   /**
@@ -291,6 +315,8 @@ export interface StateCopy {
   readonly file: string;
   /** Throws ExportFailed if there is no room for it; the copy is of no use then. */
   apply(entries: readonly Entry[], pace: CopyPace): void;
+  /** Makes everything applied so far survive a power cut. Throws as `apply` does. */
+  makeDurable(): void;
   /** Also after a failure. */
   close(): void;
 }

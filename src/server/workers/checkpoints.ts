@@ -5,6 +5,7 @@
 import { close, openSync } from "node:fs";
 import { syncDataAsync } from "../../base/disk-sync.js";
 import { asFailure } from "../sqlite/failure.js";
+import { type DatabaseFiles, pageBytes } from "./page-reader.js";
 
 export interface CheckpointOptions {
   /** The state file. */
@@ -15,8 +16,9 @@ export interface CheckpointOptions {
   readonly moveMost: (done: () => void) => void;
   /**
    * Moves the little that came meanwhile, while nothing is written, if the write-ahead log is long: only then does it begin anew.
+   * With `truncate` it does so at any length, and empties the log's file.
    */
-  readonly moveRest: (done: () => void) => void;
+  readonly moveRest: (part: "rest" | "truncate", done: () => void) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -40,8 +42,6 @@ interface Change {
   readonly bytes?: number;
   readonly pages?: number;
 }
-
-const pageBytes = 4096;
 
 /** What has changed since something was done about it. */
 class Changes {
@@ -72,6 +72,10 @@ export class Checkpoints {
   private begunMs = Number.NEGATIVE_INFINITY;
   private underWay = false;
   private stopped = false;
+  /** Callers of {@link Checkpoints.truncate} that are waiting. */
+  private readonly truncations: (() => void)[] = [];
+  /** The owner, and everybody who has borrowed the descriptors. */
+  private users = 1;
   private readonly database: SyncedFile;
   private readonly wal: SyncedFile;
 
@@ -82,9 +86,29 @@ export class Checkpoints {
     this.wal = new SyncedFile(`${path}-wal`, onFailure);
   }
 
-  /** The state file, until {@link Checkpoints.letGo}. */
-  get stateDescriptor(): number {
-    return this.database.descriptor;
+  /** The descriptors, which stay open until {@link Checkpoints.giveBack}. */
+  borrow(): DatabaseFiles {
+    this.users += 1;
+    return { database: this.database.descriptor, wal: this.wal.descriptor };
+  }
+
+  giveBack(): void {
+    this.users -= 1;
+    if (this.users > 0) return;
+    this.database.close();
+    this.wal.close();
+  }
+
+  /** Makes a checkpoint that frees the disk space of the write-ahead log, unless a long read still uses it. */
+  truncate(done: () => void): void {
+    if (this.stopped) return done();
+    this.truncations.push(done);
+    this.begin();
+  }
+
+  /** {@link Checkpoints.truncate}, unless one is pending. */
+  truncateSoon(): void {
+    if (this.truncations.length === 0) this.truncate(() => undefined);
   }
 
   /** A transaction has ended. */
@@ -100,20 +124,26 @@ export class Checkpoints {
 
   /** Makes a checkpoint, if it is worth it. */
   begin(): void {
-    if (this.underWay || this.stopped || !this.unmoved.reach(entriesMin, bytesMin)) return;
-    const nowMs = performance.now();
-    if (nowMs - this.begunMs < intervalMs && this.unmoved.bytes < bytesMax) return;
-    this.begunMs = nowMs;
+    const truncations = this.truncations.length;
+    if (this.underWay || this.stopped || (truncations === 0 && !this.isDue())) return;
+    this.begunMs = performance.now();
     this.underWay = true;
     this.unmoved.clear();
     this.moveMost(() =>
       // So that little is left for the rest, which keeps the store from its other work.
       this.moveMost(() =>
-        this.options.moveRest(() => {
+        this.options.moveRest(truncations > 0 ? "truncate" : "rest", () => {
           this.underWay = false;
+          for (const done of this.truncations.splice(0, truncations)) done();
+          if (this.truncations.length > 0) this.begin();
         }),
       ),
     );
+  }
+
+  private isDue(): boolean {
+    if (!this.unmoved.reach(entriesMin, bytesMin)) return false;
+    return performance.now() - this.begunMs >= intervalMs || this.unmoved.bytes >= bytesMax;
   }
 
   private moveMost(then: () => void): void {
@@ -128,6 +158,7 @@ export class Checkpoints {
   /** Nothing more is begun. */
   stop(): void {
     this.stopped = true;
+    for (const done of this.truncations.splice(0)) done();
   }
 
   /**
@@ -136,8 +167,7 @@ export class Checkpoints {
    */
   letGo(): void {
     this.stop();
-    this.database.close();
-    this.wal.close();
+    this.giveBack();
   }
 }
 

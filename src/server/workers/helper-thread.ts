@@ -34,12 +34,9 @@ export interface HelperWork {
   readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly answer: undefined };
   readonly checkpoint: { readonly request: undefined; readonly answer: undefined };
   readonly check: { readonly request: number; readonly answer: TimedCheck };
-  /** With `source` the copy is quick, and perhaps not compact; see {@link StateStore.copyTo}. */
-  readonly exportTo: {
-    readonly request: { readonly path: string; readonly source: number | undefined };
-    readonly answer: ExportOutcome;
-  };
+  readonly exportTo: { readonly request: string; readonly answer: ExportOutcome };
   readonly applyToCopy: { readonly request: PackedCopyStep; readonly answer: string | undefined };
+  readonly syncCopy: { readonly request: undefined; readonly answer: string | undefined };
   readonly leaveCopy: { readonly request: undefined; readonly answer: undefined };
   readonly hashKv: { readonly request: number; readonly answer: HashOutcome };
   readonly hashCompaction: { readonly request: Compaction; readonly answer: HashResult | undefined };
@@ -52,10 +49,9 @@ let selfCheck: SelfCheck | undefined;
 let copyOptions: CopyOptions | undefined;
 const copyUpdater = new CopyUpdater((file) => openCopy({ ...opened(copyOptions), file }));
 
-function exportTo({ path, source }: HelperWork["exportTo"]["request"]): ExportOutcome {
+function exportTo(path: string): ExportOutcome {
   try {
-    if (source === undefined) opened(store).exportTo(path);
-    else opened(store).copyTo(path, source);
+    opened(store).exportTo(path);
   } catch (error) {
     if (error instanceof ExportFailed) return { kind: "failed", message: error.message };
     throw error;
@@ -91,11 +87,12 @@ serve<HelperWork>(
       const check = (): CheckStep => opened(store).readSnapshot(() => opened(selfCheck).step(rowsMax));
       return { answer: timedCheck(() => performance.now(), check) };
     },
-    exportTo: (request) => ({ answer: exportTo(request) }),
+    exportTo: (path) => ({ answer: exportTo(path) }),
     applyToCopy: ({ copy, entries, ...step }) => {
       copyOptions = copy;
       return { answer: copyUpdater.apply({ ...step, entries: unpackEntries(entries) })?.message };
     },
+    syncCopy: () => ({ answer: copyUpdater.sync()?.message }),
     leaveCopy: () => {
       copyUpdater.leave();
       return { answer: undefined };

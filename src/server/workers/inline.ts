@@ -77,14 +77,20 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
         () => state.checkpoint("most"),
         () => undefined,
       ),
+    truncateWal: () =>
+      worker.perform(
+        () => state.checkpoint("truncate"),
+        () => undefined,
+      ),
     walBytes: () => walBytesOf(join(dataDir, state.file)),
     exportTo: (path, done) => worker.perform(() => exportTo(state, path), done),
-    copyTo: (path, done) => worker.perform(() => exportTo(state, path), done),
+    holdReadPoint: (done) => done(undefined),
     hashKv: (revision, done) => worker.perform(() => hashOutcome(() => state.reader.hashKv(revision)), done),
     hashCompaction: (compaction, done) => worker.perform(() => state.reader.hashCompaction(compaction), done),
     hashAll: (done) => worker.perform(() => state.reader.hashAll(), done),
     receive: (path, done) => worker.perform(() => receiveStateFile(path), done),
     applyToCopy: (step, done) => worker.perform(() => copyUpdater.apply(step), done),
+    syncCopy: (done) => worker.perform(() => copyUpdater.sync(), done),
     leaveCopy: (done) => worker.perform(() => copyUpdater.leave(), done),
     open: (file, done) =>
       worker.perform(() => {
@@ -175,13 +181,17 @@ class SerialWorker {
 }
 
 function exportTo(state: Pick<State, "exportTo">, path: string): StateFacts | ExportFailed {
+  return failureOf(() => state.exportTo(path)) ?? factsOfCopy(path);
+}
+
+function failureOf(write: () => void): ExportFailed | undefined {
   try {
-    state.exportTo(path);
+    write();
   } catch (error) {
     if (error instanceof ExportFailed) return error;
     throw error;
   }
-  return factsOfCopy(path);
+  return undefined;
 }
 
 /** A class does not survive the way between threads, so a refusal is a value. */
@@ -223,14 +233,13 @@ export class CopyUpdater {
   /** Returns the failure if there was no room; the copy is useless then. */
   apply({ file, entries, pace }: CopyStep): ExportFailed | undefined {
     if (this.copy?.file !== file) this.leave();
-    this.copy ??= this.open(file);
-    try {
-      this.copy.apply(entries, pace);
-    } catch (error) {
-      if (error instanceof ExportFailed) return error;
-      throw error;
-    }
-    return undefined;
+    const copy = (this.copy ??= this.open(file));
+    return failureOf(() => copy.apply(entries, pace));
+  }
+
+  /** A copy that nothing was applied to is durable since its export. */
+  sync(): ExportFailed | undefined {
+    return failureOf(() => this.copy?.makeDurable());
   }
 
   leave(): void {

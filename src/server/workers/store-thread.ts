@@ -8,7 +8,7 @@ import type { HardState, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, PipelinedLogStore } from "../raft-log/types.js";
 import { openState, type StateOptions } from "../state/state.js";
-import type { State } from "../state/types.js";
+import type { CheckpointPart, HeldReadPoint, ReadPointFacts, State } from "../state/types.js";
 import { compactKnown, timedCheck } from "./inline.js";
 import { type PackedApplied, packApplied, packEntries, type RequestOrigin, unpackEntries } from "./packing.js";
 import { Pipeline } from "./pipeline.js";
@@ -49,7 +49,10 @@ export interface StoreWork {
     readonly answer: { readonly applied: PackedApplied; readonly durationMs: number; readonly times: ApplyTimes };
   };
   readonly makeDurable: { readonly request: undefined; readonly answer: number };
-  readonly checkpoint: { readonly request: undefined; readonly answer: undefined };
+  readonly checkpoint: { readonly request: CheckpointPart; readonly answer: undefined };
+  /** The request is a number that identifies the read point. */
+  readonly holdReadPoint: { readonly request: number; readonly answer: ReadPointFacts | undefined };
+  readonly releaseReadPoint: { readonly request: number; readonly answer: undefined };
   readonly compactStep: {
     readonly request: CompactionStep;
     readonly answer: { readonly more: boolean; readonly step: CompactedStep };
@@ -62,6 +65,7 @@ let log: PipelinedLogStore | undefined;
 let pipeline: Pipeline | undefined;
 let state: State | undefined;
 let caller: RequestOrigin | undefined;
+const readPoints = new Map<number, HeldReadPoint>();
 
 /** Performs work on the state in its turn, once the log is durable up to `index`. */
 function inTurn<Answer>(work: () => Served<Answer>, index = 0): Promise<Served<Answer>> {
@@ -117,11 +121,22 @@ serve<StoreWork>(
       }, entries.at(-1)?.index);
     },
     makeDurable: () => inTurn(() => ({ answer: opened(state).makeDurable() })),
-    checkpoint: () =>
+    checkpoint: (part) =>
       inTurn(() => {
-        opened(state).checkpoint("rest");
+        opened(state).checkpoint(part);
         return { answer: undefined };
       }),
+    holdReadPoint: (id) =>
+      inTurn(() => {
+        const held = opened(state).holdReadPoint();
+        if (held !== undefined) readPoints.set(id, held);
+        return { answer: held?.facts };
+      }),
+    releaseReadPoint: (id) => {
+      opened(readPoints.get(id)).release();
+      readPoints.delete(id);
+      return { answer: undefined };
+    },
     compactStep: (request) =>
       inTurn(() => {
         const stopwatch = new Stopwatch(0, nowMs);
@@ -137,6 +152,7 @@ serve<StoreWork>(
   },
   () => {
     log?.close();
+    for (const held of readPoints.values()) held.release();
     state?.close();
   },
 );

@@ -20,6 +20,7 @@ import { bytesOf, walBytesOf } from "./inline.js";
 import { packEntries, unpackApplied, unpackOwnEntries } from "./packing.js";
 import type { RangeWork } from "./range-thread.js";
 import { RangesAside } from "./ranges-aside.js";
+import { ReadPoints } from "./read-points.js";
 import type { StateThreadOptions, StoreWork } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
 import type {
@@ -29,6 +30,7 @@ import type {
   HashOutcome,
   LogRunner,
   StateFacts,
+  StateImage,
   StateRunner,
   TimedCheck,
   WorkObserver,
@@ -169,6 +171,7 @@ class ThreadedState implements StateRunner {
   private readonly dir: string;
   private helperFile: string | undefined;
   private checkpoints: Checkpoints;
+  private readonly readPoints: ReadPoints;
   private closing = false;
   /** The store thread is opening another file and deletes this one. */
   private switching = false;
@@ -183,6 +186,7 @@ class ThreadedState implements StateRunner {
     this.dir = options.opened.dir;
     this.file = options.opened.file;
     this.checkpoints = this.checkpointsOfFile();
+    this.readPoints = new ReadPoints(options.store, () => this.checkpoints);
   }
 
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void {
@@ -223,23 +227,26 @@ class ThreadedState implements StateRunner {
     this.checkpoints.begin();
   }
 
+  truncateWal(): void {
+    this.checkpoints.truncateSoon();
+  }
+
   walBytes(): number {
     return walBytesOf(join(this.dir, this.file));
   }
 
   exportTo(path: string, done: (result: StateFacts | ExportFailed) => void): void {
-    this.whenInPlace(() => this.export({ path, source: undefined }, done));
+    this.whenInPlace(() => this.export(path, done));
   }
 
-  copyTo(path: string, done: (result: StateFacts | ExportFailed) => void): void {
-    this.whenInPlace(() => this.export({ path, source: this.checkpoints.stateDescriptor }, done));
+  holdReadPoint(done: (image: StateImage | undefined) => void): void {
+    this.readPoints.hold(done);
   }
 
-  private export(request: HelperWork["exportTo"]["request"], done: (result: StateFacts | ExportFailed) => void): void {
-    const { path } = request;
+  private export(path: string, done: (result: StateFacts | ExportFailed) => void): void {
     const writeBack = new WriteBack(path);
     this.writeBacks.add(writeBack);
-    this.options.helper.ask("exportTo", request, (outcome) => {
+    this.options.helper.ask("exportTo", path, (outcome) => {
       this.writeBacks.delete(writeBack);
       const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
       this.reports.add(report);
@@ -249,9 +256,11 @@ class ThreadedState implements StateRunner {
   applyToCopy({ entries, ...step }: CopyStep, done: (failure: ExportFailed | undefined) => void): void {
     const packed = packEntries(entries);
     const request = { ...step, copy: this.options.opened, entries: packed };
-    const answered = (failure: string | undefined): void =>
-      done(failure === undefined ? undefined : new ExportFailed(failure));
-    this.options.helper.ask("applyToCopy", request, answered, [packed]);
+    this.options.helper.ask("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
+  }
+
+  syncCopy(done: (failure: ExportFailed | undefined) => void): void {
+    this.options.helper.ask("syncCopy", undefined, (failure) => done(exportFailure(failure)));
   }
 
   leaveCopy(done: () => void): void {
@@ -299,14 +308,16 @@ class ThreadedState implements StateRunner {
     const { helper, aside } = this.options;
     this.closing = true;
     this.checkpoints.stop();
+    const readsEnded = this.readPoints.stop();
     // The helper's answers would stop them, too, but after a failure none comes.
     for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.options.onFailure);
-    aside.close(() => helper.close(() => void this.closeState(done)));
+    aside.close(() => helper.close(() => void this.closeState(readsEnded, done)));
   }
 
-  private async closeState(done: () => void): Promise<void> {
-    await Promise.all(this.reports);
+  private async closeState(readsEnded: Promise<void>, done: () => void): Promise<void> {
+    await Promise.all([readsEnded, ...this.reports]);
     const closed = (): void => {
+      this.readPoints.closeFiles();
       this.checkpoints.letGo();
       done();
     };
@@ -322,7 +333,7 @@ class ThreadedState implements StateRunner {
         this.openHelper();
         helper.ask("checkpoint", undefined, done);
       },
-      moveRest: (done) => store.ask("checkpoint", undefined, done),
+      moveRest: (part, done) => store.ask("checkpoint", part, done),
       onFailure,
     });
   }
@@ -355,6 +366,10 @@ class ThreadedState implements StateRunner {
     this.helperFile = this.file;
     this.options.helper.ask("open", { dir: this.dir, file: this.file }, opened);
   }
+}
+
+function exportFailure(message: string | undefined): ExportFailed | undefined {
+  return message === undefined ? undefined : new ExportFailed(message);
 }
 
 /** A copy that the helper has answered. */

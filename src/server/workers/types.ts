@@ -52,6 +52,8 @@ export interface StateRunner {
   compactStep(step: CompactionStep, done: (progress: CompactionProgress) => void): void;
   /** Called when there may be time: moves pages from the write-ahead log into the file. */
   checkpoint(): void;
+  /** Frees the disk space of the write-ahead log soon, unless a long read is using it. */
+  truncateWal(): void;
   /** Bytes of the write-ahead log's file. It grows while a long read keeps it from being emptied. */
   walBytes(): number;
   /**
@@ -59,13 +61,18 @@ export interface StateRunner {
    * then).
    */
   exportTo(path: string, done: (result: StateFacts | ExportFailed) => void): void;
-  /** Like `exportTo`, but as quick as can be: the copy may have free pages. */
-  copyTo(path: string, done: (result: StateFacts | ExportFailed) => void): void;
+  /**
+   * Holds the latest commit, so that it can be read while later entries are applied. Undefined if a snapshot needs `exportTo` instead:
+   * the cluster's version needs an older schema, or this runner has no read points.
+   */
+  holdReadPoint(done: (image: StateImage | undefined) => void): void;
   /**
    * Applies entries to a copy in the data directory that `exportTo` has written, or says that there was no room for
    * them. The copy stays open for more, until it is left or takes the place of the state with `open`. Holds up nothing.
    */
   applyToCopy(step: CopyStep, done: (failure: ExportFailed | undefined) => void): void;
+  /** Makes the entries that were applied to the copy survive a power cut, or reports that there was no space. */
+  syncCopy(done: (failure: ExportFailed | undefined) => void): void;
   /** Closes the copy that entries were applied to, if there is one: it can be deleted then. */
   leaveCopy(done: () => void): void;
   /** etcd's HashKV over what a reader at this revision sees (0: the newest); a large state takes seconds. */
@@ -80,6 +87,17 @@ export interface StateRunner {
   open(file: string, done: () => void): void;
   /** Calls `done` when everything given before is performed and the files are closed. */
   close(done: () => void): void;
+}
+
+/** The bytes of a state file as of the entry with this index and term. */
+export interface StateImage {
+  readonly index: number;
+  readonly term: number;
+  readonly sizeBytes: number;
+  /** Fills `target` with the bytes at `position`. */
+  read(target: Uint8Array, position: number): Promise<void>;
+  /** Resolves when the disk space that the image held is free again. */
+  close(): Promise<void>;
 }
 
 export interface CompactionStep {

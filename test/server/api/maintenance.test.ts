@@ -1,10 +1,9 @@
 /** The Maintenance service over a real state. */
 import { createHash } from "node:crypto";
-import { existsSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType, type DowngradeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { Code, status } from "../../../proto/status.js";
+import { Code, status, WireError } from "../../../proto/status.js";
+import { streamOf } from "../../support/snapshot-stream.js";
 import { memberVersionAt } from "../../support/versions.js";
 import { all, like, next, put } from "./wire.js";
 import { type ApiWorld, clusterId, memberId, worlds } from "./world.js";
@@ -113,8 +112,8 @@ describe("hashes", () => {
 });
 
 describe("a snapshot", () => {
-  it("is blobs of 32 KiB, what remains after each, and their SHA-256 at the end; the file is gone", async () => {
-    const { services, context, dir } = world();
+  it("is blobs of 32 KiB, what remains after each, and their SHA-256 at the end", async () => {
+    const { services, context, replica } = world();
     await services.kv.put(put("a", "x".repeat(100_000)), context());
     const messages = await all(services.maintenance.snapshot({}, context()));
     const blobs = messages.slice(0, -1);
@@ -134,47 +133,39 @@ describe("a snapshot", () => {
       version: "3.7.0",
     });
     expect(Buffer.from(blobs[0]?.blob.subarray(0, 15) ?? []).toString()).toBe("SQLite format 3");
-    expect(existsSync(join(dir, "snapshot.db"))).toBe(false);
+    expect(replica.snapshots).toMatchObject([{ isClosed: true }]);
   });
 
-  it("leaves no file behind when its caller goes", async () => {
-    const { services, context, dir } = world();
+  it("is closed when its caller goes", async () => {
+    const { services, context, replica } = world();
     await services.kv.put(put("a", "x".repeat(100_000)), context());
     const abort = new AbortController();
     const stream = services.maintenance.snapshot({}, context(abort.signal))[Symbol.asyncIterator]();
     await next(stream);
-    expect(existsSync(join(dir, "snapshot.db"))).toBe(true);
+    expect(replica.snapshots).toMatchObject([{ isClosed: false }]);
     abort.abort();
     await expect(stream.next()).rejects.toMatchObject(like(status.Canceled));
-    expect(existsSync(join(dir, "snapshot.db"))).toBe(false);
+    expect(replica.snapshots).toMatchObject([{ isClosed: true }]);
   });
 
-  it("is refused while sixteen others are being read", async () => {
-    const { services, context, replica, dir } = world();
-    let count = 0;
-    replica.maintenance.exportSnapshot = async () => {
-      const path = join(dir, `copy-${(count += 1)}.db`);
-      writeFileSync(path, "state");
-      return { path, sizeBytes: 5 };
-    };
+  it("is refused while sixteen others are being read, not counting cancelled ones", async () => {
+    const { services, context, replica } = world();
     const read = () => services.maintenance.snapshot({}, context())[Symbol.asyncIterator]();
     const readers = Array.from({ length: 16 }, read);
     for (const reader of readers) await next(reader);
     await expect(read().next()).rejects.toMatchObject(like(status.TooManyRequests));
     await readers[0]?.return?.();
-    const late = read();
-    await next(late);
-    for (const reader of [late, ...readers]) await reader.return?.();
+    replica.snapshots[1]?.cancel(new WireError(status.Timeout));
+    const late = [read(), read()];
+    for (const reader of late) await next(reader);
+    await expect(read().next()).rejects.toMatchObject(like(status.TooManyRequests));
+    for (const reader of [...late, ...readers]) await reader.return?.();
   });
 
   it("stops rather than end short", async () => {
-    const { services, context, replica, dir } = world();
-    replica.maintenance.exportSnapshot = async () => {
-      const path = join(dir, "short.db");
-      writeFileSync(path, "short");
-      return { path, sizeBytes: 50 };
-    };
-    await expect(all(services.maintenance.snapshot({}, context()))).rejects.toThrow(/as long as/);
+    const { services, context, replica } = world();
+    replica.maintenance.openSnapshot = async () => streamOf(Buffer.from("short"), 50);
+    await expect(all(services.maintenance.snapshot({}, context()))).rejects.toThrow(/shorter than announced/);
   });
 });
 

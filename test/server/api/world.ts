@@ -1,5 +1,5 @@
 /** The services over a real state in a temporary directory; commands are applied at once, without a log. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { WireError, type WireStatus } from "../../../proto/status.js";
@@ -25,6 +25,7 @@ import { openState } from "../../../src/server/state/state.js";
 import type { CommandBody, CommandResponse, Member, State } from "../../../src/server/state/types.js";
 import { createWatchHub, type WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
+import { type MemoryStream, streamOf } from "../../support/snapshot-stream.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;
 export const memberId = 0x8e9e05c52164694dn;
@@ -88,10 +89,13 @@ export class DirectReplica implements Replica {
     defragment: async () => {
       this.defragmented += 1;
     },
-    exportSnapshot: async () => {
+    openSnapshot: async () => {
       const path = join(this.dir, "snapshot.db");
       this.#state.exportTo(path);
-      return { path, sizeBytes: this.snapshotBytes() };
+      const stream = streamOf(readFileSync(path));
+      rmSync(path);
+      this.snapshots.push(stream);
+      return stream;
     },
     hashKv: async (revision) => this.state.hashKv(revision),
     hashAll: async () => this.state.hashAll(),
@@ -112,7 +116,7 @@ export class DirectReplica implements Replica {
     transfer: async (to) => this.#change(`transfer ${to}`),
   };
   #lastLease = 1000n;
-  snapshotBytes: () => number = () => this.state.size().allocatedBytes;
+  readonly snapshots: MemoryStream[] = [];
 
   constructor(state: State, dir: string) {
     this.#state = state;

@@ -44,6 +44,7 @@ const replica = {
     size: () => ({ allocatedBytes: emptyTablesBytes + sizeBytes, inUseBytes: emptyTablesBytes }),
     alarms: () => alarms,
   },
+  limitStateWal: () => undefined,
   diskMeasured: (measured: typeof low) => {
     low = measured;
   },

@@ -1,15 +1,16 @@
 /** Snapshots between members: they arrive complete and unchanged, or not at all. */
 import { createHash, randomBytes } from "node:crypto";
-import { appendFileSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Client, credentials } from "@grpc/grpc-js";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
 import { methods } from "../../../src/server/peer/connection.js";
 import type { OutgoingSnapshot, SnapshotHead, SnapshotSink } from "../../../src/server/replica/types.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
+import { streamOf } from "../../support/snapshot-stream.js";
 import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startRoom, type TestRoom } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };
@@ -32,7 +33,8 @@ afterAll(() => {
 });
 
 function snapshotOf(from: bigint, file = path): OutgoingSnapshot {
-  return { from, senderTerm: 3, index: 1_000, term: 2, sizeBytes: statSync(file).size, path: file };
+  const content = streamOf(readFileSync(file));
+  return { from, senderTerm: 3, index: 1_000, term: 2, sizeBytes: content.sizeBytes, content };
 }
 
 /** Takes a snapshot, and records how it ended. */
@@ -190,15 +192,16 @@ describe("a snapshot", () => {
     }
   });
 
-  it("does not keep messages waiting, and the event loop not either", async () => {
+  it("does not keep messages waiting, and is read in small chunks", async () => {
     await using pair = await startPair();
     const large = join(folder, "hundred");
     const file = await open(large, "w");
     for (let part = 0; part < 100; part += 1) await file.write(Buffer.alloc(1024 * 1024, part));
     await file.close();
-    const turns = watchTurns();
+    const snapshot = snapshotOf(1n, large);
+    const read = vi.spyOn(snapshot.content, "read");
     const transfer = { state: "under way" };
-    const sent = pair.a.room.sendSnapshot(2n, snapshotOf(1n, large)).finally(() => (transfer.state = "over"));
+    const sent = pair.a.room.sendSnapshot(2n, snapshot).finally(() => (transfer.state = "over"));
     let beats = 0;
     while (transfer.state === "under way") {
       beats += 1;
@@ -209,11 +212,7 @@ describe("a snapshot", () => {
     await sent;
     expect(beats).toBeGreaterThan(5);
     expect(pair.basin.bytes).toBe(100 * 1024 * 1024);
-    const tookMs = turns.stop();
-    // Both ends of the transfer share this loop, and on a busy machine a turn finds more to do than one: the bound for
-    // nearly all turns is the promise, the one for the longest only catches a read or a hash of everything at once.
-    expect(tookMs[Math.floor(tookMs.length * 0.99)]).toBeLessThan(20);
-    expect(tookMs.at(-1)).toBeLessThan(100);
+    expect(Math.max(...read.mock.calls.map(([buffer]) => buffer.length))).toBeLessThanOrEqual(512 * 1024);
   });
 
   it("is one at a time for a peer", async () => {
@@ -269,13 +268,23 @@ describe("a snapshot is not taken if", () => {
     expect(pair.basin.finished).toBe(0);
   });
 
-  it("there is no file, or no link", async () => {
+  it("there is no link", async () => {
     await using pair = await startPair();
-    const nowhere = { ...snapshotOf(1n), path: join(folder, "none") };
-    await expect(pair.a.room.sendSnapshot(2n, nowhere)).rejects.toThrow("ENOENT");
     await expect(pair.a.room.sendSnapshot(9n, snapshotOf(1n))).rejects.toThrow("no link to this member");
-    appendFileSync(nowhere.path, "x");
-    await pair.a.room.sendSnapshot(2n, { ...nowhere, sizeBytes: 1 });
+  });
+
+  it("the sender cancels it while the receiver is not reading, and the next one may follow", async () => {
+    await using pair = await startPair();
+    const gate = new Latch();
+    pair.basin.gate = () => gate.opened;
+    const content = streamOf(Buffer.alloc(64 * 1024 * 1024));
+    const sent = pair.a.room.sendSnapshot(2n, { ...snapshotOf(1n), sizeBytes: content.sizeBytes, content });
+    await expect.poll(() => pair.basin.heads.length, polling).toBe(1);
+    content.cancel(new Error("stalled"));
+    await expect(sent).rejects.toThrow("stalled");
+    gate.open();
+    await expect.poll(() => pair.basin.aborts.length, polling).toBe(1);
+    await pair.a.room.sendSnapshot(2n, snapshotOf(1n));
     expect(pair.basin.finished).toBe(1);
   });
 
@@ -389,24 +398,3 @@ describe("a forged snapshot is refused if", () => {
     expect(basin.heads).toEqual([]);
   });
 });
-
-/** How long each turn of the event loop takes, without the time that other processes took; `stop` sorts them. */
-function watchTurns(): { stop(): readonly number[] } {
-  const tookMs: number[] = [];
-  let wallMs = performance.now();
-  let cpu = process.cpuUsage();
-  const turn = (): void => {
-    const passed = process.cpuUsage(cpu);
-    tookMs.push(Math.min(performance.now() - wallMs, (passed.user + passed.system) / 1_000));
-    wallMs = performance.now();
-    cpu = process.cpuUsage();
-    next = setImmediate(turn);
-  };
-  let next = setImmediate(turn);
-  return {
-    stop() {
-      clearImmediate(next);
-      return tookMs.toSorted((a, b) => a - b);
-    },
-  };
-}

@@ -1,8 +1,5 @@
 /** What a member sends is gRPC: a server of grpc-js understands it, and is understood. */
 
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import {
   Server,
   ServerCredentials,
@@ -17,6 +14,7 @@ import { Receipt, SnapshotPart } from "../../../proto/gen/internal/raft.js";
 import { methods } from "../../../src/server/peer/connection.js";
 import { decodeFrame } from "../../../src/server/peer/frames.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
+import { streamOf } from "../../support/snapshot-stream.js";
 import { append, heartbeat, sameBytes, startRoom } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };
@@ -125,19 +123,13 @@ describe("a server of gRPC's own", () => {
     const port = await server.listen();
     await using a = await startRoom(from);
     a.room.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${port}`] }]);
-    const directory = await mkdtemp(join(tmpdir(), "litecd-stock-"));
-    const path = join(directory, "state.db");
-    try {
-      await writeFile(path, Buffer.alloc(700_000, 3));
-      const snapshot = { path, from, senderTerm: 3, index: 10, term: 2, sizeBytes: 700_000 };
-      const send = (): Promise<string> => a.room.sendSnapshot(2n, snapshot).then(() => "sent", String);
-      await expect.poll(send, polling).toBe("sent");
-      const data = Array.from({ length: Math.ceil(700_000 / (16_384 - 8)) }, () => "data");
-      expect(server.parts.slice(-data.length - 2)).toEqual(["start", ...data, "end"]);
-      server.refusal = { code: 9, details: "not wanted" };
-      expect(await send()).toContain("not wanted");
-    } finally {
-      await rm(directory, { recursive: true });
-    }
+    const head = { from, senderTerm: 3, index: 10, term: 2, sizeBytes: 700_000 };
+    const send = (): Promise<string> =>
+      a.room.sendSnapshot(2n, { ...head, content: streamOf(Buffer.alloc(700_000, 3)) }).then(() => "sent", String);
+    await expect.poll(send, polling).toBe("sent");
+    const data = Array.from({ length: Math.ceil(700_000 / (16_384 - 8)) }, () => "data");
+    expect(server.parts.slice(-data.length - 2)).toEqual(["start", ...data, "end"]);
+    server.refusal = { code: 9, details: "not wanted" };
+    expect(await send()).toContain("not wanted");
   });
 });

@@ -2,7 +2,7 @@
  * A cluster in memory: real cores, logs, states and replicas, plugged together as in production, with a clock that the
  * test turns, messages that are delivered in order, and members that can be cut off, stopped and started again.
  */
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -382,9 +382,9 @@ export class ClusterWorld {
     this.snapshotsTried += 1;
     const sink = listener.receiveSnapshot(snapshot);
     try {
-      const bytes = readFileSync(snapshot.path);
-      for (let from = 0; from < bytes.length; from += chunkBytes) {
-        const chunk = bytes.subarray(from, from + chunkBytes);
+      for (let from = 0; from < snapshot.sizeBytes; from += chunkBytes) {
+        const buffer = new Uint8Array(chunkBytes);
+        const chunk = buffer.subarray(0, await snapshot.content.read(buffer));
         if (this.damageSnapshots > 0) chunk.fill(0, 100);
         await sink.write(chunk);
         if (this.breakSnapshots > 0) throw new Error("the stream broke");

@@ -79,7 +79,9 @@ async function run(mode: Mode, dir: string, entries: string): Promise<void> {
   delays.enable();
   const writes = Array.from({ length: writers }, write);
   await new Promise((resolve) => setTimeout(resolve, loadMs / 2));
-  await member.replica.maintenance.exportSnapshot();
+  const snapshot = await member.replica.maintenance.openSnapshot({ signal: new AbortController().signal });
+  const buffer = new Uint8Array(256 * 1024);
+  while ((await snapshot.read(buffer)) > 0);
   await member.replica.maintenance.defragment();
   await new Promise((resolve) => setTimeout(resolve, loadMs / 2));
   delays.disable();

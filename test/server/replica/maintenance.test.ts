@@ -1,8 +1,9 @@
 /** Work on the state file beside applying: what it leaves behind, what it waits for, and how it ends. */
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
-import { Code, status } from "../../../proto/status.js";
+import { Code, status, WireError } from "../../../proto/status.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import {
   Defragmentation,
@@ -10,9 +11,11 @@ import {
   Maintenance,
   type MaintenanceOptions,
 } from "../../../src/server/replica/maintenance.js";
+import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
 import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshots.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { inspectStateFile } from "../../../src/server/state/inspect.js";
 import type { Compaction, HashResult } from "../../../src/server/state/types.js";
 import type { Durable } from "../../../src/server/workers/threaded.js";
 import type { StateRunner } from "../../../src/server/workers/types.js";
@@ -40,8 +43,12 @@ async function start(mode: (typeof modes)[number]): Promise<Durable> {
   return durable;
 }
 
+type Options = MaintenanceOptions & DefragmentationOptions & SnapshotSourceOptions;
+
+const waits = { signal: new AbortController().signal };
+
 /** `more` overrides what both are built from; what is applied in these tests passes by a log that is empty. */
-function maintain(durable: Durable, more: Partial<MaintenanceOptions & DefragmentationOptions> = {}): Maintenance {
+function maintain(durable: Durable, more: Partial<Options> = {}): Maintenance {
   const appliedIndex = () => durable.state.reader.appliedIndex();
   const shared = {
     ...durable,
@@ -49,6 +56,7 @@ function maintain(durable: Durable, more: Partial<MaintenanceOptions & Defragmen
       get appliedIndex() {
         return appliedIndex();
       },
+      leader: 1n,
       firstIndex: 1,
       entries: () => [],
     },
@@ -63,10 +71,15 @@ function maintain(durable: Durable, more: Partial<MaintenanceOptions & Defragmen
       pauses.push("pause");
       return () => pauses.push("resume");
     },
+    linearizableRead: async () => undefined,
     observer: undefined,
     ...more,
   };
-  return new Maintenance({ ...shared, defragmentation: new Defragmentation(shared) });
+  return new Maintenance({
+    ...shared,
+    source: new SnapshotSource(shared),
+    defragmentation: new Defragmentation(shared),
+  });
 }
 
 /** Applies `count` writes of one key and a compaction that leaves only the last of them. */
@@ -162,15 +175,71 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
-  it("writes a copy that says what it holds", async () => {
+  it("takes a snapshot only after applying what a quorum has acknowledged", async () => {
+    const durable = await start(mode);
+    const maintenance = maintain(durable, { linearizableRead: async () => void (await apply(durable, puts(2, 100))) });
+    const snapshot = await maintenance.openSnapshot(waits);
+    expect(snapshot).toMatchObject({ index: 101, term: 1 });
+    snapshot.close();
+    maintenance.close();
+  });
+
+  it("takes a snapshot without a quorum, and warns", async () => {
+    const durable = await start(mode);
+    const warn = vi.fn();
+    const linearizableRead = () => Promise.reject(new WireError(status.Timeout));
+    const maintenance = maintain(durable, { linearizableRead, logger: { ...silentLogger, warn } });
+    (await maintenance.openSnapshot(waits)).close();
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining("may lack the latest writes"), { revision: 1 });
+    maintenance.close();
+  });
+
+  it("finishes a snapshot whose state file a defragmentation has replaced", async () => {
     const durable = await start(mode);
     const maintenance = maintain(durable);
-    await apply(durable, puts(2, 100));
-    const { path, sizeBytes, facts } = await maintenance.exportSnapshot();
-    expect(facts).toMatchObject({ appliedIndex: 101, revision: 101, sizeBytes });
-    expect(path).toContain(directory.dir);
-    const second = await maintenance.exportSnapshot();
-    expect(second.path).not.toBe(path);
+    await apply(durable, puts(2, 100, 5000));
+    const snapshot = await maintenance.openSnapshot(waits);
+    await apply(durable, puts(102, 100, 5000));
+    await maintenance.defragment();
+    await apply(durable, puts(202, 100, 5000));
+    const bytes = new Uint8Array(snapshot.sizeBytes);
+    expect(await snapshot.read(bytes)).toBe(bytes.length);
+    const path = join(directory.dir, "saved.db");
+    writeFileSync(path, bytes);
+    expect(inspectStateFile(path)).toMatchObject({ appliedIndex: 101, revision: 101 });
+    expect(fatal).toEqual([]);
+    maintenance.close();
+  });
+
+  it("syncs the entries that the defragmented copy has caught up with before the pointer moves", async () => {
+    const durable = await start(mode);
+    const late = puts(2, 10);
+    let durableIndex: unknown;
+    const maintenance = maintain(durable, {
+      core: {
+        get appliedIndex() {
+          return durable.state.reader.appliedIndex();
+        },
+        leader: 1n,
+        firstIndex: 1,
+        entries: () => late,
+      },
+      pauseApply: async () => {
+        if (durable.state.reader.appliedIndex() === 1) await apply(durable, late);
+        return () => undefined;
+      },
+      log: {
+        switchStateFile: (file, done) => {
+          // Only a synced commit writes this row.
+          const copy = new BetterSqlite3(join(directory.dir, file), { readonly: true });
+          durableIndex = copy.prepare("SELECT v FROM meta WHERE k = 'durable_index'").pluck().get();
+          copy.close();
+          durable.log.switchStateFile(file, done);
+        },
+      },
+    });
+    await maintenance.defragment();
+    expect(durableIndex).toBe(11);
     maintenance.close();
   });
 
@@ -216,7 +285,9 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 
   it("keeps the old file, without a pause, when there is no place for the new one", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable, { files: { names: () => [], remove: () => undefined } });
+    const maintenance = maintain(durable, {
+      files: { ...snapshotFilesIn(directory.dir, silentLogger), remove: never },
+    });
     await apply(durable, puts(2, 10));
     writeFileSync(join(directory.dir, "state-2.db"), "in the way");
     await expect(maintenance.defragment()).rejects.toMatchObject({ code: Code.UNAVAILABLE });
@@ -236,7 +307,7 @@ function never(): void {}
 describe("maintenance", () => {
   it("sweeps copies of an earlier life, and nothing else", async () => {
     const durable = await start("inline");
-    const leftovers = ["snapshot-1.db.tmp", "snapshot-12.db.tmp-journal"];
+    const leftovers = ["snapshot-1.db.tmp", "snapshot-12.db.tmp-journal", "outgoing-3.db.tmp"];
     for (const name of [...leftovers, "snapshot-mine.db"]) writeFileSync(join(directory.dir, name), "");
     maintain(durable).close();
     const names = readdirSync(directory.dir);
@@ -284,15 +355,15 @@ describe("maintenance", () => {
     const durable = await start("inline");
     const asked: string[] = [];
     const exportTo = (path: string): void => void asked.push(path);
-    const silent = { ...durable.state, file: "state-1.db", compactStep: never, exportTo, copyTo: exportTo };
+    const silent = { ...durable.state, file: "state-1.db", compactStep: never, exportTo };
     const maintenance = maintain(durable, { state: silent });
-    const waiting = [maintenance.compactionFinished(), maintenance.exportSnapshot(), maintenance.defragment()];
+    const waiting = [maintenance.compactionFinished(), maintenance.openSnapshot(waits), maintenance.defragment()];
     await expect.poll(() => asked).toHaveLength(2);
     maintenance.close();
     for (const call of waiting) await expect(call).rejects.toMatchObject(status.Stopped);
     expect(pauses).toEqual([]);
     await expect(maintenance.compactionFinished()).rejects.toMatchObject(status.Stopped);
-    await expect(maintenance.exportSnapshot()).rejects.toMatchObject(status.Stopped);
+    await expect(maintenance.openSnapshot(waits)).rejects.toMatchObject(status.Stopped);
     await expect(maintenance.defragment()).rejects.toMatchObject(status.Stopped);
   });
 });

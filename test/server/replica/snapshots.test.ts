@@ -104,13 +104,13 @@ describe("a member that missed more than the log holds", () => {
     expect(world.snapshotsSent).toBe(1);
   });
 
-  it("is not served over and over when that fails: about once an election timeout", async () => {
+  it("is served with exponential backoff when that fails", async () => {
     await lagging();
     world.breakSnapshots = 1000;
     world.heal();
     await world.run(10_000);
-    expect(world.snapshotsTried).toBeGreaterThan(5);
-    expect(world.snapshotsTried).toBeLessThanOrEqual(11);
+    // After 0, 1, 3 and 7 election timeouts.
+    expect(world.snapshotsTried).toBe(4);
   });
 
   it("answers what waits for the entries that the snapshot holds", async () => {

@@ -1,5 +1,5 @@
 /** What a cluster in memory has instead of chance and of a disk that takes its time. */
-import { closeSync, openSync, readdirSync, writeSync } from "node:fs";
+import { closeSync, openSync, readdirSync, readFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import type { SnapshotFiles } from "../../../src/server/replica/types.js";
 import type { Random } from "../../../src/server/runtime/clock.js";
@@ -24,6 +24,13 @@ export function filesIn(dir: string): SnapshotFiles {
   return {
     names: () => readdirSync(dir),
     remove: (name) => removeDatabase(join(dir, name)),
+    open: async (name) => {
+      const bytes = readFileSync(join(dir, name));
+      return {
+        read: async (target, position) => void bytes.copy(target, 0, position),
+        close: async () => undefined,
+      };
+    },
     create: async (name) => {
       removeDatabase(join(dir, name));
       const file = openSync(join(dir, name), "wx");

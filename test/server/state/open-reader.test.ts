@@ -1,6 +1,6 @@
 /** Reading beside the thread that writes: as fresh as the last commit, and never half of it. */
 import { once } from "node:events";
-import { closeSync, existsSync, openSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
@@ -9,12 +9,8 @@ import { buildSync } from "esbuild";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
-import { Database } from "../../../src/server/sqlite/database.js";
 import type { StorageFailure } from "../../../src/server/sqlite/failure.js";
-import { copyPages } from "../../../src/server/sqlite/page-copy.js";
-import { inspectStateFile } from "../../../src/server/state/inspect.js";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
-import { stateSchema } from "../../../src/server/state/schema.js";
 import { clusterId, memberId, op, range, text, toEnd, txn, World } from "./world.js";
 import type { WriterData } from "./writer-thread.js";
 
@@ -229,11 +225,6 @@ function startWriter(data: WriterData): Worker {
 
 const rows = 10;
 
-function newestRevision(): number {
-  handle.outdated("no auth");
-  return handle.reader.revision();
-}
-
 /** What one look at the state shows; it must all come from one commit. */
 function look(): { revision: number; newest: number; values: Set<string>; count: number } {
   const { kvs, revision, count } = handle.reader.range(range("row/", "row0"));
@@ -300,43 +291,6 @@ describe("beside a thread that writes, checkpoints and compacts", () => {
     const [rounds] = (await ended) as [number];
     expect(rounds).toBeGreaterThan(300);
     expect(replaced).toBeGreaterThan(1000);
-    world.reopen({ bootstrap: undefined });
-  });
-
-  it("copies of its pages are each of one commit, too", { timeout: 60_000 }, async () => {
-    world.state.close();
-    const stop = new Int32Array(new SharedArrayBuffer(4));
-    const writer = startWriter({ dir: world.dir, clusterId, rows, stop });
-    const ended = once(writer, "message");
-    await expect.poll(newestRevision).toBeGreaterThan(50);
-    const path = join(world.dir, "state-1.db");
-    const source = openSync(path, "r");
-    const limits = { walAutocheckpointPages: 0, journalSizeLimitBytes: 0, cacheSizeKib: 1024, busyTimeoutMs: 5000 };
-    const [checkpointer, holder] = (["readWrite", "readOnly"] as const).map((access) => {
-      const shared = { path, access, synchronous: "NORMAL", lockingMode: "normal", schema: stateSchema } as const;
-      return new Database({ ...shared, ...limits });
-    });
-    if (checkpointer === undefined || holder === undefined) throw new Error("no connections");
-    let former = 0;
-    for (let number = 2; number < 30; number += 1) {
-      const name = `state-${number}.db`;
-      const target = join(world.dir, name);
-      writeFileSync(target, "");
-      await expect.poll(newestRevision).toBeGreaterThan(former);
-      // The writer makes a checkpoint every now and then, which may be in the way of ours.
-      while (!copyPages({ source, writer: checkpointer, reader: holder, target }));
-      expect(inspectStateFile(target)?.revision).toBeGreaterThan(former);
-      const copy = openStateReader({ dir: world.dir, file: name });
-      const { kvs, revision } = copy.reader.range(range("row/", "row0"));
-      expect([kvs.length, new Set(kvs.map(({ value }) => text(value))).size]).toEqual([rows, 1]);
-      expect(Math.max(...kvs.map(({ modRevision }) => Number(modRevision)))).toBe(revision);
-      former = revision;
-      copy.close();
-    }
-    Atomics.store(stop, 0, 1);
-    await ended;
-    for (const one of [holder, checkpointer]) one.close();
-    closeSync(source);
     world.reopen({ bootstrap: undefined });
   });
 });

@@ -196,6 +196,7 @@ function watchedState(member: SimMember, state: State): State {
     check: (rowsMax) => state.check(rowsMax),
     checkpoint: (part) => state.checkpoint(part),
     exportTo: (path) => state.exportTo(path),
+    holdReadPoint: () => state.holdReadPoint(),
     openCopy: (file) => state.openCopy(file),
     switchFile: (file, commit) => state.switchFile(file, commit),
     close: () => state.close(),

@@ -7,7 +7,6 @@ import { Code, WireError } from "../../../proto/status.js";
 import { decodeFrame, encodeFrame } from "../../../src/server/peer/frames.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener, Peers } from "../../../src/server/replica/types.js";
-import { contentOf } from "../disk/virtual-fs.js";
 import type { SimProcess } from "./process.js";
 import type { RandomStream } from "./random.js";
 import type { World } from "./world.js";
@@ -333,13 +332,13 @@ export class Network {
 
   private async sendSnapshot(route: Hop, snapshot: OutgoingSnapshot): Promise<void> {
     const { from, to } = route;
-    const bytes = contentOf(snapshot.path);
     this.world.note("snapshot", snapshot.index, Number(to & 0xffffn));
-    const { path: _path, ...head } = snapshot;
+    const { content, ...head } = snapshot;
     const sink = await this.remote(route, (listener) => listener.receiveSnapshot(head), 5000);
     try {
-      for (let at = 0; at < bytes.length; at += chunkBytes) {
-        const chunk = Uint8Array.from(bytes.subarray(at, at + chunkBytes));
+      for (let at = 0; at < head.sizeBytes; at += chunkBytes) {
+        const buffer = new Uint8Array(chunkBytes);
+        const chunk = buffer.subarray(0, await content.read(buffer));
         await this.remote(route, () => sink.write(chunk), 5000);
       }
       await this.remote(route, () => sink.finish(), 60_000);

@@ -1,0 +1,104 @@
+/** Sends snapshots to peers that need entries which the log no longer has, and retains the log that they need afterwards. */
+import type { RaftCore } from "../raft/core.js";
+import type { MemberId, RaftEvent } from "../raft/types.js";
+import type { Clock } from "../runtime/clock.js";
+import type { Logger } from "../runtime/logger.js";
+import { SnapshotCancelled, type SnapshotSource } from "./snapshot-source.js";
+import type { Peers } from "./types.js";
+import { pause } from "./waiting.js";
+
+/** After a transfer, the log that follows the snapshot is retained until the receiver has caught up, or for this long. */
+const pinnedAfterMs = 30_000;
+/** The pause doubles with each failure in a row, up to this many times `retryMs`. */
+const backoffFactorMax = 8;
+
+interface SnapshotSenderOptions {
+  readonly memberId: MemberId;
+  readonly core: Pick<RaftCore, "role" | "term" | "appliedIndex" | "peer">;
+  readonly source: Pick<SnapshotSource, "open">;
+  readonly peers: Pick<Peers, "sendSnapshot">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Pause after a first failure before the core may ask again, in milliseconds. */
+  readonly retryMs: number;
+  readonly step: (event: RaftEvent) => void;
+}
+
+/** The log after `index` is needed by a peer. */
+interface Pin {
+  readonly index: number;
+  /** Undefined during the transfer. */
+  readonly sentMs?: number;
+}
+
+export class SnapshotSender {
+  private readonly options: SnapshotSenderOptions;
+  private readonly inFlight = new Set<MemberId>();
+  private readonly pins = new Map<MemberId, Pin>();
+  private readonly backoffFactors = new Map<MemberId, number>();
+
+  constructor(options: SnapshotSenderOptions) {
+    this.options = options;
+  }
+
+  /** Sends each of these peers a snapshot, and reports the result to the core. */
+  send(peers: readonly MemberId[]): void {
+    for (const peer of peers) {
+      if (this.inFlight.has(peer)) continue;
+      this.inFlight.add(peer);
+      void this.serve(peer);
+    }
+  }
+
+  /** The last entry of the oldest snapshot that a peer may still build on; the log after it is needed. */
+  pinned(): number | undefined {
+    return this.pins.size === 0 ? undefined : Math.min(...[...this.pins.values()].map(({ index }) => index));
+  }
+
+  /** Releases the pins that are no longer needed. */
+  tick(nowMs: number): void {
+    const { core } = this.options;
+    for (const [peer, { sentMs }] of this.pins) {
+      if (sentMs === undefined) continue;
+      const isBehind = (core.peer(peer)?.match ?? Infinity) < core.appliedIndex;
+      if (!isBehind || nowMs - sentMs >= pinnedAfterMs) this.pins.delete(peer);
+    }
+  }
+
+  private async serve(peer: MemberId): Promise<void> {
+    const { clock, logger, retryMs, step } = this.options;
+    let ok = true;
+    try {
+      const index = await this.deliver(peer);
+      this.pins.set(peer, { index, sentMs: clock.monotonicMs() });
+      this.backoffFactors.delete(peer);
+      logger.info("sent a snapshot", { "remote-peer-id": peer, "snapshot-index": index });
+    } catch (error) {
+      // The peer may be down, short of space or further along by now. The core asks again if the snapshot is still needed.
+      ok = false;
+      this.pins.delete(peer);
+      const factor = error instanceof SnapshotCancelled ? backoffFactorMax : (this.backoffFactors.get(peer) ?? 1);
+      this.backoffFactors.set(peer, Math.min(2 * factor, backoffFactorMax));
+      logger.warn("failed to send a snapshot", { "remote-peer-id": peer, error });
+      await pause(clock, factor * retryMs);
+    }
+    this.inFlight.delete(peer);
+    step({ kind: "snapshotSent", peer, ok });
+  }
+
+  /** Resolves to the last entry that the snapshot holds. */
+  private async deliver(peer: MemberId): Promise<number> {
+    const { core, memberId, peers, source } = this.options;
+    this.pins.set(peer, { index: core.appliedIndex });
+    const content = await source.open();
+    try {
+      const { index, term, sizeBytes } = content;
+      if (core.role !== "leader") throw new Error("this member is no longer the leader");
+      this.pins.set(peer, { index });
+      await peers.sendSnapshot(peer, { from: memberId, senderTerm: core.term, index, term, sizeBytes, content });
+      return index;
+    } finally {
+      content.close();
+    }
+  }
+}

@@ -1,0 +1,284 @@
+/**
+ * Opens the snapshots that are streamed to clients and peers. A snapshot is read from the live state file at a read point and needs no
+ * disk space of its own, but the write-ahead log (WAL) cannot be reset until the read point is released. Transfers are therefore cancelled
+ * when they stall, or when the WAL would fill the disk. While older members need an older schema, a converted copy is streamed instead.
+ */
+import { join } from "node:path";
+import { Code, status, WireError } from "../../../proto/status.js";
+import type { RaftCore } from "../raft/core.js";
+import type { Clock } from "../runtime/clock.js";
+import type { Logger } from "../runtime/logger.js";
+import { ExportFailed } from "../sqlite/failure.js";
+import type { StateFacts, StateImage, StateRunner } from "../workers/types.js";
+import { type DiskSpace, freeBytesMin } from "./ballast.js";
+import type { ReplicaObserver, ReplicaOptions } from "./options.js";
+import type { Reports } from "./snapshots.js";
+import type { SnapshotFiles, SnapshotStream, WaitOptions } from "./types.js";
+import { abortionOf, pause } from "./waiting.js";
+
+export interface SnapshotSourceOptions {
+  readonly core: Pick<RaftCore, "appliedIndex">;
+  readonly state: Pick<StateRunner, "reader" | "holdReadPoint" | "exportTo" | "walBytes">;
+  readonly clock: Pick<Clock, "after" | "monotonicMs">;
+  readonly logger: Logger;
+  readonly dataDir: string;
+  readonly files: Pick<SnapshotFiles, "names" | "remove" | "open">;
+  readonly diskSpace?: ReplicaOptions["diskSpace"];
+  readonly reports: Reports;
+  readonly observer: Pick<ReplicaObserver, "exported"> | undefined;
+}
+
+const mebibyte = 1024 * 1024;
+/** Interval of the checks for stalls and disk space, and of a queued transfer's checks for its turn. */
+const checkMs = 50;
+/** Counted in checks, so that a pause of this process is not blamed on the reader. */
+export const stallMs = 60_000;
+const queuedMsMax = 5 * 60_000;
+/** With a longer WAL, new transfers wait for the open ones: overlapping read points would keep it from ever being reset. */
+export const longWalBytes = 256 * mebibyte;
+
+/** Converted copies, and the copies of earlier releases. */
+const copyName = /^(snapshot|outgoing)-\d+\.db\.tmp(-journal|-wal|-shm)?$/;
+
+/** A transfer was cancelled or refused. The code tells clients not to retry by themselves. */
+export class SnapshotCancelled extends WireError {
+  constructor(message: string) {
+    super({ code: Code.FAILED_PRECONDITION, message });
+  }
+}
+
+/** An image and the transfers that read it. It is closed with the last of them. */
+interface SharedImage {
+  readonly image: StateImage;
+  readonly isLive: boolean;
+  readonly transfers: Set<Transfer>;
+}
+
+export class SnapshotSource {
+  private readonly options: SnapshotSourceOptions;
+  private readonly images = new Set<SharedImage>();
+  /** Images that are being closed. Closing the last read point includes resetting the WAL. */
+  private readonly closing = new Map<SharedImage, Promise<void>>();
+  /** Sizes from before the oldest of the overlapping read points. */
+  private baseline = { walBytes: 0, stateBytes: 0 };
+  private isOpening = false;
+  private copyNumber = 0;
+  private cancelCheck: (() => void) | undefined;
+
+  constructor(options: SnapshotSourceOptions) {
+    this.options = options;
+    for (const name of options.files.names()) if (copyName.test(name)) options.files.remove(name);
+  }
+
+  /** Read transactions that are open for snapshots. */
+  get openCount(): number {
+    return [...this.images].filter(({ isLive }) => isLive).length + Number(this.isOpening);
+  }
+
+  /** A snapshot with at least everything that was applied before the call. The caller closes it. Rejects with a WireError. */
+  async open(wait: Partial<WaitOptions> = {}): Promise<SnapshotStream> {
+    const { core, clock, reports } = this.options;
+    const index = core.appliedIndex;
+    for (let waitedMs = 0; waitedMs < queuedMsMax; waitedMs += checkMs) {
+      const refusal = reports.closed ? new WireError(status.Stopped) : abortionOf(wait);
+      if (refusal !== undefined) throw refusal;
+      const recent = [...this.images].find(({ image }) => image.index >= index);
+      if (recent !== undefined) return this.join(recent);
+      if (!this.isOpening && !this.isWalHeldTooLong()) return this.openImage();
+      await pause(clock, checkMs);
+    }
+    throw new WireError(status.TooManyRequests);
+  }
+
+  /** Cancels all transfers. Resolves when the copies are closed; read points end with the state, also after a failure. */
+  async close(): Promise<void> {
+    this.options.reports.close();
+    for (const shared of this.images) cancel(shared, new WireError(status.Stopped));
+    await Promise.all([...this.closing].flatMap(([{ isLive }, closed]) => (isLive ? [] : [closed])));
+  }
+
+  private isWalHeldTooLong(): boolean {
+    return this.images.size + this.closing.size > 0 && this.options.state.walBytes() > longWalBytes;
+  }
+
+  private async openImage(): Promise<SnapshotStream> {
+    const { state, reports, clock, observer } = this.options;
+    const startedMs = clock.monotonicMs();
+    const before = { walBytes: state.walBytes(), stateBytes: state.reader.size().allocatedBytes };
+    this.isOpening = true;
+    try {
+      const live = await reports.wait<StateImage | undefined>((done) => state.holdReadPoint(done));
+      const image = live ?? (await this.convertedCopy());
+      if (reports.closed) {
+        await image.close();
+        throw new WireError(status.Stopped);
+      }
+      observer?.exported(clock.monotonicMs() - startedMs);
+      if (this.liveImages().length === 0) this.baseline = before;
+      return this.join({ image, isLive: live !== undefined, transfers: new Set() });
+    } finally {
+      this.isOpening = false;
+    }
+  }
+
+  private async convertedCopy(): Promise<StateImage> {
+    const { state, reports, files, dataDir } = this.options;
+    await this.assertSpaceForCopy();
+    this.copyNumber += 1;
+    const name = `snapshot-${this.copyNumber}.db.tmp`;
+    const facts = await reports.wait<StateFacts | ExportFailed>((done) => state.exportTo(join(dataDir, name), done));
+    if (facts instanceof ExportFailed) throw new SnapshotCancelled(`cannot take a snapshot: ${facts.message}`);
+    const file = await files.open(name).catch((error: unknown) => {
+      files.remove(name);
+      throw error;
+    });
+    return {
+      index: facts.appliedIndex,
+      term: facts.appliedTerm,
+      sizeBytes: facts.sizeBytes,
+      read: (target, position) => file.read(target, position),
+      close: () => file.close().finally(() => files.remove(name)),
+    };
+  }
+
+  private async assertSpaceForCopy(): Promise<void> {
+    const { state, diskSpace, dataDir } = this.options;
+    const space = await diskSpace?.();
+    if (space === undefined) return;
+    const neededBytes = state.reader.size().inUseBytes + freeBytesMin(space);
+    if (space.freeBytes >= neededBytes) return;
+    throw new SnapshotCancelled(
+      "not enough disk space for a snapshot: while the cluster runs at an older version, a snapshot needs a converted copy and " +
+        `${Math.ceil(neededBytes / mebibyte)} MiB free in ${dataDir}, which has ${Math.floor(space.freeBytes / mebibyte)} MiB; ` +
+        "free some space or finish the upgrade",
+    );
+  }
+
+  private join(shared: SharedImage): SnapshotStream {
+    const transfer = new Transfer(shared.image, () => {
+      shared.transfers.delete(transfer);
+      if (shared.transfers.size === 0) this.release(shared);
+    });
+    shared.transfers.add(transfer);
+    this.images.add(shared);
+    this.cancelCheck ??= this.options.clock.after(checkMs, () => this.check());
+    return transfer;
+  }
+
+  private release(shared: SharedImage): void {
+    this.images.delete(shared);
+    const closed = shared.image
+      .close()
+      .catch((error: unknown) => this.options.logger.warn("failed to delete the copy for a snapshot", { error }))
+      .finally(() => this.closing.delete(shared));
+    this.closing.set(shared, closed);
+    if (this.images.size > 0) return;
+    this.cancelCheck?.();
+    this.cancelCheck = undefined;
+  }
+
+  private liveImages(): readonly SharedImage[] {
+    return [...this.images].filter(({ isLive }) => isLive);
+  }
+
+  private check(): void {
+    const { clock, logger, diskSpace } = this.options;
+    this.cancelCheck = clock.after(checkMs, () => this.check());
+    for (const transfer of [...this.images].flatMap(({ transfers }) => [...transfers])) {
+      transfer.idleMs += checkMs;
+      if (transfer.idleMs < stallMs) continue;
+      logger.warn("cancelled a snapshot because its receiver stopped reading", { "idle-ms": stallMs });
+      transfer.cancel(new SnapshotCancelled(`snapshot cancelled: the receiver read nothing for ${stallMs / 1000} s`));
+    }
+    if (this.liveImages().length === 0) return;
+    diskSpace?.().then(
+      (space) => this.checkSpace(space),
+      // Without the free space, nothing bounds the WAL.
+      (error: unknown) => this.cancelLive(`cannot measure the free disk space (${String(error)})`),
+    );
+  }
+
+  private checkSpace(space: DiskSpace): void {
+    if (this.liveImages().length === 0) return;
+    const { state, dataDir } = this.options;
+    const walGrowth = Math.max(0, state.walBytes() - this.baseline.walBytes);
+    // New pages take space a second time when the checkpoint after the transfer moves them into the state file.
+    const stateGrowth = Math.max(0, state.reader.size().allocatedBytes - this.baseline.stateBytes);
+    if (walGrowth + stateGrowth <= growthBytesMax({ ...space, freeBytes: space.freeBytes + walGrowth })) return;
+    this.cancelLive(
+      `writes during the transfer would fill the disk (the write-ahead log grew by ${Math.ceil(walGrowth / mebibyte)} MiB, ` +
+        `${dataDir} has ${Math.floor(space.freeBytes / mebibyte)} MiB free); free some space, read faster or write less`,
+    );
+  }
+
+  /** All of them: a single read point is enough to keep the WAL growing. */
+  private cancelLive(reason: string): void {
+    this.options.logger.warn("cancelled the snapshots in progress to protect the disk", { reason });
+    for (const shared of this.liveImages()) cancel(shared, new SnapshotCancelled(`snapshot cancelled: ${reason}`));
+  }
+}
+
+/**
+ * Disk space that writes may take during transfers, given what would be free without them: most of the space above the member's reserve.
+ * Near or below the reserve a small share is allowed, since that is when the data has to be moved elsewhere.
+ */
+function growthBytesMax(space: DiskSpace): number {
+  const reserveBytes = freeBytesMin(space);
+  return Math.max(((space.freeBytes - reserveBytes) * 3) / 4, Math.min(space.freeBytes, reserveBytes) / 4);
+}
+
+function cancel({ transfers }: SharedImage, error: WireError): void {
+  for (const transfer of transfers) transfer.cancel(error);
+}
+
+/** One reader's position in an image. */
+class Transfer implements SnapshotStream {
+  readonly index: number;
+  readonly term: number;
+  readonly sizeBytes: number;
+  /** Time since the last read. */
+  idleMs = 0;
+  private readonly image: StateImage;
+  private readonly cancelled = new AbortController();
+  private leave: (() => void) | undefined;
+  private position = 0;
+
+  constructor(image: StateImage, leave: () => void) {
+    ({ index: this.index, term: this.term, sizeBytes: this.sizeBytes } = image);
+    this.image = image;
+    this.leave = leave;
+  }
+
+  get signal(): AbortSignal {
+    return this.cancelled.signal;
+  }
+
+  async read(buffer: Uint8Array): Promise<number> {
+    this.signal.throwIfAborted();
+    const bytes = Math.min(buffer.length, this.sizeBytes - this.position);
+    if (bytes === 0) return 0;
+    this.idleMs = 0;
+    await this.image.read(buffer.subarray(0, bytes), this.position);
+    this.signal.throwIfAborted();
+    this.position += bytes;
+    // The receiver may take long to verify the snapshot, and the read point is not needed for that.
+    if (this.position === this.sizeBytes) this.release();
+    return bytes;
+  }
+
+  close(): void {
+    this.cancel(new WireError(status.Canceled));
+  }
+
+  cancel(error: WireError): void {
+    if (this.leave === undefined) return;
+    this.release();
+    this.cancelled.abort(error);
+  }
+
+  private release(): void {
+    const { leave } = this;
+    this.leave = undefined;
+    leave?.();
+  }
+}

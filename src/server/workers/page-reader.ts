@@ -1,0 +1,139 @@
+/**
+ * Reads the bytes of a live database as of one commit, without writing a copy. It follows the "Reader Algorithm" of SQLite's file format
+ * (https://sqlite.org/fileformat2.html#walread): a page comes from its last frame in the write-ahead log (WAL) up to that commit, or else
+ * from the database file.
+ *
+ * A connection must hold a read transaction on the same commit throughout. SQLite then guarantees (https://sqlite.org/wal.html#concurrency)
+ * that no checkpoint overwrites a page that this reader takes from the file, and that the WAL is not reset while this reader uses it.
+ * Nothing here depends on when checkpoints run or on how far they get.
+ */
+import { read } from "node:fs";
+import type { CommitPages } from "../state/types.js";
+
+/** Descriptors. Their owner closes them only after the last connection: closing a file drops all of the process's locks on it. */
+export interface DatabaseFiles {
+  readonly database: number;
+  readonly wal: number;
+}
+
+export const pageBytes = 4096;
+const walHeaderBytes = 32;
+const frameHeaderBytes = 24;
+const frameBytes = frameHeaderBytes + pageBytes;
+/** The salt changes when the WAL is reset. It is in the WAL's header and in every frame. */
+const salt = { inWalHeader: 16, inFrame: 8, bytes: 8 } as const;
+const framesPerRead = 256;
+/** SQLite uses the page at 1 GiB for locks and never writes it. */
+const lockBytePage = 2 ** 30 / pageBytes + 1;
+/** The write and read versions in the database header: 1 for a rollback journal, 2 for a WAL. */
+const journalModeOffsets = [18, 19];
+
+interface WalIndex {
+  readonly salt: Buffer;
+  /** The last frame of each page, counted from 0. */
+  readonly frames: ReadonlyMap<number, number>;
+}
+
+export class PageReader {
+  readonly #files: DatabaseFiles;
+  readonly #commit: CommitPages;
+  readonly #inFlight = new Set<Promise<void>>();
+  #index: Promise<WalIndex> | undefined;
+
+  constructor(files: DatabaseFiles, commit: CommitPages) {
+    this.#files = files;
+    this.#commit = commit;
+  }
+
+  /**
+   * Fills `target` with the bytes at `position`, which must all lie inside the database. The result is a database without a WAL, so that
+   * it can be read on read-only media. Rejects with the system's error, or if the files do not hold the commit.
+   */
+  read(target: Uint8Array, position: number): Promise<void> {
+    const reading = this.#read(target, position).finally(() => this.#inFlight.delete(reading));
+    this.#inFlight.add(reading);
+    return reading;
+  }
+
+  /** Resolves when no read is using the descriptors. */
+  async idle(): Promise<void> {
+    await Promise.allSettled(this.#inFlight);
+  }
+
+  async #read(target: Uint8Array, position: number): Promise<void> {
+    this.#index ??= this.#indexWal();
+    const index = await this.#index;
+    // The file may be shorter than the database: new pages are only in the WAL until a checkpoint.
+    const fileEnd = position + (await readAt(this.#files.database, target, position));
+    const end = position + target.length;
+    const overlays: Promise<void>[] = [];
+    for (let page = Math.floor(position / pageBytes) + 1; (page - 1) * pageBytes < end; page += 1) {
+      const start = (page - 1) * pageBytes;
+      const [from, to] = [Math.max(start, position), Math.min(start + pageBytes, end)];
+      if (to <= fileEnd && !index.frames.has(page)) continue;
+      overlays.push(this.#overlay(index, page, target.subarray(from - position, to - position), from - start));
+    }
+    for (const outcome of await Promise.allSettled(overlays)) if (outcome.status === "rejected") throw outcome.reason;
+    for (const offset of journalModeOffsets) if (offset >= position && offset < end) target[offset - position] = 1;
+  }
+
+  /** Fills `part` with the bytes at `offset` of a page that the database file does not supply. */
+  async #overlay(index: WalIndex, page: number, part: Uint8Array, offset: number): Promise<void> {
+    const number = index.frames.get(page);
+    if (number === undefined) {
+      if (page !== lockBytePage) throw new Error(`page ${page} is neither in the database file nor in its WAL`);
+      part.fill(0);
+      return;
+    }
+    const frame = Buffer.allocUnsafe(frameBytes);
+    await this.#readWal(frame, walHeaderBytes + number * frameBytes);
+    if (pageOfFrame(frame, index.salt) !== page) throw new Error(`frame ${number + 1} of the WAL was overwritten`);
+    part.set(frame.subarray(frameHeaderBytes + offset, frameHeaderBytes + offset + part.length));
+  }
+
+  async #indexWal(): Promise<WalIndex> {
+    const { walFrames } = this.#commit;
+    const frames = new Map<number, number>();
+    const header = Buffer.alloc(walHeaderBytes);
+    if (walFrames > 0) await this.#readWal(header, 0);
+    const index = { frames, salt: header.subarray(salt.inWalHeader, salt.inWalHeader + salt.bytes) };
+    const buffer = Buffer.allocUnsafeSlow(Math.min(walFrames, framesPerRead) * frameBytes);
+    for (let first = 0; first < walFrames; first += framesPerRead) {
+      const count = Math.min(framesPerRead, walFrames - first);
+      await this.#readWal(buffer.subarray(0, count * frameBytes), walHeaderBytes + first * frameBytes);
+      for (let at = 0; at < count; at += 1) {
+        frames.set(pageOfFrame(buffer.subarray(at * frameBytes), index.salt), first + at);
+      }
+    }
+    return index;
+  }
+
+  async #readWal(target: Uint8Array, position: number): Promise<void> {
+    const bytes = await readAt(this.#files.wal, target, position);
+    if (bytes < target.length) throw new Error(`the WAL ends before frame ${this.#commit.walFrames}`);
+  }
+}
+
+/** The page number in a frame's header. Throws if the frame is from before or after a reset of the WAL. */
+function pageOfFrame(frame: Buffer, expectedSalt: Buffer): number {
+  if (expectedSalt.compare(frame, salt.inFrame, salt.inFrame + salt.bytes) !== 0) {
+    throw new Error("a frame of the WAL has the wrong salt");
+  }
+  return frame.readUInt32BE(0);
+}
+
+/** Resolves to the number of bytes read, which is less than `target` holds only at the end of the file. */
+async function readAt(descriptor: number, target: Uint8Array, position: number): Promise<number> {
+  let total = 0;
+  while (total < target.length) {
+    const offset = total;
+    const bytes = await new Promise<number>((resolve, reject) => {
+      read(descriptor, target, offset, target.length - offset, position + offset, (error, count) =>
+        error === null ? resolve(count) : reject(error),
+      );
+    });
+    if (bytes === 0) break;
+    total += bytes;
+  }
+  return total;
+}
