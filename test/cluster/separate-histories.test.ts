@@ -32,6 +32,20 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
     return cluster;
   }
 
+  async function saveSnapshot(path: string, value: string): Promise<void> {
+    await using source = await Member.create(program, usual);
+    await source.start();
+    await put(source, value);
+    await promisify(execFile)(litectl.command, [
+      ...litectl.args,
+      "--endpoints",
+      source.endpoint,
+      "snapshot",
+      "save",
+      path,
+    ]);
+  }
+
   describe("a restore", () => {
     let folder: string;
     beforeAll(async () => {
@@ -40,20 +54,6 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       await Promise.all(["a", "b"].map((value) => saveSnapshot(join(folder, value), value)));
     });
     afterAll(() => rm(folder, { recursive: true, force: true }));
-
-    async function saveSnapshot(path: string, value: string): Promise<void> {
-      await using source = await Member.create(program, usual);
-      await source.start();
-      await put(source, value);
-      await promisify(execFile)(litectl.command, [
-        ...litectl.args,
-        "--endpoints",
-        source.endpoint,
-        "snapshot",
-        "save",
-        path,
-      ]);
-    }
 
     async function restore(cluster: Cluster, member: Member, snapshot: string): Promise<void> {
       await rm(member.dataDir, { recursive: true, force: true });
