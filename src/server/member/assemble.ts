@@ -3,6 +3,7 @@
  * election, and publishing its name and client URLs. Production and the simulator pass worlds of their own, so nothing here
  * does I/O or reads a clock that it was not given.
  */
+import { WireError } from "../../../proto/status.js";
 import { RaftCore } from "../raft/core.js";
 import { majority } from "../raft/membership.js";
 import type { RaftLimits } from "../raft/types.js";
@@ -231,6 +232,8 @@ export async function publish(options: PublishOptions): Promise<void> {
       return;
     } catch (error) {
       signal.throwIfAborted();
+      // There is no leader yet, or it changed during the request.
+      if (!(error instanceof WireError)) throw error;
       const facts = { "local-member-id": replica.status().memberId, error };
       // The pause is logged once, with its reason.
       if (replica.status().paused !== true)

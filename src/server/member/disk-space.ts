@@ -131,6 +131,7 @@ export class SpaceWatch {
       logger.warn("the state has outgrown its quota, raising the NOSPACE alarm", fields);
       await raiseSpaceAlarm(replica, this.ended.signal);
     } catch (error) {
+      // Raising the alarm needs a quorum.
       if (!this.ended.signal.aborted) logger.warn("failed to check the quota", { error });
     }
   }

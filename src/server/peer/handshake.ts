@@ -162,6 +162,7 @@ function urls(headers: FieldMap): readonly string[] {
   try {
     return texts.map(decodeURIComponent);
   } catch {
+    // Malformed percent-encoding. The URLs are only a hint for calling back.
     return [];
   }
 }

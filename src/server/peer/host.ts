@@ -245,6 +245,7 @@ async function questionOf(call: IncomingCall): Promise<Question | undefined> {
   try {
     for await (const bytes of call.messages()) question ??= Question.decode(bytes);
   } catch {
+    // The stream broke, or its bytes are not a request. Either way the caller gets INVALID_ARGUMENT.
     return undefined;
   }
   return question;

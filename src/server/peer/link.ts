@@ -165,6 +165,7 @@ export class Link {
 
   async close(): Promise<void> {
     this.end.abort();
+    // The abort fails the transfer, and the caller of `sendSnapshot` gets that error.
     const snapshot = this.sending?.catch(() => undefined);
     await Promise.all([this.urgent.close(), this.bulk.close(), snapshot]);
   }

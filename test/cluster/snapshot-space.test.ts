@@ -1,0 +1,116 @@
+/** Snapshots of a store that is larger than the free space on its disk. */
+import { statSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, describe, expect, it } from "vitest";
+import { Code } from "../../proto/status.js";
+import { type Client, createClient } from "../../src/client/index.js";
+import { verifySnapshot } from "../../src/server/offline/index.js";
+import { Cluster } from "../support/cluster.js";
+import { litecd, type Member } from "../support/member.js";
+import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
+import { on } from "./asking.js";
+
+const mebibyte = 1024 * 1024;
+const storeMebibytes = 60;
+const large = "x".repeat(mebibyte);
+const cleanUps: (() => unknown)[] = [];
+
+afterEach(async () => {
+  for (const cleanUp of cleanUps.splice(0).toReversed()) await cleanUp();
+});
+
+function smallDisk(member: Member, mebibytes: number): SmallDisk {
+  const disk = new SmallDisk(member.dataDir, mebibytes);
+  cleanUps.push(() => disk.remove());
+  return disk;
+}
+
+/** One member with a store of 60 MiB and 45 MiB free. */
+async function crowded(): Promise<{ cluster: Cluster; member: Member; client: Client; disk: SmallDisk }> {
+  const cluster = await Cluster.create({ program: litecd, size: 1, flags: [] });
+  cleanUps.push(() => cluster.dispose());
+  const member = cluster.member(1);
+  const disk = smallDisk(member, 400);
+  await member.start();
+  const client = createClient({ endpoints: member.endpoint });
+  cleanUps.push(() => client.close());
+  for (let n = 0; n < storeMebibytes; n += 1) await client.put(`large/${n}`, large);
+  // A restart empties the write-ahead logs.
+  await member.end("SIGTERM");
+  await member.start();
+  disk.fill(45 * mebibyte);
+  return { cluster, member, client, disk };
+}
+
+/** Runs `work` beside puts, none of which may fail. Resolves to the last revision written. */
+async function whileWriting(client: Client, work: () => Promise<void>): Promise<bigint> {
+  const run = { isOver: false, revision: 0n };
+  const write = async () => {
+    while (!run.isOver) run.revision = (await client.put("small", "v")).header.revision;
+  };
+  await Promise.all([write(), work().finally(() => (run.isOver = true))]);
+  return run.revision;
+}
+
+async function addLearner(cluster: Cluster): Promise<Member> {
+  const learner = await cluster.prepare("m2");
+  await on(cluster.member(1), (t) => t.memberAdd({ peerURLs: [learner.peerUrl], isLearner: true }));
+  return learner;
+}
+
+const revisionAt = async (member: Member) => (await on(member, (t) => t.status())).header?.revision;
+
+describe.skipIf(noSmallDisk !== undefined)(
+  "a store larger than the free space (needs root)",
+  { timeout: 90_000 },
+  () => {
+    it("is backed up and gains a learner while writes continue", async () => {
+      const { cluster, member, client } = await crowded();
+      const file = join(member.directory, "backup.db");
+      const learner = await addLearner(cluster);
+      const revision = await whileWriting(client, async () => {
+        await client.maintenance.snapshot().save(file);
+        await learner.start();
+      });
+      expect(statSync(file).size).toBeGreaterThan(storeMebibytes * mebibyte);
+      expect((await verifySnapshot(file)).revision).toBeGreaterThan(storeMebibytes);
+      await expect.poll(() => revisionAt(learner)).toBe(revision);
+      expect(member.log).not.toContain("nearly full");
+    });
+
+    it("cancels the snapshot of a slow reader before the WAL fills the disk, and frees the space", async () => {
+      const { member, client, disk } = await crowded();
+      await using reader = createClient({ endpoints: member.endpoint });
+      const parts = reader.maintenance.snapshot()[Symbol.asyncIterator]();
+      await parts.next();
+      await whileWriting(client, async () => {
+        await expect.poll(() => member.log, { timeout: 60_000 }).toContain("cancelled the snapshots in progress");
+      });
+      const rest = async () => {
+        while ((await parts.next()).done !== true);
+      };
+      await expect(rest()).rejects.toMatchObject({
+        grpcStatus: Code.FAILED_PRECONDITION,
+        retryable: false,
+        message: expect.stringContaining("would fill the disk"),
+      });
+      await expect.poll(() => disk.freeBytes).toBeGreaterThan(35 * mebibyte);
+      await client.maintenance.snapshot().save(join(member.directory, "backup.db"));
+      expect(member.log).not.toContain("nearly full");
+    });
+
+    it("is refused by a learner whose disk is too small, until there is space", async () => {
+      const { cluster, member } = await crowded();
+      const learner = await addLearner(cluster);
+      const disk = smallDisk(learner, 200);
+      disk.fill(40 * mebibyte);
+      learner.launch();
+      await expect
+        .poll(() => member.log)
+        .toMatch(/not enough disk space: it needs \d+ MiB in .*, which has \d+ MiB free/);
+      disk.clear();
+      await learner.ready(60_000);
+      expect(await revisionAt(learner)).toBe(await revisionAt(member));
+    });
+  },
+);
