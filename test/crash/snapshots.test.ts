@@ -56,7 +56,7 @@ it.skipIf(!canPreload)(
     await member.start();
     await using writer = createClient({ endpoints: member.endpoint });
     await using saver = createClient({ endpoints: member.endpoint });
-    const run = { acknowledged: 0, puts: 0, taken: 0, isOver: false };
+    const run = { acknowledged: 0, puts: 0, left: snapshots, isOver: false };
     const put = async () => {
       const { header } = await writer.put(`key/${run.puts++ % keys}`, "v".repeat(100));
       run.acknowledged = Math.max(run.acknowledged, Number(header.revision));
@@ -70,7 +70,8 @@ it.skipIf(!canPreload)(
       }
     };
     const save = async (file: string) => {
-      while (!run.isOver && run.taken++ < snapshots) {
+      while (!run.isOver && run.left > 0) {
+        run.left -= 1;
         const { acknowledged } = run;
         await saver.maintenance.snapshot().save(join(dir, file));
         expectWhole(join(dir, file), acknowledged);

@@ -3,13 +3,13 @@
  * checked.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
-import { closeSync, existsSync, fstatSync, openSync, readSync, realpathSync, statSync } from "node:fs";
+import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { syncHandle } from "../../base/disk-sync.js";
 import { logFile } from "../raft-log/log-store.js";
 import { hasWal } from "../sqlite/at-rest.js";
-import { isLink } from "../sqlite/files.js";
+import { followLink } from "../sqlite/files.js";
 import { applicationId } from "../sqlite/migrations.js";
 
 /** Why a file or a directory at rest was not worked on. Nothing was changed. */
@@ -132,7 +132,7 @@ export function assertOurFile(path: string): void {
 
 /** A member's Raft log, which must not be opened without the directory's lock. */
 function isLog(path: string): boolean {
-  return basename(isLink(path) ? realpathSync(path) : path) === logFile && !hasDigest(statSync(path).size);
+  return basename(followLink(path)) === logFile && !hasDigest(statSync(path).size);
 }
 
 /** Throws like {@link isBboltFile}. */

@@ -2,7 +2,7 @@
  * The lock of a data directory, for offline commands that only read. A member holds an exclusive SQLite lock on raft.db. A reader
  * holds a shared one, so readers and members exclude each other, those of earlier releases included.
  */
-import { closeSync, existsSync, openSync, realpathSync } from "node:fs";
+import { closeSync, existsSync, openSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { directoryInUse, logFile } from "../raft-log/log-store.js";
 import { type BaseRow, logBase, logSchema } from "../raft-log/schema.js";
@@ -10,7 +10,7 @@ import { readAtRest } from "../sqlite/at-rest.js";
 import { Database, neverWriting } from "../sqlite/database.js";
 import { lockShared } from "../sqlite/driver.js";
 import { StorageRefused } from "../sqlite/failure.js";
-import { isLink, stateFilePattern } from "../sqlite/files.js";
+import { followLink, stateFilePattern } from "../sqlite/files.js";
 import { holdsMember } from "./files.js";
 
 /** Keeps members out of a directory until it is disposed of, or the process ends. Needs no write permission. */
@@ -58,7 +58,7 @@ export class ReadLock implements Disposable {
 export function lockDirectoryOf(file: string): ReadLock | undefined {
   // Whoever opens the file reports that it is missing or cannot be reached.
   if (!existsSync(file)) return undefined;
-  const path = isLink(file) ? realpathSync(file) : file;
+  const path = followLink(file);
   const dir = dirname(path);
   return stateFilePattern.test(basename(path)) && holdsMember(dir) ? new ReadLock(dir) : undefined;
 }

@@ -49,6 +49,11 @@ export function companionOf(path: string, suffix: string): Buffer {
   return Buffer.concat([file, Buffer.from(suffix)]);
 }
 
+/** The path that a link leads to, or `path` itself. The native function also follows a link to a name that is not UTF-8. */
+export function followLink(path: string): string {
+  return isLink(path) ? realpathSync.native(path) : path;
+}
+
 export function isLink(path: string): boolean {
   return lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
 }

@@ -12,7 +12,7 @@ import type { Clock } from "../runtime/clock.js";
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/failure.js";
 import { readStateFacts, receiveStateFile } from "../state/inspect.js";
-import type { Applied, HashResult, State, StateCopy, StateProbe } from "../state/types.js";
+import type { Applied, CheckpointPart, HashResult, State, StateCopy, StateProbe } from "../state/types.js";
 import {
   type CompactionProgress,
   type CompactionStep,
@@ -63,6 +63,7 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
   const { dataDir, clock } = options;
   const nowMs = (): number => clock.monotonicMs();
   const copyUpdater = new CopyUpdater((file) => state.openCopy(file));
+  const checkpoint = (part: CheckpointPart): void => worker.perform(() => state.checkpoint(part), ignore);
   return {
     reader: state.reader,
     get file(): string {
@@ -72,16 +73,8 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     makeDurable: (done) => worker.perform(() => state.makeDurable(), done),
     check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => state.check(rowsMax)), done),
     compactStep: (step, done) => worker.perform(() => compactTimed(state, step, options), done),
-    checkpoint: () =>
-      worker.perform(
-        () => state.checkpoint("most"),
-        () => undefined,
-      ),
-    truncateWal: () =>
-      worker.perform(
-        () => state.checkpoint("truncate"),
-        () => undefined,
-      ),
+    checkpoint: () => checkpoint("most"),
+    truncateWal: () => checkpoint("truncate"),
     walBytes: () => walBytesOf(join(dataDir, state.file)),
     exportTo: (path, done) => worker.perform(() => exportTo(state, path), done),
     holdReadPoint: (done) => done(undefined),
@@ -95,7 +88,7 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     open: (file, done) =>
       worker.perform(() => {
         // The pointer has been moved before.
-        state.switchFile(file, () => undefined);
+        state.switchFile(file, ignore);
         copyUpdater.leave();
       }, done),
     close: (done) =>
@@ -105,6 +98,8 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
       }, done),
   };
 }
+
+function ignore(): void {}
 
 function applyTimed(state: State, { clock, observer }: InlineOptions, entries: readonly Entry[]): readonly Applied[] {
   if (observer === undefined) return state.apply(entries);

@@ -187,7 +187,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
   it("takes a snapshot without a quorum, and warns", async () => {
     const durable = await start(mode);
     const warn = vi.fn();
-    const linearizableRead = () => Promise.reject(new WireError(status.Timeout));
+    const linearizableRead = vi.fn<() => Promise<void>>().mockRejectedValue(new WireError(status.Timeout));
     const maintenance = maintain(durable, { linearizableRead, logger: { ...silentLogger, warn } });
     (await maintenance.openSnapshot(waits)).close();
     expect(warn).toHaveBeenCalledWith(expect.stringContaining("may lack the latest writes"), { revision: 1 });
