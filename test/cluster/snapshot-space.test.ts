@@ -1,10 +1,12 @@
-/** Snapshots of a store that is larger than the free space on its disk. */
-import { statSync } from "node:fs";
+/** Snapshots, defragmentation and checkpoints of a store that is larger than the free space on its disk. */
+import { mkdtempSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
 import { type Client, createClient } from "../../src/client/index.js";
 import { verifySnapshot } from "../../src/server/offline/index.js";
+import { StateStore } from "../../src/server/state/store.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member } from "../support/member.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
@@ -114,3 +116,31 @@ describe.skipIf(noSmallDisk !== undefined)(
     });
   },
 );
+
+describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", { timeout: 90_000 }, () => {
+  it("is recovered by deleting, compacting and defragmenting", async () => {
+    const { client, disk } = await crowded();
+    disk.fill(15 * mebibyte);
+    await expect.poll(() => client.put("small", "v").then(() => "written", String)).toContain("space");
+    const { header } = await client.delete({ prefix: "large/" });
+    await client.compact(header.revision, { physical: true });
+    await client.maintenance.defragment();
+    await expect.poll(() => client.put("small", "v").then(() => "written", String)).toBe("written");
+  });
+
+  it("is not filled up by a checkpoint that cannot finish", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "litecd-checkpoint-"));
+    cleanUps.push(() => rmSync(dir, { recursive: true }));
+    const disk = new SmallDisk(dir, 20);
+    cleanUps.push(() => disk.remove());
+    const store = new StateStore({ dir, file: "state-1.db", mode: "create" });
+    cleanUps.push(() => store.close());
+    store.write(() => store.tables.meta.putText("downgrade_target", large.repeat(5)));
+    disk.fill(2 * mebibyte);
+    store.checkpoint("truncate");
+    expect(disk.freeBytes).toBe(2 * mebibyte);
+    disk.clear();
+    store.checkpoint("truncate");
+    expect(statSync(join(dir, "state-1.db-wal")).size).toBe(0);
+  });
+});

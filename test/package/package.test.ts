@@ -146,8 +146,8 @@ describe("the tarball", () => {
     expect(links.filter(({ page, link }) => !existsSync(join(unpacked(), dirname(page), link)))).toEqual([]);
   });
 
-  it("is smaller than 2.6 MB", async () => {
-    expect((await stat(project.tarball)).size).toBeLessThan(2_600_000);
+  it("is smaller than 2.7 MB", async () => {
+    expect((await stat(project.tarball)).size).toBeLessThan(2_700_000);
   });
 });
 

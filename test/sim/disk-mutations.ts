@@ -1,6 +1,9 @@
 /** Mistakes about what a disk keeps, and about what a client may believe, as changes of our source; see mutations.ts. */
 import type { Mutation } from "./mutations.js";
 
+/** The sync before the pointer moves would hide an export that was not synced. */
+const noFinalSync = { file: "src/server/workers/inline.ts", find: "this.copy?.makeDurable()", replace: "undefined" };
+
 export const diskMutations: readonly Mutation[] = [
   {
     name: "empty-disk-begins",
@@ -32,6 +35,7 @@ export const diskMutations: readonly Mutation[] = [
         find: "this.read(() => syncDirectory(dirname(path)));",
         replace: "dirname(path);",
       },
+      noFinalSync,
     ],
   },
   {
@@ -41,7 +45,10 @@ export const diskMutations: readonly Mutation[] = [
     minutes: 2,
     bug: "the pointer names a file whose bytes were never synced",
     only: ["defrag", "power", "cutWrite"],
-    patches: [{ file: "src/server/state/store.ts", find: "this.read(() => syncFile(path));", replace: "" }],
+    patches: [
+      { file: "src/server/state/store.ts", find: "this.read(() => syncFile(path));", replace: "" },
+      noFinalSync,
+    ],
   },
   {
     name: "lock-not-looked-again",

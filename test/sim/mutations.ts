@@ -197,7 +197,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: "revision-goes-back",
-    finds: ["state machine", "invariant"],
+    finds: ["failure", "state machine", "invariant"],
     seeds: 10,
     minutes: 3,
     bug: "after a crash the revision is older than what was acknowledged (etcd 17780)",

@@ -287,7 +287,9 @@ export class Defragmentation {
     const { state, diskSpace } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
-    const neededBytes = state.reader.size().inUseBytes + workBytes(space);
+    const { inUseBytes } = state.reader.size();
+    // The margin is for writes during the copy. A small store needs little, which lets it recover a disk that it once filled.
+    const neededBytes = inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
     if (space.freeBytes >= neededBytes) return;
     const sizes = `it needs ${Math.ceil(neededBytes / mebibyte)} MiB beside the old file, ${Math.floor(space.freeBytes / mebibyte)} MiB are free`;
     throw new WireError({ code: Code.UNAVAILABLE, message: `no room for a defragmentation: ${sizes}` });

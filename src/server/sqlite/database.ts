@@ -1,5 +1,6 @@
 /** One SQLite file: opened with pragmas that are read back, used through prepared statements, stopped by any failure. */
-import { closeSync, openSync } from "node:fs";
+import { closeSync, openSync, statfsSync, statSync } from "node:fs";
+import { dirname } from "node:path";
 import type BetterSqlite3 from "better-sqlite3";
 import { syncData, syncDataAsync } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
@@ -271,10 +272,20 @@ export class Database {
   checkpoint(mode: "PASSIVE" | "TRUNCATE"): void {
     this.#assertUsable();
     try {
-      this.#runCheckpoint(mode);
+      if (this.#hasSpaceToGrow()) this.#runCheckpoint(mode);
     } catch (error) {
       if (!isDiskFull(asFailure(error, this.path))) throw this.#failure(error);
     }
+  }
+
+  /** A checkpoint that cannot finish would take the last free space, and free none of the write-ahead log's. */
+  #hasSpaceToGrow(): boolean {
+    // The file is missing once a defragmentation has replaced it.
+    const fileBytes = statSync(this.path, { throwIfNoEntry: false })?.size ?? Infinity;
+    const growthBytes = Number(this.#connection.pragma("page_count", { simple: true })) * 4096 - fileBytes;
+    if (growthBytes <= 0) return true;
+    const { bavail, bsize } = statfsSync(dirname(this.path));
+    return bavail * bsize > growthBytes;
   }
 
   /** Empties the write-ahead log's file, unless a reader uses it for longer than `waitMs`. Writers are blocked meanwhile. */

@@ -185,9 +185,10 @@ describe("defragmentation", () => {
     await write(durable, 100);
     const { inUseBytes } = durable.state.reader.size();
     const mebibyte = 1024 * 1024;
-    let freeBytes = inUseBytes + mebibyte - 1;
+    // For a small store: its size once more, and an eighth of 5 % of the disk.
+    let freeBytes = 2 * inUseBytes + mebibyte / 8 - 1;
     const defragmentation = rewriter(durable, { diskSpace: async () => ({ freeBytes, totalBytes: 20 * mebibyte }) });
-    const message = "no room for a defragmentation: it needs 2 MiB beside the old file, 1 MiB are free";
+    const message = "no room for a defragmentation: it needs 1 MiB beside the old file, 0 MiB are free";
     await expect(defragmentation.run()).rejects.toMatchObject({ code: Code.UNAVAILABLE, message });
     freeBytes += 1;
     await defragmentation.run();

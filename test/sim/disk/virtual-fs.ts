@@ -350,6 +350,11 @@ export async function rename(from: string, to: string): Promise<void> {
 }
 
 /** Always large: disks run full only when the nemesis makes them. */
+/** Simulated databases have no pages outside their files, so no checkpoint asks. */
+export function statfsSync(): never {
+  throw new Error("the simulated file system cannot measure free space synchronously");
+}
+
 export async function statfs(): Promise<{ readonly bavail: number; readonly blocks: number; readonly bsize: number }> {
   return { bavail: 2 ** 30, blocks: 2 ** 30, bsize: 4096 };
 }
