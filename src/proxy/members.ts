@@ -12,7 +12,7 @@ import {
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/abort.js";
-import { clusterMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/methods.js";
+import { authMethods, clusterMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/methods.js";
 import { withoutSecrets } from "../client/transport/endpoint-forms.js";
 import { connectGrpc } from "../client/transport/grpc.js";
 import {
@@ -144,8 +144,10 @@ export class Members {
 
   /** Rejects with a WireError. A request is sent again only if it has surely not left. */
   async unary<Req, Res>(method: Method<Req, Res>, request: Req, passage: Passage): Promise<Res> {
-    // Every client concludes from this error that a write was not applied. Streams never get it for this reason: they would end for good.
-    if (passage.metadata["hasleader"] === "true" && this.choose() === undefined) throw new WireError(status.NoLeader);
+    // Every client concludes from "no leader" that a write was not applied. But it ends a stream for good, also as the answer to
+    // the login that etcd's Go client makes before it reopens one.
+    const failsAsLeaderless = passage.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
+    if (failsAsLeaderless && this.choose() === undefined) throw new WireError(status.NoLeader);
     return this.attempt(passage, async ({ connection }, release) => {
       try {
         return await connection.unary(method, request, { ...passage, deadlineMs: undefined });

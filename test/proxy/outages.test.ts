@@ -8,7 +8,7 @@ import { Authority } from "../support/certificates.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { Front } from "../support/front.js";
 import { Member } from "../support/member.js";
-import { create, startStage } from "./stage.js";
+import { bytes, create, startStage } from "./stage.js";
 
 onClusterTargets("outages behind the proxy", (target) => {
   it("do not hide a replaced history from a watch that saw no event, although the revision has grown", async () => {
@@ -36,6 +36,16 @@ onClusterTargets("outages behind the proxy", (target) => {
     await create(stream, "w/");
     await stage.member.stop();
     await expect(stream.next()).rejects.toThrow("no member is reachable");
+  });
+
+  it('fail a login with an error that clients retry, and a write with "no leader"', async () => {
+    await using stage = await startStage(target);
+    await stage.member.stop();
+    await expect.poll(() => stage.proxy.log).toContain("unreachable");
+    const options = { metadata: { hasleader: "true" } };
+    await expect(stage.client.put({ key: bytes("k") }, options)).rejects.toThrow("no leader");
+    const login = stage.client.authenticate({ name: "root", password: "secret" }, options);
+    await expect(login).rejects.toThrow("there is no connection available");
   });
 
   it("do not make it load a certificate with a common name", async () => {
