@@ -113,6 +113,7 @@ function createRpc(
     electionTimeoutMs: config.electionTimeoutMs,
     hasLeader: () => member.replica.hasLeader(),
     isLearner: () => member.replica.status().learner,
+    isPaused: () => member.replica.status().paused === true,
     onOther,
     onFatal,
   });

@@ -1,7 +1,8 @@
 /** Members whose disk is nearly full or full: what they still do, what their clients see, and how they recover. */
-import { spawnSync } from "node:child_process";
+import { execFile, spawn, spawnSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
@@ -12,6 +13,7 @@ import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { litecd, litectl, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
+import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
 
 const mebibyte = 1024 * 1024;
@@ -83,6 +85,15 @@ async function shortageAt(member: Member): Promise<DiskShortage | undefined> {
 }
 
 const soon = { timeout: 10_000 };
+
+async function pause(small: Member): Promise<void> {
+  disk?.fill(4 * mebibyte);
+  await expect.poll(() => page(small, "/metrics"), soon).toContain("litecd_disk_paused 1");
+}
+
+const allEndpoints = (): string => (cluster?.members ?? []).map(({ endpoint }) => endpoint).join(",");
+
+const run = promisify(execFile);
 
 describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
   it("a single member refuses data, deletes and compacts on a full disk, and resumes by itself", async () => {
@@ -169,5 +180,41 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^200/);
     const { kvs } = await clientOf(small).range({ key });
     expect(kvs.map((found) => Buffer.from(found.value).toString())).toEqual(["after"]);
+  });
+
+  it.skipIf(realEtcdMissing !== undefined)("etcdctl writes, watches and logs in past a paused member", async () => {
+    const { small } = await start(3);
+    const program = join(realEtcdDirectory ?? "", "etcdctl");
+    const flags = ["--endpoints", allEndpoints(), "--dial-timeout=10s", "--command-timeout=10s"];
+    const etcdctl = async (...args: string[]): Promise<string> => (await run(program, [...flags, ...args])).stdout;
+    const watchOnce = (...args: string[]): Promise<string> =>
+      new Promise((resolve) => {
+        const child = spawn(program, [...flags, ...args, "watch", "k", "--rev=1"], { timeout: 10_000 });
+        child.stdout.once("data", (data: Buffer) => {
+          resolve(String(data));
+          child.kill();
+        });
+        child.once("close", () => resolve("ended"));
+      });
+    await etcdctl("put", "k", "v");
+    await pause(small);
+    await run(program, ["--endpoints", small.endpoint, "get", "k", "--consistency=s"]);
+
+    // Each process picks its first endpoint at random.
+    const rounds = 10;
+    for (let n = 0; n < rounds; n += 1) {
+      await etcdctl("put", "k", "v");
+      expect(await watchOnce()).toMatch(/^PUT/);
+    }
+    const { kvs } = await clientOf(cluster?.member(1) ?? small).range({ key });
+    expect(kvs[0]?.version).toBe(BigInt(rounds + 1));
+
+    await etcdctl("user", "add", "root:pw");
+    await etcdctl("user", "grant-role", "root", "root");
+    await etcdctl("auth", "enable");
+    for (let n = 0; n < rounds / 2; n += 1) {
+      await etcdctl("--user=root:pw", "put", "k", "v");
+      expect(await watchOnce("--user=root:pw")).toMatch(/^PUT/);
+    }
   });
 });

@@ -112,6 +112,10 @@ export class Call implements CallContext, StreamListener {
     return this.arrival.headers[key] === undefined ? undefined : this.metadata.get(key)?.[0];
   }
 
+  get userAgent(): string {
+    return this.arrival.headers["user-agent"] ?? "";
+  }
+
   /** Made when it is first asked for, since most handlers never do. */
   get signal(): AbortSignal {
     if (this.controller === undefined) {

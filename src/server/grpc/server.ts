@@ -5,7 +5,7 @@
  * ping is as etcd's clients know them.
  */
 import type { Socket } from "node:net";
-import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { MemberListRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { goQuote } from "../../base/go.js";
 import { isEncrypted } from "../../base/sockets.js";
@@ -51,6 +51,8 @@ export interface RpcServerOptions {
   readonly hasLeader: () => boolean;
   /** Whether this member is a learner, which refuses most calls. */
   readonly isLearner: () => boolean;
+  /** Whether this member is paused for lack of disk space. */
+  readonly isPaused?: (() => boolean) | undefined;
   /** Takes requests of plain HTTP on encrypted connections. Without it, and in clear, such requests are refused. */
   readonly onOther?: ((request: OtherRequest) => void) | undefined;
   /** An invariant is broken: the process must end. */
@@ -98,12 +100,12 @@ class Http2RpcServer implements RpcServer {
   private allGone: (() => void) | undefined;
 
   constructor(options: RpcServerOptions) {
-    const { clock, logger, limits, electionTimeoutMs, hasLeader, onFatal } = options;
+    const { clock, logger, limits, electionTimeoutMs, hasLeader, isPaused, onFatal } = options;
     this.options = options;
     this.methods = options.methods;
     this.services = new Set([...this.methods.keys()].map((path) => splitPath(path)?.service ?? ""));
     this.metrics = new CallMetrics([...this.methods.values()], options.metrics, options.metricsLevel);
-    this.leaderWatch = new LeaderWatch({ clock, electionTimeoutMs, hasLeader });
+    this.leaderWatch = new LeaderWatch({ clock, electionTimeoutMs, hasLeader, isPaused });
     this.connectionOptions = {
       clock,
       logger: logger.in("rpc"),
@@ -210,8 +212,10 @@ class Http2RpcServer implements RpcServer {
     const version = call.firstMetadata("client-api-version");
     if (version !== undefined && !isText(version)) throw new WireError(status.InvalidClientAPIVersion);
     this.metrics.countRequest(method.kind === "unary" ? "unary" : "stream", version);
+    const isSentAway = this.options.isPaused?.() === true && isFromGoClient(call);
+    if (isSentAway && !pausedMemberServes(method, request)) throw new WireError(tryAnotherMember);
     if (call.firstMetadata("hasleader") !== "true") return;
-    if (!this.options.hasLeader()) throw new WireError(status.NoLeader);
+    if (!this.options.hasLeader()) throw new WireError(isSentAway ? tryAnotherMember : status.NoLeader);
     if (method.kind !== "unary") this.leaderWatch.add(call);
   }
 }
@@ -250,6 +254,7 @@ export interface LeaderWatchOptions {
   readonly clock: Clock;
   readonly electionTimeoutMs: number;
   readonly hasLeader: () => boolean;
+  readonly isPaused?: (() => boolean) | undefined;
 }
 
 /** So many times in a row, an election timeout apart, there must be no leader before the streams end. */
@@ -287,7 +292,8 @@ export class LeaderWatch {
     this.leaderless = this.options.hasLeader() ? 0 : this.leaderless + 1;
     this.tickLater();
     if (this.leaderless < leaderlessMax) return;
-    for (const call of this.calls) call.abort(status.NoLeader);
+    const isPaused = this.options.isPaused?.() === true;
+    for (const call of this.calls) call.abort(isPaused && isFromGoClient(call) ? tryAnotherMember : status.NoLeader);
   }
 }
 
@@ -302,4 +308,30 @@ const servedByLearners = new Map<string, (request: unknown) => boolean>([
 /** Whether a learner serves a request. `request` is undefined for a stream, of which nothing has been read yet. */
 export function learnerServes(method: Method, request: unknown): boolean {
   return servedByLearners.get(method.path)?.(request) ?? false;
+}
+
+/**
+ * What a paused member tells etcd's Go client, which gives up writes, watches and leases on "no leader". After this exact text it
+ * repeats any request at its next endpoint, even a write: send it only before the handler has run, or to end a stream.
+ */
+const tryAnotherMember: WireStatus = { code: Code.UNAVAILABLE, message: "there is no connection available" };
+
+function isFromGoClient(call: Call): boolean {
+  return call.userAgent.includes("grpc-go/");
+}
+
+/** What a member answers from its own state, by path. The casts hold because each method's codec has decoded the request. */
+const servedLocally = new Map<string, (request: unknown) => boolean>([
+  ["/etcdserverpb.KV/Range", (request) => (request as RangeRequest).serializable],
+  ["/etcdserverpb.Cluster/MemberList", (request) => !(request as MemberListRequest).linearizable],
+  ["/etcdserverpb.Maintenance/Status", () => true],
+  ["/etcdserverpb.Maintenance/Snapshot", () => true],
+  ["/etcdserverpb.Maintenance/Defragment", () => true],
+  ["/etcdserverpb.Maintenance/Hash", () => true],
+  ["/etcdserverpb.Maintenance/HashKV", () => true],
+]);
+
+/** Whether a paused member serves a request of the Go client. gRPC's own services, such as health checks, always work. */
+function pausedMemberServes({ path }: Method, request: unknown): boolean {
+  return path.startsWith("/grpc.") || (servedLocally.get(path)?.(request) ?? false);
 }
