@@ -1,6 +1,6 @@
 /** The meaning of a range object such as `{ prefix, from, to }`: the keys that satisfy all of its fields. */
 import { types } from "node:util";
-import { common, type Interval, intervalBelow, keyText } from "./keys.js";
+import { common, type Interval, intervalBelow, isEmpty, keyText } from "./keys.js";
 
 interface RangeFields<Key> {
   readonly all?: true;
@@ -49,8 +49,8 @@ const rangeBounds: ReadonlySet<string> = new Set(["from", "to", "rangeEnd", "ran
  */
 export function refuseRangeOption(call: string, range: unknown, [name, value]: readonly [string, unknown]): void {
   const isKey = typeof value === "string" || ArrayBuffer.isView(value);
-  const isBound = rangeBounds.has(name) || (name === "prefix" && !isRedundantPrefix(range, value));
-  if (value === true ? !rangeFlags.has(name) : !(isKey && isBound)) return;
+  const isBound = isKey && (rangeBounds.has(name) || (name === "prefix" && !isRedundantPrefix(range, value)));
+  if (value === true ? !rangeFlags.has(name) : !isBound) return;
   throw new TypeError(
     `${call} has no option ${JSON.stringify(name)}: to select several keys, pass a range such as { prefix: "a/" } or { from, to } in place of the key`,
   );
@@ -61,10 +61,19 @@ export function refuseRangeOptions(call: string, range: unknown, options: object
   for (const option of Object.entries(options ?? {})) refuseRangeOption(call, range, option);
 }
 
-/** Programs may pass a whole configuration as options, including the prefix from which they built the key or the range. */
+/**
+ * Programs may pass a whole configuration as options, including the prefix from which they built the key or the range. That is
+ * harmless for a single key, and for a range that lies entirely inside the prefix.
+ */
 function isRedundantPrefix(range: unknown, prefix: unknown): boolean {
   if (typeof range !== "object" || range === null || ArrayBuffer.isView(range)) return true;
-  const { prefix: own, from } = range as RangeFields<unknown>;
-  const start = own ?? from;
-  return start === prefix || (typeof start === "string" && typeof prefix === "string" && start.startsWith(prefix));
+  const [selected, allowed] = [rangeObjectInterval(range, bytesOf), intervalBelow(keyText(bytesOf(prefix)))];
+  const inside = common(selected, allowed);
+  return isEmpty(selected) || (inside.start === selected.start && inside.end === selected.end);
+}
+
+function bytesOf(key: unknown): Uint8Array {
+  if (typeof key === "string") return Buffer.from(key);
+  if (ArrayBuffer.isView(key)) return new Uint8Array(key.buffer, key.byteOffset, key.byteLength);
+  throw new TypeError("the prefix and the bounds of a range are text or bytes");
 }

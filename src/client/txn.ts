@@ -1,5 +1,6 @@
 /** Transactions: their operations and guards, and how they become etcd's messages and results again. */
 import * as rpc from "../../proto/gen/etcd/rpc.js";
+import { refuseRangeOptions } from "../base/key-range.js";
 import { type Key, kindOf, valueBytes } from "./bytes.js";
 import type { Codec } from "./codecs.js";
 import {
@@ -65,20 +66,40 @@ export const op = {
  */
 export const cmp = {
   /** How often the key was written since it was created; 0 if it is not there. */
-  version: (range: KeyRange): Comparison<RevisionInput> => numberComparison("version", range),
+  version: withoutOptions(
+    "version",
+    (range: KeyRange): Comparison<RevisionInput> => numberComparison("version", range),
+  ),
   /** The revision that created the key; 0 if it is not there. */
-  createRevision: (range: KeyRange): Comparison<RevisionInput> => numberComparison("createRevision", range),
+  createRevision: withoutOptions(
+    "createRevision",
+    (range: KeyRange): Comparison<RevisionInput> => numberComparison("createRevision", range),
+  ),
   /** The revision that last wrote the key; 0 if it is not there. */
-  modRevision: (range: KeyRange): Comparison<RevisionInput> => numberComparison("modRevision", range),
+  modRevision: withoutOptions(
+    "modRevision",
+    (range: KeyRange): Comparison<RevisionInput> => numberComparison("modRevision", range),
+  ),
   /** Of the lease a key is bound to, 0n for none. */
-  lease: (range: KeyRange): Comparison<Lease | RevisionInput> => numberComparison("lease", range),
+  lease: withoutOptions(
+    "lease",
+    (range: KeyRange): Comparison<Lease | RevisionInput> => numberComparison("lease", range),
+  ),
   /** The value, as text or bytes. */
-  value: valueComparison,
+  value: withoutOptions("value", valueComparison),
   /** Holds if the key is there. */
-  exists: (key: Key): Compare => numberComparison("createRevision", key).greater(0n),
+  exists: withoutOptions("exists", (key: Key): Compare => numberComparison("createRevision", key).greater(0n)),
   /** Holds if the key is not there. */
-  absent: (key: Key): Compare => numberComparison("createRevision", key).equal(0n),
+  absent: withoutOptions("absent", (key: Key): Compare => numberComparison("createRevision", key).equal(0n)),
 };
+
+/** Guards take no options. Makes one throw a TypeError for a second argument that was meant to select keys, such as `{ prefix: true }`. */
+function withoutOptions<Make extends (range: never) => unknown>(name: string, make: Make): Make {
+  return ((range: never, stray?: object) => {
+    refuseRangeOptions(`cmp.${name}()`, range, stray);
+    return make(range);
+  }) as Make;
+}
 
 type NumberTarget = Exclude<Compare["target"], "value">;
 

@@ -147,6 +147,8 @@ onTargets("a prefix with bounds", (target) => {
       () => client.scan("log/", untyped({ rangeEnd: "log0" })),
       () => client.delete({ prefix: "log/" }, untyped({ to: "log/2025" })),
       () => client.delete({ all: true }, untyped({ prefix: "log/" })),
+      () => client.delete({ from: "log/" }, untyped({ prefix: "log/" })),
+      () => client.delete({ from: "log/2025", to: "m" }, untyped({ prefix: "log/" })),
       () => client.watch("log/", flag),
       () => client.follow("log/", flag),
       () => client.history("log/", flag),
@@ -154,7 +156,13 @@ onTargets("a prefix with bounds", (target) => {
       () => op.delete({ prefix: "log/" }, untyped({ from: "log/2026" })),
       () => createCache(client, "log/", flag),
       () => cache.list("log/", flag),
+      () => Reflect.apply(cache.peekList.bind(cache), undefined, ["log/", flag]),
+      () => Reflect.apply(cache.peek.bind(cache), undefined, ["log/", flag]),
+      () => Reflect.apply(cache.lastGood.bind(cache), undefined, ["log/", flag]),
+      ...Object.values(cmp).map((guard) => () => Reflect.apply(guard, undefined, ["log/", flag])),
       () => stm(client, (tx) => Reflect.apply(tx.list.bind(tx), undefined, ["log/", flag])),
+      () => stm(client, (tx) => Reflect.apply(tx.get.bind(tx), undefined, ["log/", flag])),
+      () => stm(client, (tx) => Reflect.apply(tx.delete.bind(tx), undefined, ["log/", flag])),
       () => mirror(client, client, untyped({ prefix: "log/", toPrefix: "x/", to: "log/2025" })).next(),
       () => client.auth.roles.grant("r", untyped({ kind: "read", range: "log/", prefix: true })),
       () => client.auth.roles.revoke("r", "log/", flag),
@@ -167,7 +175,10 @@ onTargets("a prefix with bounds", (target) => {
   it("accepts a configuration as options if its prefix adds nothing", async () => {
     const config = untyped({ prefix: "log/" });
     expect(await client.count({ prefix: "log/2" }, config)).toBe(3);
+    expect(await client.count({ from: "log/", to: "log0" }, config)).toBe(3);
+    expect(await client.count({ prefix: Buffer.from("log/2") }, config)).toBe(3);
     expect(await client.get("log/2024", config)).toBeDefined();
+    expect(keys.map(cmp.exists)).toHaveLength(keys.length);
   });
 });
 

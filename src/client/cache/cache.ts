@@ -1,5 +1,6 @@
 /** A copy of a range in memory: reads that no server has to answer, as consistent as the caller wants them. */
 import { onAbort } from "../../base/abort.js";
+import { refuseRangeOptions } from "../../base/key-range.js";
 import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { thrownHere } from "../../base/stacks.js";
@@ -114,17 +115,20 @@ class RangeCache<V> implements Cache<V> {
     return this.peekList(range);
   }
 
-  peek(key: Key): KeyValue<V> | undefined {
+  peek(key: Key, stray?: object): KeyValue<V> | undefined {
+    refuseRangeOptions("the cache's peek()", key, stray);
     this.checkOpen();
     return this.feed.content.get(this.checkedKey(key));
   }
 
-  lastGood(key: Key): KeyValue<V> | undefined {
+  lastGood(key: Key, stray?: object): KeyValue<V> | undefined {
+    refuseRangeOptions("the cache's lastGood()", key, stray);
     this.checkOpen();
     return this.feed.content.lastGood(this.checkedKey(key));
   }
 
-  peekList(range: KeyRange = this.range): CacheList<V> {
+  peekList(range: KeyRange = this.range, stray?: object): CacheList<V> {
+    refuseRangeOptions("the cache's peekList()", range, stray);
     this.checkOpen();
     const { content } = this.feed;
     return withJson({ revision: content.revision, kvs: content.list(this.checkedRange(range)) });

@@ -162,7 +162,8 @@ class View<V> implements StmTransaction<V> {
     return this.current.number;
   }
 
-  async get(key: Key): Promise<V | undefined> {
+  async get(key: Key, stray?: object): Promise<V | undefined> {
+    refuseRangeOptions("the transaction's get()", key, stray);
     // A key must be text or a Uint8Array to be told from a range.
     const found = await this.current.get(typeof key === "string" ? key : keyBytes(key));
     return found === undefined ? undefined : this.valueOf(key, found);
@@ -183,7 +184,8 @@ class View<V> implements StmTransaction<V> {
     this.current.write({ key, value: this.codec.encode(value), lease: options.lease });
   }
 
-  delete(key: Key): void {
+  delete(key: Key, stray?: object): void {
+    refuseRangeOptions("the transaction's delete()", key, stray);
     this.current.write({ key, value: undefined, lease: undefined });
   }
 
