@@ -46,13 +46,30 @@ function numberIn(members: Members, name: string): number {
   throw new InputError(`has no whole number under ${name}`);
 }
 
+/**
+ * Whether the object is an entry of `consul kv export`, which writes an array. Throws InputError for a line of its own whose value
+ * could be either Consul's base64 or text.
+ */
+export function isConsulKey(members: Members, container: Container): boolean {
+  if (container === "kvs" || !("key" in members && "flags" in members) || "value_base64" in members) return false;
+  if (container === "array") return true;
+  const { value } = members;
+  if (value === "" || !isBase64(value)) return false;
+  throw new InputError(
+    "may be an entry of consul kv export with its value in base64, or text: import Consul's whole array, or remove flags if it is text",
+  );
+}
+
+const isZero = (flags: unknown): boolean => flags === 0 || flags === "0";
+
 /** An entry of `consul kv export`, whose key is text and whose value is base64, with the fields of our own lines. */
-export function fromConsul({ flags, value = "", namespace, partition, ...others }: Members): Members {
-  if (flags !== 0 && flags !== "0")
+export function fromConsul({ flags, value, namespace, partition, ...others }: Members): Members {
+  if (!isZero(flags))
     throw new InputError("has Consul flags other than 0, which etcd cannot store: set them to 0 to import it");
   if (![namespace, partition].every((name) => name === undefined || name === "" || name === "default")) {
     throw new InputError("is in a Consul namespace or partition, which etcd does not have: move the name into the key");
   }
+  if (value === undefined) throw new InputError('has no value: an empty one is written as "value": ""');
   if (!isBase64(value)) throw new InputError("has flags, as in consul kv export, but its value is not base64");
   return { ...others, value_base64: value };
 }
@@ -69,14 +86,32 @@ const knownFields: Readonly<Record<ExportRecord["kind"], ReadonlySet<string>>> =
   end: fields("end keys leases sha256"),
 };
 
-/** Names that say when a key expires, how it is encoded, where it belongs, or that it is not a plain key and value. */
-const meaningful =
-  /ttl|expir|lease|session|encod|base64|b64|compress|encrypt|namespace|partition|prefix|delet|tombstone|password|truncat|^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values?)$/i;
+/** Words that say when a key expires, how it is encoded, where it belongs, or that it is not a plain key and value. */
+const meaningfulWords = [
+  "ttls?|expir(?:e[sd]?|y|ing|ations?)|lease[sd]?|sessions?",
+  "encod(?:e[dr]?|ings?)|base64|b64|compress(?:ed|ion)?|encrypt(?:ed|ion)?",
+  "namespace[sd]?|partition(?:s|ed)?|prefix(?:e[sd])?",
+  "delet(?:e[sd]?|ion)|tombstone[sd]?|passwords?|truncat(?:ed?|ion)",
+].join("|");
+/** Also with the short words that are often joined to them in lower case, as in `isdeleted` or `leaseid`. */
+const meaningfulWord = new RegExp(
+  `^(?:is|key|value)?(?:${meaningfulWords})(?:id|at|in|ms|secs?|seconds|time|\\d+)?$`,
+  "i",
+);
+/** These have such a meaning only as the whole name. */
+const meaningfulName = /^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values?)$/i;
+/** Between the words of snake_case, kebab-case, camelCase and TTLSeconds. */
+const wordBreak = /[^A-Za-z\d]+|(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
+
+function isMeaningful(name: string, value: unknown): boolean {
+  if (name === "flags" && isZero(value)) return false;
+  return meaningfulName.test(name) || name.split(wordBreak).some((word) => meaningfulWord.test(word));
+}
 
 /** The fields that the record does not contain. Throws InputError if dropping one would change the meaning of the data. */
 export function ignoredFields(members: Members, kind: ExportRecord["kind"]): readonly string[] {
   const unknown = Object.keys(members).filter((name) => !knownFields[kind].has(name));
-  const refused = unknown.find((name) => meaningful.test(name));
+  const refused = unknown.find((name) => isMeaningful(name, members[name]));
   if (refused === undefined) return unknown;
   throw new InputError(`has the field ${fieldName(refused)}, whose meaning an import would lose: convert or remove it`);
 }

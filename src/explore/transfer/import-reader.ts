@@ -14,7 +14,7 @@ import {
   membersOf,
   recordIn,
 } from "./export-file.js";
-import { type Container, etcdKey, fromConsul, ignoredFields, isEtcdKey } from "./foreign-keys.js";
+import { type Container, etcdKey, fromConsul, ignoredFields, isConsulKey, isEtcdKey } from "./foreign-keys.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
 
 /** The longest line that is read. A value of 1.5 MiB, which is what servers take unless told otherwise, makes at most 3 MiB. */
@@ -132,8 +132,10 @@ class ExportReader {
   /** Set if an etcd response has another number of keys than its count. */
   documentEdit: string | undefined;
   private readonly ignored = new Set<string>();
-  /** Keys in etcd's form, those of them with a value, and keys with revisions that are text. */
-  private readonly forms = { etcd: 0, withValue: 0, text: 0 };
+  /** Keys in etcd's form, and keys with revisions that are text. */
+  private readonly forms = { etcd: 0, text: 0 };
+  /** The current document: the line of its first key in etcd's form, and whether any such key has a value. */
+  private response: { readonly document: number; line?: number; hasValue?: true } = { document: 0 };
   private readonly checking: ReadOptions["hash"];
   /** Of the lines as `lineOf` writes them, and not of the bytes that were read: an editor may have changed blanks and line ends. */
   private readonly hash = createHash("sha256");
@@ -160,7 +162,11 @@ class ExportReader {
   }
 
   /** The same for an object of a document. */
-  takeItem({ bytes, line, container }: Item): readonly Numbered<ContentRecord>[] {
+  takeItem({ bytes, line, container, document }: Item): readonly Numbered<ContentRecord>[] {
+    if (document !== this.response.document) {
+      this.checkValues();
+      this.response = { document };
+    }
     this.line = line;
     try {
       if (!isUtf8(bytes)) throw new InputError("is no UTF-8");
@@ -172,13 +178,14 @@ class ExportReader {
 
   private parse(text: string, container: Container): ExportRecord {
     const given = membersOf(text, container === "line" ? undefined : "has an object that is no JSON");
-    const members = container !== "kvs" && "key" in given && "flags" in given ? fromConsul(given) : given;
+    const members = isConsulKey(given, container) ? fromConsul(given) : given;
     const isEtcd = !this.isExport && isEtcdKey(members, container);
     const record = isEtcd ? etcdKey(members, text) : recordIn(members);
     for (const name of ignoredFields(members, record.kind)) if (this.ignored.size < ignoredMax) this.ignored.add(name);
     if (isEtcd) this.forms.etcd++;
     else if ("mod_revision" in members) this.forms.text++;
-    if (isEtcd && "value" in members) this.forms.withValue++;
+    if (isEtcd) this.response.line ??= this.line;
+    if (isEtcd && "value" in members) this.response.hasValue = true;
     if (this.forms.etcd > 0 && this.forms.text > 0) {
       throw new InputError(
         "mixes keys in base64 with keys as text: remove mod_revision from all of them if they are text",
@@ -213,17 +220,22 @@ class ExportReader {
       throw notAnExport(`it is cut off after line ${this.line}: its last line is missing`);
     }
     if (!this.isExport && this.end !== undefined) throw notAnExport("it is cut off: its first line is missing");
-    if (this.forms.etcd > 0 && this.forms.withValue === 0) {
-      throw notAnExport(
-        `it has no values, like the output of get --keys-only. If all values are empty, convert it with: jq -c '.kvs[] | {key_base64: .key, value: ""}'`,
-      );
-    }
+    this.checkValues();
     const ignored =
       this.ignored.size === 0
         ? undefined
         : `unknown fields are not imported: ${[...this.ignored].map(fieldName).join(", ")}`;
     const documentEdit = this.checking === "skip" ? undefined : this.documentEdit;
     return { edit: this.end === undefined ? documentEdit : this.editOf(this.end), isInOrder: this.isInOrder, ignored };
+  }
+
+  /** etcd omits empty values, so only a whole response without values shows that they were left out. */
+  private checkValues(): void {
+    const { line, hasValue } = this.response;
+    if (line === undefined || hasValue) return;
+    throw notAnExport(
+      `the response at line ${line} has no values, like the output of get --keys-only. If its values are really empty, convert the input with: jq -c '.kvs[] | {key_base64: .key, value_base64: (.value // "")}'`,
+    );
   }
 
   private editOf({ keys, leases, sha256 }: EndRecord): string | undefined {

@@ -12,6 +12,8 @@ export interface Item {
   readonly bytes: Buffer;
   readonly line: number;
   readonly container: Container;
+  /** Which of the input's documents it is in, from 0. */
+  readonly document: number;
 }
 
 /** How a text begins that is no line of an export. undefined as long as it is too short to tell. */
@@ -39,6 +41,7 @@ export class ItemReader {
   /** Set if a response has another number of keys than its count. */
   edit: string | undefined;
   private line = 1;
+  private document = 0;
   private depth = 0;
   private isInText = false;
   private isEscaped = false;
@@ -70,7 +73,8 @@ export class ItemReader {
       this.step(byte);
       if (start === -1 || this.depth !== this.listDepth) continue;
       const bytes = Buffer.concat([...this.held, chunk.subarray(start, at + 1)]);
-      items.push({ bytes, line: this.line, container: this.listDepth === 1 ? "array" : "kvs" });
+      const container = this.listDepth === 1 ? "array" : "kvs";
+      items.push({ bytes, line: this.line, container, document: this.document });
       [this.held, this.heldBytes, start] = [[], 0, -1];
       this.items++;
     }
@@ -129,6 +133,7 @@ export class ItemReader {
     const { items } = this;
     const { header: _, kvs, more, count: given, ...others } = this.parseEnvelope();
     [this.envelope, this.items] = [[], 0];
+    this.document++;
     const [unknown] = Object.keys(others);
     if (unknown !== undefined)
       throw this.refusal(`has the field ${fieldName(unknown)}, which the output of get -w json does not have`);

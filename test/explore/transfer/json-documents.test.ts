@@ -42,6 +42,7 @@ const kvs = pairs.map(({ key, value }, at) => ({
   ...(value === "" ? {} : { value: base64(value) }),
 }));
 const answer = { header: { cluster_id: 1, member_id: 2, revision: 4, raft_term: 2 }, kvs, count: 3 };
+const keysOnly = JSON.stringify({ kvs: [{ ...kvs[0], value: undefined }], count: 1 });
 /** The gateway has numbers of 64 bits as text. */
 const ofGateway = JSON.parse(
   JSON.stringify(answer, (_, value: unknown) => (typeof value === "number" ? `${value}` : value)),
@@ -90,6 +91,14 @@ it.each([
     JSON.stringify({ ...answer, kvs: kvs.map((kv) => ({ ...kv, value: undefined })) }),
     /no values.*--keys-only/,
   ],
+  ["ends with a response from --keys-only", JSON.stringify(answer) + keysOnly, /no values.*--keys-only/],
+  ["begins with a response from --keys-only", `${keysOnly}\n${JSON.stringify(answer)}`, /line 1 .*no values/],
+  ["has a list without values", JSON.stringify(kvs) + JSON.stringify([kvs[1]]), /no values/],
+  ["has a Consul entry without a value", '[{"key":"a","flags":0}]', /no value/],
+  ["has null as a Consul value", '[{"key":"a","flags":0,"value":null}]', /no value/],
+  ["has a line with flags and no value", '{"key":"a","flags":0}', /value/],
+  ["has a line that may be Consul's", '{"key":"f","value":"true","flags":0}', /may be an entry of consul kv export/],
+  ["has a line with other flags than 0", '{"key":"f","value":"a b","flags":1}', /the field "flags"/],
   ["is from --count-only", JSON.stringify({ ...answer, kvs: undefined }), /--count-only/],
   ["is from --limit", JSON.stringify({ ...answer, more: true, count: 9 }), /--limit/],
   ["lacks a page", JSON.stringify({ ...answer, more: true, count: 9 }) + JSON.stringify(answer), /--limit/],
@@ -113,6 +122,27 @@ it.each([
 ])("a document that %s is refused", async (_, text, message) => {
   await expect(read(text)).rejects.toThrow(message);
 });
+
+it.each([
+  ['{"key":"a","value":"no base64","flags":0}', "no base64"],
+  ['{"key":"a","value":"","flags":0}', ""],
+  ['{"key":"a","value_base64":"eA==","flags":0}', "x"],
+  ['[{"key":"a","value_base64":"eA==","flags":0}]', "x"],
+])("reads %s, whose value has only one meaning", async (text, value) => {
+  expect(await read(text)).toEqual([{ key: "a", value }]);
+});
+
+const withField = (name: string): string => JSON.stringify({ key: "a", value: "x", [name]: true });
+
+it.each(["released", "throttle", "settle", "releaseDate", "obsession", "RELEASE_ID", "content_type"])(
+  "imports a line with the unknown field %s",
+  async (name) => expect(await read(withField(name))).toEqual([{ key: "a", value: "x" }]),
+);
+
+it.each(["TTL", "TTLSeconds", "ttl_ms", "expiresAt", "expiry", "leaseID", "leaseid", "is-deleted", "valueB64", "Type"])(
+  "refuses a line with the field %s",
+  async (name) => await expect(read(withField(name))).rejects.toThrow(`the field "${name}"`),
+);
 
 it("reads exported keys in a list as text, even if they look like base64", async () => {
   const exported = { key: "name", value: "shop", create_revision: 2, mod_revision: 2, version: 1 };
