@@ -293,6 +293,16 @@ describe("writing", () => {
     },
   );
 
+  it("does not delete the key of a held lock in a revert", async () => {
+    await using lease = await client.leases.grant(600);
+    const revision = Number((await client.put("held/plain", "")).header.revision);
+    const key = `held/lock/${lease.id.toString(16)}`;
+    await client.put(key, "", { lease });
+    const { answer } = await ask(writing, "revert", { prefix: "held/", revision, deletesNew: true });
+    expect(answer).toEqual({ written: 0, deleted: 0, conflicts: [], skipped: [key] });
+    await client.delete({ prefix: "held/" });
+  });
+
   it("imports nothing from a file that is refused at its end", async () => {
     const valid = Array.from({ length: 700 }, (_, at) => `{"key":"refused/${at}","value":""}\n`).join("");
     for (const last of ['{"key":"refused/0","value":"other"}', '{"key":"refused/z","value":"","lease":"7"}']) {

@@ -22,13 +22,14 @@ export default class Revert extends BaseCommand<typeof flags> {
     "Puts the value that the key had at that revision of the store, or deletes the key if it was not there then. Shows the\n" +
     "difference. Nothing is written if somebody changes the key meanwhile. The key keeps the lease that it has; what the\n" +
     "store was compacted to is gone.\n\n" +
-    "A deleted key comes back under the lease that it had. A key is skipped if that lease has ended, or if it was a place in\n" +
-    "the queue of a lock or an election (it is named after its lease); for a single key the exit code is then 1.\n\n" +
+    "A deleted key comes back under the lease that it had. It is skipped if that lease has ended, or if it was a place in\n" +
+    "the queue of a lock or an election (it is named after its lease). A key that is in such a queue now is never deleted.\n" +
+    "If a single key is skipped, the exit code is 1.\n\n" +
     "With --prefix, keys that were deleted since come back, and those that were created since stay, unless --delete-new is\n" +
     "given. Up to 128 keys change in one transaction or not at all; more are changed one by one, and those that somebody\n" +
     "else changes meanwhile are left alone. Then the exit code is 1.\n\n" +
     "-w json prints {key, outcome, revision, dry_run}: outcome is written, deleted or unchanged, and with --prefix also kept,\n" +
-    "conflict, expired or lock; revision is the one of the change, or with dry_run the one that the key is at.";
+    "conflict, expired, lock or held; revision is the one of the change, or with dry_run the one that the key is at.";
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";
   static override examples = [
     "litectl revert config/colour --to 41",
@@ -82,18 +83,17 @@ async function revertOne(session: Session, { key, revision: to, isRehearsal, ign
   const { report, skipTexts, stateOf } = await import("../tasks/key-change.js");
   const [old, before] = [await stateOf(session, key, to), await stateOf(session, key)];
   const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
-  const refusal = (reason: string): Failure =>
-    new Failure(
-      ExitCode.Error,
-      `${goQuote(key)} was not reverted, because ${reason}: --no-leases restores the value anyway`,
-    );
+  const refusal = (reason: keyof typeof skipTexts): Failure => {
+    const remedy = reason === "held" ? "del deletes it anyway" : "--no-leases restores the value anyway";
+    return new Failure(ExitCode.Error, `${goQuote(key)} was not reverted, because ${skipTexts[reason]}: ${remedy}`);
+  };
   const seen = before?.modRevision ?? 0n;
   if (isSameValue(before?.value, change.after)) return await report(session, change, { revision: seen, mode: "done" });
   const [skipped] = await skipReasons(session.client, [change], session.deadline());
-  if (skipped !== undefined) throw refusal(skipTexts[skipped]);
+  if (skipped !== undefined) throw refusal(skipped);
   if (isRehearsal) return await report(session, change, { revision: seen, mode: "rehearsed" });
   const revision = await apply(session.store, change, session.deadline()).catch((error: unknown) => {
-    if (session.isError(error, "LeaseNotFound")) throw refusal(skipTexts.expired);
+    if (session.isError(error, "LeaseNotFound")) throw refusal("expired");
     if (!session.isError(error, "Conflict")) throw error;
     const problem = `${goQuote(key)} was changed at this moment, so nothing was written: look at it and try again`;
     throw new Failure(ExitCode.Error, problem, { cause: error });

@@ -75,7 +75,7 @@ export async function revertPrefix(
 ): Promise<void> {
   const { revertKeys } = await import("../../explore/keys/revert.js");
   const plan = { ...rest, range: scanRange(prefix) };
-  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0 };
+  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0 };
   const { isRehearsal, revision: then } = plan;
   for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
     counts[outcome]++;
@@ -92,7 +92,8 @@ export async function revertPrefix(
     const skipped = counts.expired + counts.lock;
     const note =
       skipped === 0 ? "" : `; skipped ${counted(skipped, "key")} with a lease (--no-leases restores such keys)`;
-    await session.print({ kind: "report", text: `${text}${note}\n`, data: {} });
+    const held = counts.held === 0 ? "" : `; skipped ${counted(counts.held, "key")} in use by a lock or an election`;
+    await session.print({ kind: "report", text: `${text}${note}${held}\n`, data: {} });
   }
   if (counts.conflict > 0) throw quietFailure(ExitCode.Error);
 }
@@ -100,6 +101,7 @@ export async function revertPrefix(
 export const skipTexts = {
   expired: "its lease has ended",
   lock: "it belonged to a lock or an election, and its lease holder would not release it",
+  held: "a lock or an election is using it",
 } as const;
 
 const asides = {
@@ -109,4 +111,5 @@ const asides = {
   conflict: ": changed by somebody else at this moment, and left alone",
   expired: `: skipped, because ${skipTexts.expired}`,
   lock: `: skipped, because ${skipTexts.lock}`,
+  held: `: skipped, because ${skipTexts.held}`,
 } as const;

@@ -1,13 +1,14 @@
-/** Decides whether a key that had a lease may get an earlier value back, and under which lease. */
+/** Decides which keys a revert must leave alone because of their leases. */
 import { forEach } from "../../base/concurrently.js";
 import { type CallOptions, type EtcdClient, formatId } from "../../client/index.js";
 import type { KeyChange } from "./key-change.js";
 
 /**
- * Why a key is not restored. "expired": its lease has ended, so nothing would ever remove it. "lock": it was a place in the queue of
- * a lock or an election, which its owner no longer claims and would not release.
+ * Why a key is skipped. "expired": it was deleted and its lease has ended, so nothing would ever remove it again. "lock": it was a
+ * place in the queue of a lock or an election, which its owner no longer claims and would not release. "held": it is such a place
+ * now, and deleting it would let a second client in while its owner carries on.
  */
-export type Skipped = "expired" | "lock";
+export type Skipped = "expired" | "lock" | "held";
 
 /** For each change, the reason to skip it, or undefined. Rejects with what a call throws. */
 export async function skipReasons(
@@ -15,14 +16,17 @@ export async function skipReasons(
   changes: readonly KeyChange[],
   options: CallOptions,
 ): Promise<readonly (Skipped | undefined)[]> {
-  // A lease that the key still has needs no request: if it ends, the key is deleted and the guard of the write fails.
-  const leases = [...new Set(changes.flatMap(({ before, lease }) => (lease === before?.lease ? [] : (lease ?? []))))];
+  // A key that exists keeps its present lease, so its earlier one does not matter.
+  const leases = [...new Set(changes.flatMap(({ before, lease }) => (before === undefined ? (lease ?? []) : [])))];
   const times = await forEach(leases, (id) => client.leases.timeToLive(id, options));
   const ended = new Set(leases.filter((_, at) => times[at] === undefined));
-  return changes.map(({ key, before, lease }) => {
+  return changes.map(({ key, before, after, lease }) => {
+    if (before !== undefined) {
+      return after === undefined && before.lease !== undefined && isNamedAfter(key, before.lease) ? "held" : undefined;
+    }
     if (lease === undefined) return undefined;
     if (ended.has(lease)) return "expired";
-    return before === undefined && isNamedAfter(key, lease) ? "lock" : undefined;
+    return isNamedAfter(key, lease) ? "lock" : undefined;
   });
 }
 

@@ -26,7 +26,7 @@ export interface RevertPlan {
   readonly until?: bigint;
   /** Whether keys go that have come since. */
   readonly deletesNew: boolean;
-  /** Whether to disregard the leases that keys had: none is skipped, and deleted keys come back without a lease. */
+  /** Whether to disregard the leases that keys had: all deleted keys come back, without a lease. */
   readonly ignoresLeases?: boolean;
   /** Nothing is written then. */
   readonly isRehearsal: boolean;

@@ -43,15 +43,15 @@ onServers((server) => {
     const { then, alive } = await leasedKeys();
     const rehearsal = await server.said("revert", "--prefix", "app/", "--to", then, "--dry-run");
     expect(rehearsal).toContain("app/ended: skipped, because its lease has ended\n");
-    expect(rehearsal).toMatch(/; skipped 3 keys with a lease \(--no-leases .*\n$/);
+    expect(rehearsal).toMatch(/; skipped 2 keys with a lease \(--no-leases .*\n$/);
     expect(await server.data("revert", "--prefix", "app/", "--to", then)).toMatchObject([
       { key: "app/ended", outcome: "expired" },
-      { key: "app/leader", outcome: "expired" },
       { key: expect.stringMatching(/^app\/lock\//) as string, outcome: "lock" },
       { key: "app/alive", outcome: "written" },
+      { key: "app/leader", outcome: "written" },
       { key: "app/plain", outcome: "written" },
     ]);
-    expect(await pairs()).toEqual(["app/alive=a", "app/leader=two", "app/plain=p"]);
+    expect(await pairs()).toEqual(["app/alive=a", "app/leader=one", "app/plain=p"]);
     await alive.revoke();
     expect(await pairs()).toEqual(["app/plain=p"]);
   });
@@ -68,6 +68,39 @@ onServers((server) => {
     expect(await pairs()).toEqual(["app/ended=e"]);
     await server.said("revert", "--prefix", "app/le", "--to", then, "--no-leases");
     expect(await pairs()).toEqual(["app/ended=e", "app/leader=one"]);
+  });
+
+  it.each(["another lease", "no lease"])(
+    "reverts a key that now has %s, although its old lease has ended",
+    async (now) => {
+      const { client } = server;
+      const ended = await client.leases.grant(600);
+      const lease = now === "no lease" ? undefined : await client.leases.grant(600);
+      const then = (await client.put("k", "one", { lease: ended })).header.revision;
+      await client.put("k", "two", { lease });
+      await ended.revoke();
+      await server.said("revert", "k", "--to", `${then}`);
+      const reverted = await client.get("k");
+      expect([reverted?.value, reverted?.lease]).toEqual(["one", lease?.id]);
+    },
+  );
+
+  it.each([[[]], [["--no-leases"]]])("does not delete the key of a lock that is held, with flags %j", async (more) => {
+    const { client } = server;
+    const then = `${(await client.put("r/plain", "p")).header.revision}`;
+    await using held = await lock(client, "r/lock");
+    await client.put("r/new", "n", { lease: await client.leases.grant(600) });
+    const args = ["revert", "--prefix", "r/", "--to", then, "--delete-new", ...more];
+    expect(await server.said(...args, "--dry-run")).toMatch(/: skipped, because a lock .*; skipped 1 key in use/s);
+    expect(await server.data(...args)).toMatchObject([
+      { key: held.key, outcome: "held" },
+      { key: "r/new", outcome: "deleted" },
+    ]);
+    expect(await run("revert", held.key, "--to", then, ...more)).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringMatching(/is using it: del deletes it anyway/) as string,
+    });
+    expect(await client.get(held.key)).toBeDefined();
   });
 
   it.each([1, 130])("skips a key whose lease ends after it was checked, beside %i other keys", async (others) => {

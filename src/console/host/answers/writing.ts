@@ -106,7 +106,7 @@ async function reverted(
       if (outcome === "written") written++;
       else if (outcome === "deleted") deleted++;
       else if (outcome === "conflict") conflicts.push(byteText(key));
-      else if (outcome === "expired" || outcome === "lock") skipped.push(byteText(key));
+      else if (outcome !== "kept") skipped.push(byteText(key));
     }
   }
   return { written, deleted, conflicts, skipped };
