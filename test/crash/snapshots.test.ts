@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import BetterSqlite3 from "better-sqlite3";
-import { expect, it, onTestFinished } from "vitest";
+import { expect, it, onTestFailed, onTestFinished } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { litecd, Member, type Program } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
@@ -54,6 +54,7 @@ it.skipIf(!canPreload)(
     onTestFinished(() => rmSync(dir, { recursive: true }));
     await using member = await Member.create(withPauses(litecd, dir));
     await member.start();
+    onTestFailed(() => console.error(member.log));
     await using writer = createClient({ endpoints: member.endpoint });
     await using saver = createClient({ endpoints: member.endpoint });
     const run = { acknowledged: 0, puts: 0, left: snapshots, isOver: false };

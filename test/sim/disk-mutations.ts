@@ -42,6 +42,7 @@ export const diskMutations: readonly Mutation[] = [
     name: "copy-not-synced",
     finds: ["failure", "state machine", "invariant"],
     seeds: 5,
+    finder: 2,
     minutes: 2,
     bug: "the pointer names a file whose bytes were never synced",
     only: ["defrag", "power", "cutWrite"],

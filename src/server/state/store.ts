@@ -6,7 +6,6 @@ import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from ".
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../sqlite/files.js";
 import { versionFor, versionOf } from "../sqlite/migrations.js";
 import { leaveFileTo } from "../sqlite/older-files.js";
-import { inWords, isSystemError } from "../sqlite/system-errors.js";
 import { PermissionTable, RoleTable, UserTable } from "./auth.js";
 import { KeyTable, type YoungKeys } from "./keys.js";
 import { MomentTable } from "./moments.js";
@@ -227,8 +226,8 @@ export class StateStore implements StateSource {
     try {
       createNewFile(path);
     } catch (error) {
-      if (!isSystemError(error)) throw error;
-      throw new ExportFailed(`cannot create ${path}: ${inWords(error)}`, { cause: error });
+      // The name is taken, or the disk is full or failing. The state itself is untouched.
+      throw new ExportFailed(`cannot create ${path}: ${String(error)}`, { cause: error });
     }
     try {
       this.#database.run("VACUUM INTO ?", path);
