@@ -150,6 +150,7 @@ export class Feed {
     const { signal } = this.over;
     let isCreated = false;
     const timer = after(createdMsMax, () => this.end({ kind: "stopped" }));
+    const stopWaiting = this.host.members.onHeld(this.caller, () => this.end(heldEnding()));
     try {
       this.stream = await this.host.members.watch({ metadata: this.caller.metadata, signal });
       const value = { ...this.shape, startRevision: start, watchId: 0n, progressNotify: true };
@@ -159,6 +160,7 @@ export class Feed {
         else {
           isCreated = true;
           timer.cancel();
+          stopWaiting();
           this.begin(response, start);
           onCreated(response);
         }
@@ -169,6 +171,7 @@ export class Feed {
       if (!isPassing(error)) this.end(isCreated ? failure : { ...failure, caller: this.caller });
     }
     timer.cancel();
+    stopWaiting();
     this.isBroken = true;
     const pause = sleep(pauseAfterBreakMs, signal);
     if (!signal.aborted && this.readers.size > 0) this.host.resumes(pause);
@@ -253,6 +256,12 @@ export class Feed {
   private wake(news?: "progress"): void {
     for (const reader of this.readers) reader.wake(news);
   }
+}
+
+/** For all readers: to try their tokens one by one would keep the last of them waiting for too long. */
+export function heldEnding(): Extract<Ending, { readonly kind: "failed" }> {
+  const why = "the member does not answer requests with a client's token, as after a restore from a backup";
+  return { kind: "failed", error: unavailable(`the watch cannot go on: ${why}`) };
 }
 
 export function revisionOf(event: Event | undefined): number {

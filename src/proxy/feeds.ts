@@ -5,10 +5,20 @@
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../proto/status.js";
-import { sleep } from "../base/abort.js";
+import { linkSignals, sleep } from "../base/abort.js";
 import { kvMethods } from "../client/calls/methods.js";
 import { type Caller, isPassing, unavailable } from "./callers.js";
-import { type Batch, batchOf, type Ending, Feed, type FeedHost, type Reader, revisionOf, type Shape } from "./feed.js";
+import {
+  type Batch,
+  batchOf,
+  type Ending,
+  Feed,
+  type FeedHost,
+  heldEnding,
+  type Reader,
+  revisionOf,
+  type Shape,
+} from "./feed.js";
 import type { Lineage } from "./lineage.js";
 import type { Members } from "./members.js";
 import { Rounds } from "./rounds.js";
@@ -163,16 +173,23 @@ export class Feeds implements FeedHost {
     if ((await feed.created) === undefined) return { kind: "unchecked" };
     // Also after the feed's end: a large backlog may have filled it, and would fill the next one, too.
     while (feed.readers.size > 0) {
-      const signal = AbortSignal.timeout(checkMsMax);
+      const held = new AbortController();
+      const stopWaiting = this.members.onHeld(caller, () => held.abort());
+      const link = linkSignals(held.signal, AbortSignal.timeout(checkMsMax));
+      const { signal } = link;
       try {
         const doubt = await origin.doubt(this.members, feed.shape, { ...caller, signal });
         if (doubt !== undefined) return { kind: "failed", error: unavailable(`the watch cannot go on: ${doubt}`) };
         feed.lineage.join(origin);
         return { kind: "same" };
       } catch (error) {
+        if (held.signal.aborted) return heldEnding();
         // Without a member or a quorum the watch waits. For a token that is refused, only its client can get another.
         const why = `the watch cannot go on: ${error instanceof Error ? error.message : ""}`;
         if (!signal.aborted && !isPassing(error)) return { kind: "failed", error: unavailable(why), caller };
+      } finally {
+        stopWaiting();
+        link.dispose();
       }
       await sleep(verifyAgainMs, signal);
     }

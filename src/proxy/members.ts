@@ -25,7 +25,7 @@ import {
 import { CheckedProgress, statusMsMax } from "../client/watch/checked-progress.js";
 import { abortError } from "../server/replica/waiting.js";
 import type { Logger } from "../server/runtime/logger.js";
-import { isFromLearner, type Metadata, passedOn } from "./callers.js";
+import { type Caller, isFromLearner, type Metadata, passedOn } from "./callers.js";
 
 export interface MembersOptions {
   readonly endpoints: readonly string[];
@@ -53,6 +53,8 @@ const probe = { apartMs: 1_000, apartWhenUnwellMs: 250, timeoutMs: 2_000 };
 const patienceMs = 3_000;
 /** So long a call waits for any member. */
 const waitMs = 5_000;
+/** So long a member that is well may leave a request with a token unanswered. */
+const holding = { msMax: 5_000, pollMs: 250 };
 
 /** etcd's Go client knows from this text that a write was not sent. */
 const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection available" };
@@ -111,6 +113,8 @@ export class Members {
   private reachedMs = performance.now();
   private all: Member[];
   private chosen: Member | undefined;
+  /** Since when calls have gone to the same member, in the same state. */
+  private steadyMs = performance.now();
   private syncedMs = performance.now();
 
   /** Throws a TypeError for an endpoint that cannot be read. */
@@ -140,6 +144,22 @@ export class Members {
   onCutOff(listener: () => void): () => void {
     this.cutOffListeners.add(listener);
     return () => void this.cutOffListeners.delete(listener);
+  }
+
+  /**
+   * Calls the listener if a member is well for some time before the returned function is called. After a restore, etcd holds every
+   * request whose simple token is newer than the backup, and only the client can get another token.
+   */
+  onHeld({ metadata }: Caller, listener: () => void): () => void {
+    if (Object.keys(metadata).length === 0) return () => {};
+    const startedMs = performance.now();
+    const timer = setInterval(() => {
+      if (this.choose()?.state !== "well") return;
+      if (performance.now() - Math.max(startedMs, this.steadyMs) < holding.msMax) return;
+      clearInterval(timer);
+      listener();
+    }, holding.pollMs).unref();
+    return () => clearInterval(timer);
   }
 
   /** Rejects with a WireError. A request is sent again only if it has surely not left. */
@@ -231,6 +251,7 @@ export class Members {
     if (this.chosen?.state === best) return this.chosen;
     const equals = this.all.filter(({ state }) => state === best);
     this.chosen = equals[randomInt(equals.length)];
+    this.steadyMs = performance.now();
     this.options.logger.info("calls go to a member", { endpoint: this.chosen?.endpoint });
     return this.chosen;
   }
@@ -283,6 +304,7 @@ export class Members {
     if (state === "well") member.wellMs = performance.now();
     if (member.state === state && turn === undefined) return;
     member.state = state;
+    if (member === this.chosen) this.steadyMs = performance.now();
     const { logger } = this.options;
     const { endpoint } = member;
     if (state === "well") logger.info("a member is well", { endpoint });

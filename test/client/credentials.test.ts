@@ -43,6 +43,46 @@ async function asked(logins: Logins, times: number): Promise<void> {
   await expect.poll(() => logins.names.length).toBe(times);
 }
 
+async function holding(token: string): Promise<{ logins: Logins; credentials: Credentials }> {
+  const logins = new Logins();
+  const credentials = new Credentials(password, logins.login);
+  const first = credentials.token();
+  await asked(logins, 1);
+  logins.grant(token);
+  await first;
+  return { logins, credentials };
+}
+
+describe("a token that went unanswered", () => {
+  it("is replaced once for fifty calls, and its successor not right away", async () => {
+    const { logins, credentials } = await holding("abc.50");
+    for (let call = 0; call < 50; call++) void credentials.renew("abc.50");
+    const next = tokenOf(credentials);
+    await asked(logins, 2);
+    logins.grant("def.7");
+    expect(await next).toBe("def.7");
+    await credentials.renew("def.7");
+    expect(logins.names).toHaveLength(2);
+  });
+
+  it("stays in use while the login hangs, and after it has failed", async () => {
+    const { logins, credentials } = await holding("abc.50");
+    void credentials.renew("abc.50");
+    expect(await tokenOf(credentials)).toBe("abc.50");
+    logins.refuse(refusal("AuthFailed"));
+    await new Promise(setImmediate);
+    await credentials.renew("abc.50");
+    expect(credentials.token()).toBe("abc.50");
+    expect(logins.names).toHaveLength(2);
+  });
+
+  it("is kept if it is a JWT, which has no Raft index", async () => {
+    const { logins, credentials } = await holding("head.claims.signature");
+    await credentials.renew("head.claims.signature");
+    expect(logins.names).toHaveLength(1);
+  });
+});
+
 describe("a token by password", () => {
   it("is fetched once for fifty who wait, when the first of them asks", async () => {
     const logins = new Logins();

@@ -28,6 +28,7 @@ import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { throwIfAborted } from "../../base/stacks.js";
 import { type EtcdError, isEtcdError, type Outcome } from "../errors.js";
+import { HeldRead, unlessHeld } from "../transport/credentials.js";
 import type { Channel, Endpoint } from "../transport/endpoints.js";
 import {
   type Connection,
@@ -48,7 +49,7 @@ import {
   timedOut,
   unknownMember,
 } from "./failures.js";
-import { authMethods, calledFor, queues, serializableRange } from "./methods.js";
+import { authMethods, calledFor, kvMethods, queues, serializableRange } from "./methods.js";
 import type { CallOptions, Target } from "./options.js";
 import { backoffMs, type Judgement, judge } from "./retry.js";
 import type { CallScope } from "./scope.js";
@@ -99,6 +100,7 @@ export class Attempts {
   /** True once an attempt failed in a way that leaves it open whether the write was applied. */
   private doubtful = false;
   private tokenRefreshed = false;
+  private wasHeld = false;
   #token: string | undefined;
   /** How many answers the endpoint had given before the attempt. */
   private answersBefore = 0;
@@ -132,6 +134,20 @@ export class Attempts {
   /** Forgets the token of the last attempt, which a server refused. */
   dropToken(): void {
     this.#context.credentials.drop(this.#token);
+  }
+
+  /** Replaces the token of the last attempt, which a server left unanswered. */
+  renewToken(): void {
+    void this.#context.credentials.renew(this.#token);
+  }
+
+  /** Sends an attempt. A read of keys without a deadline is cancelled, once, if its token seems to keep it from being answered. */
+  send<Req, Res>(connection: Connection, method: Method<Req, Res>, message: Req, wire: WireCall): Promise<Res> {
+    const { credentials } = this.#context;
+    const isEndlessRead = wire.deadlineMs === undefined && method.path === kvMethods.range.path;
+    if (!isEndlessRead || this.wasHeld || !credentials.isRenewable(this.#token))
+      return connection.unary(method, message, wire);
+    return unlessHeld(credentials, wire, (bounded) => connection.unary(method, message, bounded));
   }
 
   /** Counts an attempt that was sent and failed before this object was made; `recover` comes next. */
@@ -228,6 +244,7 @@ export class Attempts {
       this.next = error.by;
       return;
     }
+    this.wasHeld ||= error instanceof HeldRead;
     this.inFlight &&= error.sent;
     this.everSent ||= this.inFlight;
     this.checkBounds(endpoint, error);
@@ -409,17 +426,27 @@ export class Attempts {
     const { request, scope } = this;
     const context = this.#context;
     if (context.closing.aborted) throw clientClosed(request, this.facts(endpoint), error);
-    if (scope.signal.aborted) throw givenUp(request, this.facts(endpoint), scope.signal.reason);
+    if (scope.signal.aborted) {
+      if (isTimeout(scope.signal.reason)) this.renewAfterTimeout();
+      throw givenUp(request, this.facts(endpoint), scope.signal.reason);
+    }
     // Only a request that surely has not been applied may fail with the reason of `sendWhile`.
     const { sendWhile } = this.options;
     if (sendWhile !== undefined && !this.inFlight && !this.doubtful) throwIfAborted(sendWhile);
     const earlyMs = error?.grpcStatus === Code.DEADLINE_EXCEEDED ? deadlineEarlyMsMax : 0;
     if (scope.remainingMs() > earlyMs) return;
+    this.renewAfterTimeout();
     if (error !== undefined && endpoint !== undefined && this.isAtFault(endpoint, error))
       context.markFailed(endpoint, error);
     const bounds = { timeoutMs: scope.timeoutMs, everSent: this.everSent };
     const causes = { asked: this.asked(), lookUpFailure: context.endpoints.lookUpFailure, cause: error };
     throw timedOut(request, bounds, this.facts(endpoint), causes);
+  }
+
+  /** For later calls. This one may have waited for a Status, which carries the token too, and never have been sent. */
+  private renewAfterTimeout(): void {
+    const { credentials, state } = this.#context;
+    if (state === "connected" && !queues(this.method.path)) void credentials.renew(this.#token ?? credentials.current);
   }
 
   /** Whether a timeout is the endpoint's fault: it could not be reached, or has answered nothing since the request. */
@@ -429,6 +456,11 @@ export class Attempts {
     const waitedMs = this.#context.settings.clock.now() - this.sentAtMs;
     return waitedMs >= unansweredMsMin && endpoint.answers === this.answersBefore;
   }
+}
+
+/** The reason of `AbortSignal.timeout`. */
+function isTimeout(reason: unknown): boolean {
+  return reason instanceof Error && reason.name === "TimeoutError";
 }
 
 function isFinal({ code, passing }: Judgement): boolean {

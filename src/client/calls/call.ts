@@ -225,6 +225,7 @@ export class Calls {
     const { target = "any", signal, sendWhile, timeoutMs = 1 } = options;
     const plain = signal === undefined && sendWhile === undefined && typeof target === "string" && timeoutMs > 0;
     if (!plain || context.closing.aborted || !context.stores.isClear) return undefined;
+    if (context.credentials.usesTokens && this.deadlineMs(facts, options) === undefined) return undefined;
     if (context.preparations(target, facts) !== undefined) return undefined;
     if (context.leaderSearch(target, facts) !== undefined) return undefined;
     const leader = context.leaderFor(target, facts);
@@ -283,7 +284,7 @@ export class Calls {
     endpoint.begin("calls");
     try {
       const { connection, wire } = await attempts.prepare(endpoint, "calls");
-      const response = await connection.unary(method, message, wire);
+      const response = await attempts.send(connection, method, message, wire);
       attempts.succeeded(endpoint, response);
       if (facts.kind === "read" && !this.context.stores.isClear) await attempts.refuseSeparateStores();
       observed?.attemptEnded(endpoint.name);

@@ -1,19 +1,30 @@
-/** The token that calls carry: fetched once for all calls that wait, and kept until a server refuses it. */
+/** The token that calls carry: fetched once for all calls that wait, and kept until a server refuses it or leaves it unanswered. */
 import { Code } from "../../../proto/status.js";
+import { linkSignals, sleep } from "../../base/abort.js";
 import { publishToken } from "../diagnostics.js";
 import { EtcdError, isEtcdError } from "../errors.js";
 import type { PasswordAuth, Provider, TokenAuth } from "../options.js";
+import { TransportError, type WireCall } from "./transport.js";
 
 export type PasswordLogin = (login: { readonly name: string; readonly password: string }) => Promise<string>;
 
 /** Stands for the token while the server has authentication switched off. Real tokens are never empty. */
 const noToken = "";
 
+/** etcd's simple token: random letters, and the Raft index at which it was issued. */
+const simpleToken = /^[A-Za-z]+\.\d+$/;
+/** The least time from one renewal to the next, so that timeouts at a busy server do not add many logins to its load. */
+const renewalPauseMs = { afterSuccess: 30_000, afterFailure: 5_000 };
+/** So long new calls wait for a renewal. Then they use the old token, which may serve where a login cannot, as without a quorum. */
+const renewalWaitMsMax = 1_000;
+
 export class Credentials {
   private readonly auth: PasswordAuth | TokenAuth | undefined;
   private readonly login: PasswordLogin;
   private held: string | undefined;
   private fetching: Promise<string> | undefined;
+  private renewal: Promise<void> | undefined;
+  private renewableAtMs = Number.NEGATIVE_INFINITY;
 
   /** `login` is the Authenticate call; it must not itself ask for a token. */
   constructor(auth: PasswordAuth | TokenAuth | undefined, login: PasswordLogin) {
@@ -40,12 +51,41 @@ export class Credentials {
   /** The token to send, undefined if none is needed; a promise while it is being fetched. */
   token(): string | undefined | Promise<string | undefined> {
     if (this.auth === undefined) return undefined;
+    if (this.renewal !== undefined) return this.renewal.then(() => this.token());
     return this.held === undefined ? this.fetchOnce(this.auth) : this.current;
   }
 
   /** Forgets a token that was refused, unless another has taken its place already. */
   drop(refused: string | undefined): void {
     if (this.current === refused) this.held = undefined;
+  }
+
+  /** Whether etcd may hold requests with this token, and another one can be had. */
+  isRenewable(token: string | undefined): boolean {
+    return token !== undefined && this.canRefresh && simpleToken.test(token);
+  }
+
+  /**
+   * Replaces a token with which a request went unanswered. etcd holds a request until its Raft index has reached that of the token,
+   * which may never happen after a restore from a backup. Keeps the token if no other can be fetched. Never rejects.
+   */
+  async renew(unanswered: string | undefined): Promise<void> {
+    if (this.auth === undefined || unanswered !== this.current || !this.isRenewable(unanswered)) return;
+    if (this.fetching === undefined && performance.now() >= this.renewableAtMs) {
+      this.renewableAtMs = Number.POSITIVE_INFINITY;
+      const ended = new AbortController();
+      const end = (pauseMs: number): void => {
+        this.renewableAtMs = performance.now() + pauseMs;
+        ended.abort();
+      };
+      this.renewal = sleep(renewalWaitMsMax, ended.signal).then(() => (this.renewal = undefined));
+      // The failure is published by `fetchAndTell`.
+      this.fetchOnce(this.auth).then(
+        () => end(renewalPauseMs.afterSuccess),
+        () => end(renewalPauseMs.afterFailure),
+      );
+    }
+    await this.renewal;
   }
 
   /** Logs in once for all calls that wait. Rejects as the login does; the next call tries again. */
@@ -94,5 +134,43 @@ async function provided(provider: Provider<string>): Promise<string> {
       outcome: "not-applied",
       cause,
     });
+  }
+}
+
+/** So long a read without a deadline may be unanswered before its token is renewed. */
+const unansweredMsMax = 5_000;
+
+/** The read was cancelled, and can be sent again with a new token. */
+export class HeldRead extends TransportError {
+  constructor() {
+    super("the server left a read unanswered", { grpcStatus: Code.UNAVAILABLE, sent: true });
+  }
+}
+
+/** Renews the token while the read is unanswered, and rejects with a HeldRead once there is a new one. */
+export async function unlessHeld<Res>(
+  credentials: Credentials,
+  wire: WireCall,
+  send: (wire: WireCall) => Promise<Res>,
+): Promise<Res> {
+  const token = wire.metadata["token"];
+  const over = new AbortController();
+  const link = linkSignals(over.signal, wire.signal);
+  const renewUntilReplaced = async (): Promise<void> => {
+    do {
+      await sleep(unansweredMsMax, link.signal);
+      if (link.signal.aborted) return;
+      await credentials.renew(token);
+    } while (credentials.current === token);
+    over.abort();
+  };
+  void renewUntilReplaced();
+  try {
+    return await send({ ...wire, signal: link.signal });
+  } catch (error) {
+    throw over.signal.aborted ? new HeldRead() : error;
+  } finally {
+    over.abort();
+    link.dispose();
   }
 }

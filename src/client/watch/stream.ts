@@ -302,8 +302,9 @@ export class WatchStream {
   private tick(): void {
     if (this.duplex === undefined || this.paused) return;
     if (this.watchers.awaitsCreated) {
-      if (this.liveness.isCreateOverdue) this.abandon(silent("left a watch unanswered"));
-      return;
+      if (!this.liveness.isCreateOverdue) return;
+      this.attempts?.renewToken();
+      return this.abandon(silent("left a watch unanswered"));
     }
     if (this.liveness.isDead) return this.giveUp();
     const { tickMs, mutedAskMs, idleProgressMs } = this.parts.timings;
