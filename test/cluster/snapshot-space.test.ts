@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
-import { type Client, createClient } from "../../src/client/index.js";
+import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { verifySnapshot } from "../../src/server/offline/index.js";
 import { StateStore } from "../../src/server/state/store.js";
 import { Cluster } from "../support/cluster.js";
@@ -28,7 +28,7 @@ function smallDisk(member: Member, mebibytes: number): SmallDisk {
 }
 
 /** One member with a store of 60 MiB and 45 MiB free. */
-async function crowded(): Promise<{ cluster: Cluster; member: Member; client: Client; disk: SmallDisk }> {
+async function crowded(): Promise<{ cluster: Cluster; member: Member; client: EtcdClient; disk: SmallDisk }> {
   const cluster = await Cluster.create({ program: litecd, size: 1, flags: [] });
   cleanUps.push(() => cluster.dispose());
   const member = cluster.member(1);
@@ -45,7 +45,7 @@ async function crowded(): Promise<{ cluster: Cluster; member: Member; client: Cl
 }
 
 /** Runs `work` beside puts, none of which may fail. Resolves to the last revision written. */
-async function whileWriting(client: Client, work: () => Promise<void>): Promise<bigint> {
+async function whileWriting(client: EtcdClient, work: () => Promise<void>): Promise<bigint> {
   const run = { isOver: false, revision: 0n };
   const write = async () => {
     while (!run.isOver) run.revision = (await client.put("small", "v")).header.revision;
