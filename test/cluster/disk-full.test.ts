@@ -7,7 +7,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
-import { failedLine, fullDisks } from "../../src/cli/advice/failed-line.js";
+import { failedLine, fullDisks, pausedEndpoints } from "../../src/cli/advice/failed-line.js";
 import { commandTree } from "../../src/cli/command-tree.js";
 import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
@@ -94,6 +94,13 @@ async function pause(small: Member): Promise<void> {
 const allEndpoints = (): string => (cluster?.members ?? []).map(({ endpoint }) => endpoint).join(",");
 
 const run = promisify(execFile);
+
+/** All that litectl prints. */
+function asRoot(endpoints: string, ...args: string[]): string {
+  const words = [...litectl.args, "--endpoints", endpoints, "--user=root:pw", ...args];
+  const { stdout, stderr } = spawnSync(litectl.command, words, { encoding: "utf8" });
+  return stdout + stderr;
+}
 
 describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
   it("a single member refuses data, deletes and compacts on a full disk, and resumes by itself", async () => {
@@ -216,5 +223,28 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
       await etcdctl("--user=root:pw", "put", "k", "v");
       expect(await watchOnce("--user=root:pw")).toMatch(/^PUT/);
     }
+  });
+
+  it("litectl names the disk of a paused member that refuses logins and new tokens", async () => {
+    const { small } = await start(3);
+    const client = clientOf(small);
+    await client.userAdd({ name: "root", password: "pw" });
+    await client.userGrantRole({ user: "root", role: "root" });
+    await client.authEnable();
+    const { token } = await client.authenticate({ name: "root", password: "pw" });
+    await pause(small);
+    const space = `.* MB free in "${small.dataDir}/member"`;
+
+    const report = asRoot(allEndpoints(), "--dial-timeout=20s", "doctor");
+    expect(report).toMatch(new RegExp(`The disk of ${small.name} is nearly full: ${space}`));
+    expect(report).not.toContain("member remove");
+
+    const reason = new RegExp(`member at .*${small.endpoint} is paused because its disk is nearly full: ${space}`);
+    // The reason is in a log line, where quotes are escaped.
+    expect(asRoot(small.endpoint, "doctor").replaceAll('\\"', '"')).toMatch(reason);
+    const line = await failedLine(commandTree, ["--endpoints", allEndpoints(), "--user=root", "endpoint", "status"]);
+    expect(await pausedEndpoints(line)).toEqual([expect.stringMatching(reason)]);
+
+    await client.range({ key, serializable: true }, { metadata: { token } });
   });
 });

@@ -11,17 +11,28 @@ import { isReadByPerson, writeError, writeLog } from "../terminal/streams.js";
 import type { FailedLine } from "./failed-line.js";
 import { advice, tlsAdvice } from "./known-failures.js";
 
+const pauseAdvice = "Such a member pauses until it has space: free some, or use another member with --endpoints.";
+
 /** Writes the advice. `argv` is the command line that failed, and `tree` has all commands. */
 export async function explain(error: unknown, tree: Root, argv: readonly string[]): Promise<void> {
   if (!isReadByPerson()) {
     const cause = deadlineCause(error instanceof Failure ? error.cause : error);
-    const facts = { error: cause ?? "", hint: deadlineAdvice };
-    if (cause !== undefined) await writeLog("warn", "the request was not answered in time", facts);
+    if (cause === undefined) return;
+    const paused = await pausesBehindLogin(error, tree, argv);
+    const facts = paused === "" ? { error: cause, hint: deadlineAdvice } : { error: paused, hint: pauseAdvice };
+    await writeLog("warn", "the request was not answered in time", facts);
     return;
   }
   const { failedLine } = await import("./failed-line.js");
   const lines = await hints(error, await failedLine(tree, argv));
   if (lines.length > 0) await writeError(lines.join("\n").replace(/^/gm, "  "));
+}
+
+/** A paused member refuses logins, which the client repeats until `--dial-timeout`. Empty if that is not what happened. */
+async function pausesBehindLogin(error: unknown, tree: Root, argv: readonly string[]): Promise<string> {
+  if (!(error instanceof Failure) || error.exitCode !== ExitCode.BadConnection) return "";
+  const { failedLine, pausedEndpoints } = await import("./failed-line.js");
+  return (await pausedEndpoints(await failedLine(tree, argv))).join(" ");
 }
 
 async function hints(error: unknown, line: FailedLine): Promise<readonly string[]> {
@@ -58,8 +69,11 @@ async function unanswered(error: unknown, line: FailedLine): Promise<readonly st
   const cause = deadlineCause(error instanceof Failure ? error.cause : error);
   // The client itself knows best what was wrong with a handshake.
   if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? deadlineAdvice];
-  const { troubleWith } = await import("./failed-line.js");
+  const { pausedEndpoints, troubleWith } = await import("./failed-line.js");
+  const pauses = pausedEndpoints(line);
   const seen = await troubleWith(line);
+  const paused = await pauses;
+  if (paused.length > 0) return [...seen, ...paused, pauseAdvice];
   if (seen.length === 0 && cause === undefined) return asksEach(error, line) ? [] : [deadlineAdvice];
   return [...(seen.length > 0 ? seen : [cause ?? ""]), deadlineAdvice];
 }
@@ -68,14 +82,15 @@ async function unanswered(error: unknown, line: FailedLine): Promise<readonly st
 async function diskHints(text: string, usual: string, line: FailedLine): Promise<readonly string[] | undefined> {
   const isNoSpace = text.includes(status.NoSpace.message);
   if (!isNoSpace && !text.includes(status.NoLeader.message)) return undefined;
-  const { fullDisks } = await import("./failed-line.js");
+  const { fullDisks, pausedEndpoints } = await import("./failed-line.js");
   const disks = await fullDisks(line);
-  if (disks === undefined || disks.lines.length === 0) return undefined;
-  const { lines, isAnyPaused, hasAlarm } = disks;
-  if (!isNoSpace) {
-    const paused = "Such a member pauses until it has space: free some, or use another member with --endpoints.";
-    return isAnyPaused ? [...lines, paused] : undefined;
+  if (disks === undefined) {
+    const paused = isNoSpace ? [] : await pausedEndpoints(line);
+    return paused.length > 0 ? [...paused, pauseAdvice] : undefined;
   }
+  if (disks.lines.length === 0) return undefined;
+  const { lines, isAnyPaused, hasAlarm } = disks;
+  if (!isNoSpace) return isAnyPaused ? [...lines, pauseAdvice] : undefined;
   return hasAlarm
     ? [...lines, usual]
     : [...lines, "Free space there, or enlarge the disk: writes then resume by themselves."];

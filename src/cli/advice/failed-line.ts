@@ -6,7 +6,7 @@ import { describeShortage } from "../../base/disk-shortage.js";
 import { createClient, type RawClient } from "../../client/index.js";
 import { openConnection } from "../../explore/connection/connection.js";
 import { addressesOf, needsAnswers } from "../../explore/connection/endpoints.js";
-import { isPaused, shortageOf } from "../../explore/members/disk-report.js";
+import { isPaused, pauseAt, shortageOf } from "../../explore/members/disk-report.js";
 import { troubleAt } from "../../explore/members/endpoint-trouble.js";
 import { memberName } from "../../explore/members/member-name.js";
 import { Metrics } from "../../explore/members/metrics.js";
@@ -70,6 +70,20 @@ export async function troubleWith({ values, isAimed }: FailedLine): Promise<read
     addresses.map(async ({ endpoint, url }) => ({ endpoint, what: await troubleAt(url) })),
   );
   return troubles.flatMap(({ endpoint, what }) => (what === undefined ? [] : [`${endpoint}: ${what}`]));
+}
+
+/** A sentence for each endpoint whose member is paused for lack of disk space. Does not log in: such a member refuses that. */
+export async function pausedEndpoints({ values, given, isAimed }: FailedLine): Promise<readonly string[]> {
+  const anonymous = { ...values, user: "" };
+  if (!isAimed || needsAnswers(anonymous)) return [];
+  // Flags that allow no connection have been reported: they were the failure.
+  const connection = await openConnection(anonymous, given).catch(() => undefined);
+  if (connection === undefined) return [];
+  const { endpoints, options, address } = connection;
+  const pauses = await Promise.all(
+    endpoints.slice(0, endpointCountMax).map((endpoint) => pauseAt({ url: address(endpoint), tls: options.tls ?? {} })),
+  );
+  return pauses.flatMap((text) => (text === undefined ? [] : [`${text.charAt(0).toUpperCase()}${text.slice(1)}.`]));
 }
 
 /** Any key will do: the header of the answer tells the revision. */

@@ -1,8 +1,9 @@
 /** Whether a member's disk is nearly full, from what the member reports. etcd and older members report nothing. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import { type DiskShortage, findShortage } from "../../base/disk-shortage.js";
+import { type DiskShortage, describeShortage, findShortage } from "../../base/disk-shortage.js";
 import type { Answer } from "../health/facts.js";
-import type { Metrics } from "./metrics.js";
+import { Metrics } from "./metrics.js";
+import { readPage, type Web } from "./web-pages.js";
 
 export interface MemberReports {
   readonly status: Answer<StatusResponse>;
@@ -12,9 +13,12 @@ export interface MemberReports {
 /** The metrics stand in for a status that is refused: a paused member cannot check a token that is newer than its state. */
 export function shortageOf({ status, metrics }: MemberReports): DiskShortage | undefined {
   if (status.kind === "known") return findShortage(status.value.errors);
-  if (metrics.kind === "unknown") return undefined;
-  const needed = metrics.value.byLabel("litecd_disk_needed_bytes", "dir");
-  return [...metrics.value.byLabel("litecd_disk_free_bytes", "dir")]
+  return metrics.kind === "known" ? shortageIn(metrics.value) : undefined;
+}
+
+function shortageIn(metrics: Metrics): DiskShortage | undefined {
+  const needed = metrics.byLabel("litecd_disk_needed_bytes", "dir");
+  return [...metrics.byLabel("litecd_disk_free_bytes", "dir")]
     .map(([dir, freeBytes]) => ({ dir, freeBytes, neededBytes: needed.get(dir) ?? 0 }))
     .find(({ freeBytes, neededBytes }) => freeBytes < neededBytes);
 }
@@ -25,4 +29,17 @@ export function isPaused(member: MemberReports): boolean {
   if (shortageOf(member) === undefined) return false;
   if (metrics.kind === "known") return metrics.value.sum("litecd_disk_paused") === 1;
   return status.kind === "known" && status.value.leader === 0n;
+}
+
+/** A person waits for the result. */
+const pageTimeoutMs = 1_000;
+
+/** Says that the member at an endpoint is paused, and why; undefined if it is not, or does not answer. Needs no login. */
+export async function pauseAt(web: Web): Promise<string | undefined> {
+  // An endpoint without metrics has another problem, which the caller's own request reports.
+  const page = await readPage(web, "/metrics", pageTimeoutMs).catch(() => undefined);
+  const metrics = new Metrics(page?.text ?? "");
+  const shortage = metrics.sum("litecd_disk_paused") === 1 ? shortageIn(metrics) : undefined;
+  if (shortage === undefined) return undefined;
+  return `the member at ${web.url} is paused because its disk is nearly full: ${describeShortage(shortage)}`;
 }

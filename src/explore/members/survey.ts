@@ -53,6 +53,25 @@ export interface Look {
 /** An answer that comes this fast needs no second connection, which servers with TLS would complain about in their logs. */
 const promptMs = 250;
 
+/**
+ * Repeats a call as the client does, except after "no leader". A paused member says that at once to a read that needs the leader
+ * and to a token that is newer than its state. Repeating the call until its deadline would make the member look dead.
+ */
+async function unlessPaused<T>(
+  options: CallOptions & { readonly timeoutMs: number },
+  ask: (options: CallOptions) => Promise<T>,
+): Promise<T> {
+  const startedMs = performance.now();
+  try {
+    return await ask({ ...options, retry: "none" });
+  } catch (error) {
+    const timeoutMs = Math.floor(options.timeoutMs - (performance.now() - startedMs));
+    const mayPass = isEtcdError(error) && error.retryable && error.code !== "NoLeader";
+    if (!mayPass || timeoutMs <= 0 || errorText(error) === deadlineText) throw error;
+    return ask({ ...options, timeoutMs });
+  }
+}
+
 /** A call at one endpoint. Where no connection can be made, that is found out in about a second, and in words of its own. */
 async function askAt<T>(
   { cluster, timeoutMs }: Look,
@@ -62,8 +81,8 @@ async function askAt<T>(
   const { url } = cluster.web(endpoint);
   const abort = new AbortController();
   let failure: unknown;
-  const options = { ...cluster.at(endpoint, { timeoutMs }), signal: abort.signal };
-  const call = ask(options).then(known, (error: unknown) => {
+  const options = { ...cluster.at(endpoint, { timeoutMs }), timeoutMs, signal: abort.signal };
+  const call = unlessPaused(options, ask).then(known, (error: unknown) => {
     failure = error;
     return undefined;
   });
@@ -180,7 +199,8 @@ export async function timeRead(
   const startedMs = performance.now();
   const request = { key: Buffer.from("health"), serializable };
   try {
-    await cluster.client.raw.kv.range(request, cluster.at(endpoint, { timeoutMs }));
+    const aimed = { ...cluster.at(endpoint, { timeoutMs }), timeoutMs };
+    await unlessPaused(aimed, (options) => cluster.client.raw.kv.range(request, options));
   } catch (error) {
     if (!isEtcdError(error, "PermissionDenied")) throw error;
   }
