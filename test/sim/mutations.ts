@@ -47,8 +47,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: "times-of-another-term",
     finds: ["state hash"],
-    seeds: 5,
-    finder: 3,
+    seeds: 20,
+    finder: 18,
     minutes: 2,
     bug: "a member that was restarted does not know which revisions wait for the time of their term",
     patches: [
