@@ -36,6 +36,8 @@ interface MemberList {
 export interface StoreCalls {
   status(): Promise<Status | undefined>;
   memberList(linearizable: boolean): Promise<MemberList | undefined>;
+  /** Adds an entry to the Raft log that changes no key. */
+  readonly advanceLog?: (() => Promise<unknown>) | undefined;
 }
 
 /** One contradiction may be a restart or a restore between two samples. It must appear again to count. */
@@ -46,6 +48,26 @@ const rounds = 2;
  * known to be later than the one before. Different members can only be compared with `linearizable`, which needs a quorum.
  */
 export async function proveSeparate(
+  pair: readonly [StoreCalls, StoreCalls],
+  linearizable: boolean,
+): Promise<string | undefined> {
+  const proof = await sampleRounds(pair, linearizable);
+  const { advanceLog } = pair[0];
+  if (proof !== undefined || linearizable || advanceLog === undefined) return proof;
+  // Separate stores can be at the same revision and index. A new entry then appears in only one of them.
+  await advanceLog();
+  return sampleRounds(pair, linearizable);
+}
+
+/** The error message for two endpoints that are proven to be separate stores. */
+export function refusalText([one, other]: readonly [string, string], reason: string): string {
+  return (
+    `${one} and ${other} are separate stores with the same cluster id: ${reason}. ` +
+    "Use the endpoints of one store only, and run 'litectl doctor' with all of them"
+  );
+}
+
+async function sampleRounds(
   [one, other]: readonly [StoreCalls, StoreCalls],
   linearizable: boolean,
 ): Promise<string | undefined> {

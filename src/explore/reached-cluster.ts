@@ -18,6 +18,8 @@ export interface ReachedCluster {
   at(endpoint: string, options: CallOptions): CallOptions;
   /** Where the HTTP pages of an endpoint are, and with which certificates. */
   web(endpoint: string): Web;
+  /** A new client that logs in at this endpoint only, for the caller to close; undefined without a password. */
+  loginAt?(endpoint: string): EtcdClient | undefined;
 }
 
 /** What it takes to read and write its keys. */

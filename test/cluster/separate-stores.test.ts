@@ -1,12 +1,16 @@
 /** The SDK, the CLI and doctor on endpoints that are separate stores with one cluster id, and on those that only look so. */
 import { execFile } from "node:child_process";
-import { afterEach, expect, it, vi } from "vitest";
+import { mkdtemp, readdir, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { litectl, type Member } from "../support/member.js";
 
 const refused = { code: "WrongCluster", outcome: "not-applied", message: expect.stringContaining("separate stores") };
+const failure = { failed: true, output: expect.stringContaining("separate stores") };
 const asPackaged = ["--initial-advertise-peer-urls=http://localhost:2380", "--name=default"];
 
 function run(endpoints: readonly string[], ...args: readonly string[]): Promise<{ failed: boolean; output: string }> {
@@ -56,6 +60,52 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     await expect(writeAndRead()).rejects.toMatchObject(refused);
     await cluster.member(2).stop();
     await vi.waitFor(() => client.get("key"), { timeout: 10_000 });
+  });
+
+  it("fail endpoint health and the snapshot agent, even while they are identical", async () => {
+    await startAlone(["--advertise-client-urls=http://localhost:2379"]);
+    const directory = await mkdtemp(join(tmpdir(), "litecd-backups-"));
+    onTestFinished(() => rm(directory, { recursive: true }));
+    const health = await run(cluster.endpoints, "endpoint", "health");
+    expect(health).toEqual(failure);
+    expect(health.output.match(/is healthy/g)).toHaveLength(2);
+    expect(await run(cluster.endpoints, "snapshot", "agent", "--once", directory)).toEqual(failure);
+    expect(await readdir(directory)).toEqual([]);
+    const one = cluster.member(1);
+    expect((await run([one.endpoint, alias(one)], "endpoint", "health")).failed).toBe(false);
+  });
+
+  it("are not reported by endpoint health if their cluster ids differ", async () => {
+    cluster = await Cluster.create({ program, size: 2, flags: [...flags, ...quickTicks] });
+    const alone = [...asPackaged, "--initial-cluster=default=http://localhost:2380"];
+    await Promise.all(cluster.members.map((member, at) => member.start([...alone, `--initial-cluster-token=${at}`])));
+    expect((await run(cluster.endpoints, "endpoint", "health")).failed).toBe(false);
+  });
+
+  it("with authentication are compared by logging in at each", { timeout: 60_000 }, async () => {
+    await startAlone(["--advertise-client-urls=http://localhost:2379", "--bcrypt-cost=4"]);
+    const { endpoints } = cluster;
+    for (const endpoint of endpoints) {
+      await using client = createClient({ endpoints: [endpoint] });
+      await client.put("key", endpoint);
+      await client.raw.auth.userAdd({ name: "root", password: "pw" });
+      await client.raw.auth.userGrantRole({ user: "root", role: "root" });
+      await client.raw.auth.authEnable({});
+    }
+    for (const args of [
+      ["get", "key"],
+      ["put", "key", "value"],
+      ["endpoint", "health"],
+    ]) {
+      expect(await run(endpoints, "--user=root:pw", ...args), args.join(" ")).toEqual(failure);
+    }
+    const { output } = await run(endpoints, "--user=root:pw", "doctor");
+    expect(output).toMatch(/^critical separate-stores/);
+    expect(output).not.toContain("invalid auth token");
+    await using client = createClient({ endpoints, auth: { username: "root", password: "pw" } });
+    await expect(client.put("key", "value")).rejects.toMatchObject(refused);
+    const one = cluster.member(1);
+    expect((await run([one.endpoint, alias(one)], "--user=root:pw", "put", "key", "value")).failed).toBe(false);
   });
 
   it("are refused after two members were each forced to go on alone", async () => {

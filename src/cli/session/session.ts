@@ -1,5 +1,6 @@
 /** What a command works with once its arguments are right: a client, a printer, and the deadline of its calls. */
 import { milliseconds } from "../../base/go.js";
+import { loginBehind } from "../../base/token-passwords.js";
 import {
   bytes,
   type CallOptions,
@@ -89,6 +90,13 @@ export class Session implements AsyncDisposable, ReachedCluster {
       this.outage = new OutageNotice(this.opened);
     }
     return this.opened;
+  }
+
+  /** A new client that logs in at this endpoint only, for the caller to close; undefined without a password. */
+  loginAt(endpoint: string): EtcdClient | undefined {
+    const { options, address } = this.connection;
+    const auth = options.auth !== undefined && "token" in options.auth ? loginBehind(options.auth.token) : undefined;
+    return auth && createClient({ ...options, auth, endpoints: [address(endpoint)] });
   }
 
   /** The client with values as bytes. */

@@ -104,8 +104,14 @@ interface Source {
   readonly status: StatusResponse;
 }
 
-/** The first endpoint that answers. One without a leader may be behind, and is only taken if there is no other. */
+/**
+ * The first endpoint that answers. One without a leader may be behind, and is only taken if there is no other. Throws Failure
+ * (5) if the endpoints are separate stores, since a backup of one would miss the data of the others.
+ */
 export async function firstToAnswer(session: Session, signal?: AbortSignal): Promise<Source> {
+  const { separateStoresProblem } = await import("../../explore/health/diagnosis.js");
+  const problem = await separateStoresProblem(session, session.endpoints);
+  if (problem !== undefined) throw interrupted(problem);
   const leaderless: Source[] = [];
   const decided = new AbortController();
   const call = {

@@ -188,10 +188,14 @@ export class Attempts {
     if (!this.#context.stores.isClear) await this.refuseSeparateStores();
     const token = this.#context.token(this.method.path);
     this.#token = token instanceof Promise ? await this.scope.within(token) : token;
+    const { stores, statusProbe, settings } = this.#context;
+    if (this.#token !== undefined && statusProbe.isSettled && settings.routing !== "pinned" && this.isStoreChecked) {
+      stores.countMembersAfterLogin(endpoint);
+      if (!stores.isClear) await this.refuseSeparateStores();
+    }
     this.checkBounds();
     this.inFlight = true;
     this.answersBefore = endpoint.answers;
-    const { stores, statusProbe, settings } = this.#context;
     this.revisionBefore = stores.revision;
     const isBlindRead = !statusProbe.isSettled && settings.routing === "spread" && this.method.kind === "read";
     if (isBlindRead && channel === "calls" && this.isStoreChecked) stores.countMembersOnce(endpoint);

@@ -5,18 +5,12 @@
  */
 import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { proveSeparate, type StoreCalls } from "../../base/separate-stores.js";
+import { proveSeparate, refusalText } from "../../base/separate-stores.js";
 import { EtcdError } from "../errors.js";
-import type { Settings } from "../options.js";
-import type { Credentials } from "../transport/credentials.js";
 import type { Endpoint, Endpoints } from "../transport/endpoints.js";
-import { type Method, type MethodFacts, TransportError } from "../transport/transport.js";
-import { clusterMethods, maintenanceMethods } from "./methods.js";
+import type { MethodFacts } from "../transport/transport.js";
+import { type SamplerParts, StoreSampler } from "./store-sampler.js";
 
-/** Time limit for one comparison, and so the longest that calls wait for it. */
-const compareMsMax = 1_000;
-/** A comparison does not wait long for an endpoint that may be down. */
-const connectMsMax = 250;
 /** A proof is checked again after this time, so that the client recovers when the cluster is repaired. */
 const proofMsMax = 1_000;
 
@@ -28,11 +22,8 @@ interface Proof {
   readonly atMs: number;
 }
 
-interface StoreCheckParts {
-  readonly settings: Settings;
+interface StoreCheckParts extends SamplerParts {
   readonly endpoints: Endpoints;
-  readonly credentials: Credentials;
-  readonly closing: AbortSignal;
 }
 
 export class StoreCheck {
@@ -42,11 +33,13 @@ export class StoreCheck {
   private readonly parts: StoreCheckParts;
   private readonly firstStatuses = new WeakMap<Endpoint, StatusResponse>();
   private readonly comparing = new Map<string, Promise<void>>();
+  private readonly sampler: StoreSampler;
   private proof: Proof | undefined;
   private hasCountedMembers = false;
 
   constructor(parts: StoreCheckParts) {
     this.parts = parts;
+    this.sampler = new StoreSampler(parts);
   }
 
   /** Resolves when the comparisons in flight have ended; undefined if there are none. Never rejects. */
@@ -67,9 +60,7 @@ export class StoreCheck {
     if (this.proof?.pair.some((endpoint) => !listed.includes(endpoint)) === true) this.proof = undefined;
     if (this.proof === undefined) return undefined;
     const [one, other] = this.proof.pair;
-    const message =
-      `${one.name} and ${other.name} are separate stores with the same cluster id: ${this.proof.reason}. ` +
-      "Use the endpoints of one store only, and run 'litectl doctor' with all of them";
+    const message = refusalText([one.name, other.name], this.proof.reason);
     return new EtcdError(message, {
       code: "WrongCluster",
       grpcStatus: Code.OK,
@@ -114,13 +105,18 @@ export class StoreCheck {
     if (this.hasCountedMembers || listed.length < 2 || !endpoint.connection("calls").isReady()) return;
     this.hasCountedMembers = true;
     this.track(endpoint.name, async () => {
-      const list = await this.callsOf(endpoint, this.nowMs() + compareMsMax).memberList(false);
+      const list = await this.sampler.callsOf(endpoint, this.sampler.begin()).memberList(false);
       // If the connection broke, the read is repeated elsewhere, and so is the count.
       if (list === undefined && !endpoint.connection("calls").isReady()) this.hasCountedMembers = false;
       const members = list?.members.filter(({ ID }) => ID !== 0n).length ?? 0;
       if (members === 0 || members >= listed.length) return;
       await Promise.all(listed.filter((other) => other !== endpoint).map((other) => this.judge([endpoint, other])));
     });
+  }
+
+  /** Servers with authentication refuse a Status before the login, so that {@link observeStatus} has had nothing to compare. */
+  countMembersAfterLogin(endpoint: Endpoint): void {
+    if (!this.firstStatuses.has(endpoint)) this.countMembersOnce(endpoint);
   }
 
   /** Resolves when no request is in flight. */
@@ -139,8 +135,8 @@ export class StoreCheck {
   }
 
   private async judge(pair: Pair): Promise<void> {
-    const untilMs = this.nowMs() + compareMsMax;
-    const calls = [this.callsOf(pair[0], untilMs), this.callsOf(pair[1], untilMs)] as const;
+    const comparison = this.sampler.begin();
+    const calls = [this.sampler.callsOf(pair[0], comparison), this.sampler.callsOf(pair[1], comparison)] as const;
     const [one, other] = (await Promise.all(calls.map((each) => each.status()))).map((status) => status?.header);
     const isOneId = one !== undefined && one.clusterId === other?.clusterId;
     const reason = isOneId ? await proveSeparate(calls, one.memberId !== other.memberId) : undefined;
@@ -152,32 +148,6 @@ export class StoreCheck {
     this.proof = { pair, reason, atMs: this.nowMs() };
     const message = this.refusal()?.message;
     if (isNew && message !== undefined) this.parts.settings.log({ level: "warn", message, endpoint: pair[0].name });
-  }
-
-  private callsOf(endpoint: Endpoint, untilMs: number): StoreCalls {
-    return {
-      status: () => this.call(endpoint, maintenanceMethods.status, {}, untilMs),
-      memberList: (linearizable) => this.call(endpoint, clusterMethods.memberList, { linearizable }, untilMs),
-    };
-  }
-
-  /** Undefined if the endpoint is down or refuses, which the client's own calls will report. */
-  private async call<Req, Res>(endpoint: Endpoint, method: Method<Req, Res>, request: Req, untilMs: number) {
-    const { credentials, closing: signal } = this.parts;
-    const token = credentials.current;
-    const metadata: Record<string, string> = token === undefined ? {} : { token };
-    endpoint.begin("calls");
-    try {
-      const connection = endpoint.connection("calls");
-      if (!connection.isReady()) await connection.ready({ timeoutMs: connectMsMax, signal });
-      const deadlineMs = untilMs - this.nowMs();
-      return deadlineMs > 0 ? await connection.unary(method, request, { metadata, deadlineMs, signal }) : undefined;
-    } catch (error) {
-      if (error instanceof TransportError || signal.aborted) return undefined;
-      throw error;
-    } finally {
-      endpoint.end("calls");
-    }
   }
 
   private nowMs(): number {

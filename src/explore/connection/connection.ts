@@ -1,6 +1,8 @@
 /** From the flags that say where a cluster is, and who asks, to the options of a client, with its login. */
+
 import { configureTextEncoding } from "@bufbuild/protobuf/wire";
 import { bytesOf, byteText, milliseconds } from "../../base/go.js";
+import { tokenPasswords } from "../../base/token-passwords.js";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../client/index.js";
 import { errorText } from "../error-text.js";
 import { ExitCode, Failure } from "../failure.js";
@@ -115,13 +117,13 @@ async function login(
     throw new Failure(ExitCode.BadConnection, errorText(error), { cause: error });
   }
   // The client asks for a token at first, and again when the server has forgotten it or turns authentication on.
-  return {
-    token: async () => {
-      const token = firstToken ?? (await authenticate());
-      firstToken = undefined;
-      return token;
-    },
+  const token = async (): Promise<string> => {
+    const next = firstToken ?? (await authenticate());
+    firstToken = undefined;
+    return next;
   };
+  tokenPasswords.set(token, { username: name, password });
+  return { token };
 }
 
 /** The name ends at the first colon, unless there is a password of its own. */

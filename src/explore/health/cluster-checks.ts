@@ -136,6 +136,10 @@ function withoutMember(facts: Facts, { isLearner }: MemberFacts): Pick<Finding, 
     : { level: "warning", meaning: `The cluster goes on, and ${there - quorum} more may fail.` };
 }
 
+const joinHelp =
+  "If it is not running, start it with what 'litectl member add' has printed. If it is running, its log and the leader's give " +
+  "the reason, such as data restored from another snapshot, or a disk that is too small for the leader's snapshot.";
+
 function memberUnstarted({ members }: Facts): Outcome {
   return found(
     ...members.map((member): Finding | undefined => {
@@ -144,10 +148,10 @@ function memberUnstarted({ members }: Facts): Outcome {
       return {
         level: "warning",
         member: id,
-        what: `The member ${id} was added and has never started`,
+        what: `The member ${id} has not joined the cluster yet`,
         meaning: member.isLearner ? "It has no vote yet." : "It counts for the quorum as one that has failed.",
-        help: `Start it with what 'litectl member add' has printed, or take it back: 'litectl member remove ${id}'.`,
-        helpAlone: "Start it with what 'litectl member add' has printed.",
+        help: `${joinHelp} To take it back: 'litectl member remove ${id}'.`,
+        helpAlone: joinHelp,
       };
     }),
   );

@@ -5,6 +5,9 @@ import type { Facts, Finding, Unseen } from "./facts.js";
 import { gather } from "./gather.js";
 import { resourceChecks } from "./resource-checks.js";
 
+// Exported here because another dynamically imported file would enlarge the code that every command loads.
+export { separateStoresProblem } from "./compare-stores.js";
+
 /** All that is looked at, each by its name. */
 export const checks = [...clusterChecks, ...resourceChecks];
 

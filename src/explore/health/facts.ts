@@ -51,7 +51,7 @@ export interface SeparateStores {
 
 export interface MemberFacts {
   readonly id: bigint;
-  /** Empty for a member that has never started. */
+  /** Empty for a member that has not joined yet. */
   readonly name: string;
   readonly isLearner: boolean;
   /** Each client URL that it advertises, with what is wrong with it; undefined if the member answers there. */

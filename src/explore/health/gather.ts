@@ -2,15 +2,15 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status as errors } from "../../../proto/status.js";
-import { proveSeparate, type StoreCalls } from "../../base/separate-stores.js";
-import { type CallOptions, isEtcdError } from "../../client/index.js";
+import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import { largestParts } from "../keys/kept-history.js";
 import { certificatesAt, ownCertificate } from "../members/certificates.js";
 import { isPaused } from "../members/disk-report.js";
 import { Metrics } from "../members/metrics.js";
-import { answerOf, type Look, type Surveyed, surveyMembers, timeRead } from "../members/survey.js";
+import { answerOf, type Look, type Survey, type Surveyed, surveyMembers, timeRead } from "../members/survey.js";
 import { type Page, readPage } from "../members/web-pages.js";
 import type { ReachedCluster } from "../reached-cluster.js";
+import { findSeparateStores } from "./compare-stores.js";
 import { type Answer, type Facts, known, type MemberFacts, type SeparateStores, unknown } from "./facts.js";
 import { answers, highShare, newestIndex } from "./judging.js";
 
@@ -20,7 +20,34 @@ const leasesMany = 1_000;
 /** Each question to a member takes `--command-timeout` at most. Throws Failure if no endpoint tells who the members are. */
 export async function gather(cluster: ReachedCluster): Promise<Facts> {
   const look = { cluster, timeoutMs: cluster.deadline().timeoutMs };
-  const { members, clusters, strangers } = await surveyMembers(look);
+  const [survey, separateStores] = await Promise.all([
+    surveyMembers(look),
+    findSeparateStores(cluster, cluster.endpoints),
+  ]);
+  const first = separateStores[0]?.endpoints[0];
+  await using client = first === undefined ? undefined : cluster.loginAt?.(first);
+  if (first === undefined || client === undefined) return await gatherFrom(look, survey, separateStores);
+  // A token is valid in one store only, so the other checks look at that store.
+  const alone = { ...look, cluster: narrowed(cluster, first, client) };
+  return await gatherFrom(alone, await surveyMembers(alone), separateStores);
+}
+
+function narrowed(cluster: ReachedCluster, endpoint: string, client: EtcdClient): ReachedCluster {
+  return {
+    client,
+    endpoints: [endpoint],
+    name: cluster.name,
+    user: cluster.user,
+    deadline: () => cluster.deadline(),
+    longDeadline: () => cluster.longDeadline(),
+    at: (target, options) => cluster.at(target, options),
+    web: (target) => cluster.web(target),
+  };
+}
+
+async function gatherFrom(look: Look, survey: Survey, separateStores: readonly SeparateStores[]): Promise<Facts> {
+  const { cluster } = look;
+  const { members, clusters, strangers } = survey;
   const first = await Promise.all(members.map((surveyed) => askMember(look, surveyed)));
   const quorate = first.find(({ read }) => read.kind === "known")?.endpoint;
   const writes = quorate === undefined ? unknown("there is no quorum") : await answerOf(writeNothing(look, quorate));
@@ -34,7 +61,7 @@ export async function gather(cluster: ReachedCluster): Promise<Facts> {
     nowMs: Date.now(),
     members: await withLater(look, hashed),
     clusters,
-    separateStores: await findSeparateStores(cluster, clusters),
+    separateStores,
     strangers,
     leases,
     writes,
@@ -232,56 +259,5 @@ async function withLater(look: Look, members: readonly MemberFacts[]): Promise<r
 
 async function statusOf({ cluster, timeoutMs }: Look, endpoint: string): Promise<StatusResponse | undefined> {
   const answer = await answerOf(cluster.client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs })));
-  return answer.kind === "known" ? answer.value : undefined;
-}
-
-/** A linearizable call waits for a quorum that may not exist; other checks report that. */
-const compareCallMsMax = 1_000;
-
-interface Compared {
-  readonly endpoint: string;
-  readonly clusterId: bigint;
-  readonly memberId: bigint | undefined;
-  readonly calls: StoreCalls;
-}
-
-/**
- * Compares all pairs of the endpoints that responded. Call it after `writeNothing`, which advances the log of one store only, which
- * exposes even stores that are identical in all else.
- */
-async function findSeparateStores(
-  cluster: ReachedCluster,
-  clusters: Facts["clusters"],
-): Promise<readonly SeparateStores[]> {
-  if (clusters.length < 2) return [];
-  const all = await Promise.all(
-    clusters.map(async (reached): Promise<Compared> => {
-      const calls = callsAt(cluster, reached.endpoint);
-      return { ...reached, calls, memberId: (await calls.status())?.header?.memberId };
-    }),
-  );
-  const reachable = all.filter(({ memberId }) => memberId !== undefined);
-  const proofs = reachable.flatMap((one, at) => reachable.slice(at + 1).map((other) => compareStores(one, other)));
-  return (await Promise.all(proofs)).filter((proof) => proof !== undefined);
-}
-
-async function compareStores(one: Compared, other: Compared): Promise<SeparateStores | undefined> {
-  // The check clusters-differ reports these.
-  if (one.clusterId !== other.clusterId) return undefined;
-  const reason = await proveSeparate([one.calls, other.calls], one.memberId !== other.memberId);
-  return reason === undefined ? undefined : { endpoints: [one.endpoint, other.endpoint], reason };
-}
-
-function callsAt(cluster: ReachedCluster, endpoint: string): StoreCalls {
-  const { raw } = cluster.client;
-  const timeoutMs = Math.min(cluster.deadline().timeoutMs, compareCallMsMax);
-  const options = cluster.at(endpoint, { timeoutMs });
-  return {
-    status: () => answerOf(raw.maintenance.status({}, options)).then(valueIfKnown),
-    memberList: (linearizable) => answerOf(raw.cluster.memberList({ linearizable }, options)).then(valueIfKnown),
-  };
-}
-
-function valueIfKnown<T>(answer: Answer<T>): T | undefined {
   return answer.kind === "known" ? answer.value : undefined;
 }

@@ -90,7 +90,7 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
   [
     "member-unstarted",
     cluster([...three, silent(0xabc, { name: "", urls: [] })]),
-    ["warning member-unstarted: The member abc was added and has never started"],
+    ["warning member-unstarted: The member abc has not joined the cluster yet"],
   ],
   [
     "member-lags",

@@ -26,13 +26,20 @@ export default class EndpointHealthCheck extends BaseCommand<typeof flags> {
     await Promise.all(checks);
     await session.print({ kind: "endpointHealth", endpoints });
     const unhealthy = endpoints.filter((one) => !one.isHealthy);
-    if (unhealthy.length === 0) return;
+    // With a login, an endpoint may have failed only because the token is from another store.
+    const reached = endpoints.filter(({ isHealthy }) => isHealthy || session.user !== "");
+    const { separateStoresProblem } = await import("../../../explore/health/diagnosis.js");
+    const problem = await separateStoresProblem(
+      session,
+      reached.map(({ endpoint }) => endpoint),
+    );
+    if (unhealthy.length === 0 && problem === undefined) return;
     if (session.printer.format === "simple") {
       for (const { endpoint, error } of unhealthy) {
         await writeError(`${endpoint} is unhealthy: failed to commit proposal: ${error}`);
       }
     }
-    throw new Failure(ExitCode.Error, "unhealthy cluster");
+    throw new Failure(ExitCode.Error, problem === undefined ? "unhealthy cluster" : `unhealthy cluster: ${problem}`);
   }
 }
 

@@ -1,0 +1,75 @@
+/** Compares the endpoints of a command line, to find separate stores that share a cluster id. */
+import { proveSeparate, refusalText, type StoreCalls } from "../../base/separate-stores.js";
+import type { EtcdClient } from "../../client/index.js";
+import { answerOf } from "../members/survey.js";
+import type { ReachedCluster } from "../reached-cluster.js";
+import type { SeparateStores } from "./facts.js";
+
+/** An endpoint may be down, and a linearizable call may wait for a quorum that does not exist. Other checks report that. */
+const callMsMax = 1_000;
+/** For the first call, if it includes a login. */
+const loginMsMax = 3_000;
+
+interface Compared {
+  readonly endpoint: string;
+  readonly clusterId: bigint;
+  readonly memberId: bigint;
+  readonly calls: StoreCalls;
+}
+
+/** Compares all pairs of the endpoints that respond. Endpoints of clusters with different ids are not reported. */
+export async function findSeparateStores(
+  cluster: ReachedCluster,
+  endpoints: readonly string[],
+): Promise<readonly SeparateStores[]> {
+  const distinct = [...new Set(endpoints)];
+  if (distinct.length < 2) return [];
+  // A store rejects the tokens of other stores.
+  const clients = distinct.map((endpoint) => cluster.loginAt?.(endpoint));
+  try {
+    const reached = await Promise.all(distinct.map((endpoint, at) => reach(cluster, endpoint, clients[at])));
+    const all = reached.filter((one) => one !== undefined);
+    const proofs = all.flatMap((one, at) => all.slice(at + 1).map((other) => compare(one, other)));
+    return (await Promise.all(proofs)).filter((proof) => proof !== undefined);
+  } finally {
+    await Promise.all(clients.filter((client) => client !== undefined).map((client) => client.close()));
+  }
+}
+
+/** The reason to refuse these endpoints; undefined if they are not proven to be separate stores. */
+export async function separateStoresProblem(
+  cluster: ReachedCluster,
+  endpoints: readonly string[],
+): Promise<string | undefined> {
+  const [first] = await findSeparateStores(cluster, endpoints);
+  return first && refusalText(first.endpoints, first.reason);
+}
+
+async function reach(
+  cluster: ReachedCluster,
+  endpoint: string,
+  ownClient: EtcdClient | undefined,
+): Promise<Compared | undefined> {
+  const { raw } = ownClient ?? cluster.client;
+  const within = (msMax: number) => cluster.at(endpoint, { timeoutMs: Math.min(cluster.deadline().timeoutMs, msMax) });
+  const first = await responseOf(raw.maintenance.status({}, within(ownClient === undefined ? callMsMax : loginMsMax)));
+  if (first?.header === undefined) return undefined;
+  const calls: StoreCalls = {
+    status: () => responseOf(raw.maintenance.status({}, within(callMsMax))),
+    memberList: (linearizable) => responseOf(raw.cluster.memberList({ linearizable }, within(callMsMax))),
+    // No lease has the id 0, so this goes through the log and changes nothing.
+    advanceLog: () => responseOf(raw.lease.leaseRevoke({ ID: 0n }, within(callMsMax))),
+  };
+  return { endpoint, clusterId: first.header.clusterId, memberId: first.header.memberId, calls };
+}
+
+async function compare(one: Compared, other: Compared): Promise<SeparateStores | undefined> {
+  if (one.clusterId !== other.clusterId) return undefined;
+  const reason = await proveSeparate([one.calls, other.calls], one.memberId !== other.memberId);
+  return reason === undefined ? undefined : { endpoints: [one.endpoint, other.endpoint], reason };
+}
+
+async function responseOf<T>(call: Promise<T>): Promise<T | undefined> {
+  const answer = await answerOf(call);
+  return answer.kind === "known" ? answer.value : undefined;
+}
