@@ -307,8 +307,10 @@ class Run {
   private async endClients(): Promise<void> {
     const healthySinceMs = this.world.nowMs;
     this.stopping = true;
-    await this.world.sleep(12_000);
+    await this.world.sleep(11_000);
     const { revision } = this.history.model;
+    // A lease may have expired this instant, and its events are still in flight.
+    await this.world.sleep(1000);
     for (const watcher of this.watchers) watcher.settle(revision);
     await this.until("the end of all leases", 40_000, () => {
       this.leases.settled(healthySinceMs, this.world.nowMs);
