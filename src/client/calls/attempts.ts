@@ -190,7 +190,7 @@ export class Attempts {
     this.#token = token instanceof Promise ? await this.scope.within(token) : token;
     const { stores, statusProbe, settings } = this.#context;
     if (this.#token !== undefined && statusProbe.isSettled && settings.routing !== "pinned" && this.isStoreChecked) {
-      stores.countMembersAfterLogin(endpoint);
+      stores.countMembersOnce(endpoint);
       if (!stores.isClear) await this.refuseSeparateStores();
     }
     this.checkBounds();

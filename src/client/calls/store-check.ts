@@ -97,8 +97,8 @@ export class StoreCheck {
   }
 
   /**
-   * For a client that sends its first read without any Status. The member list travels on the read's connection at the same time, and
-   * the other endpoints are contacted only if there are more of them than members.
+   * For a client in which {@link observeStatus} has had nothing to compare: it sends its first read without any Status, or it has a
+   * token, which only one store accepts. The other endpoints are contacted only if there are more of them than members.
    */
   countMembersOnce(endpoint: Endpoint): void {
     const listed = this.parts.endpoints.all();
@@ -112,11 +112,6 @@ export class StoreCheck {
       if (members === 0 || members >= listed.length) return;
       await Promise.all(listed.filter((other) => other !== endpoint).map((other) => this.judge([endpoint, other])));
     });
-  }
-
-  /** Servers with authentication refuse a Status before the login, so that {@link observeStatus} has had nothing to compare. */
-  countMembersAfterLogin(endpoint: Endpoint): void {
-    if (!this.firstStatuses.has(endpoint)) this.countMembersOnce(endpoint);
   }
 
   /** Resolves when no request is in flight. */

@@ -39,6 +39,7 @@ export class StoreSampler {
   private readonly parts: SamplerParts;
   /** For endpoints that have rejected the client's token. */
   private readonly tokens = new WeakMap<Endpoint, string>();
+  private hasLoggedIn = false;
 
   constructor(parts: SamplerParts) {
     this.parts = parts;
@@ -52,8 +53,8 @@ export class StoreSampler {
     return {
       status: () => this.call(endpoint, maintenanceMethods.status, {}, comparison),
       memberList: (linearizable) => this.call(endpoint, clusterMethods.memberList, { linearizable }, comparison),
-      // A login is an entry in the log. It is only worth its cost after a token was rejected.
-      advanceLog: async () => comparison.tried.size > 0 && (await this.logIn(endpoint, comparison)),
+      // A login is an entry in the log. It is only worth its cost after a token was rejected, in this comparison or an earlier one.
+      advanceLog: async () => this.hasLoggedIn && (await this.logIn(endpoint, comparison)),
     };
   }
 
@@ -79,6 +80,7 @@ export class StoreSampler {
     const result = await this.send(endpoint, authMethods.authenticate, { name: login.username, password }, comparison);
     if (result === undefined || result instanceof TransportError) return false;
     this.tokens.set(endpoint, result.token);
+    this.hasLoggedIn = true;
     return true;
   }
 

@@ -1,0 +1,78 @@
+/** Separate stores with authentication that look identical until a login adds an entry to one of their logs. */
+import { afterEach, describe, expect, it, vi } from "vitest";
+import { status } from "../../proto/status.js";
+import { createClient } from "../../src/client/index.js";
+import { type Connection, type Transport, TransportError } from "../../src/client/transport/transport.js";
+
+const header = { clusterId: 7n, memberId: 1n, revision: 1n, raftTerm: 2n };
+
+class Store implements Connection {
+  raftIndex = 10n;
+  puts = 0;
+  private readonly tokens = new Set<string>();
+
+  isReady = () => true;
+  ready = async () => {};
+  close = () => {};
+  serverStream = () => expect.unreachable();
+  duplex = () => expect.unreachable();
+
+  logIn(): string {
+    const token = crypto.randomUUID();
+    this.tokens.add(token);
+    this.raftIndex += 1n;
+    return token;
+  }
+
+  unary: Connection["unary"] = async ({ path }, _request, { metadata }) =>
+    this.respond(path.split("/").at(-1), metadata["token"]) as never;
+
+  private respond(method: string | undefined, token: string | undefined) {
+    if (method === "Authenticate") return { header, token: this.logIn() };
+    if (token === undefined || !this.tokens.has(token)) {
+      const { code, message } = token === undefined ? status.UserEmpty : status.InvalidAuthToken;
+      throw new TransportError(message, { grpcStatus: code, sent: true });
+    }
+    if (method === "Put") this.puts += 1;
+    const members = [{ ID: 1n, name: "default", clientURLs: [] }];
+    return { header, members, version: "3.7.0", leader: 1n, raftTerm: 2n, raftIndex: this.raftIndex };
+  }
+}
+
+function clientOf(stores: Record<string, Store>) {
+  const transport: Transport = { connect: (endpoint) => stores[new URL(String(endpoint)).hostname]! };
+  const endpoints = Object.keys(stores).map((name) => `http://${name}:1`);
+  return createClient({ endpoints, transport, auth: { username: "root", password: "pw" } });
+}
+
+describe("a write to separate stores with authentication", () => {
+  afterEach(() => void vi.restoreAllMocks());
+
+  // The client's own logins make the indexes equal for some of these offsets.
+  it.for([-2n, -1n, 0n, 1n, 2n])("is refused when their Raft indexes differ by %d at first", async (offset) => {
+    for (const firstEndpoint of [0, 1]) {
+      vi.spyOn(Math, "random").mockReturnValue(firstEndpoint / 1000);
+      const stores = { a: new Store(), b: new Store() };
+      stores.b.raftIndex += offset;
+      await using client = clientOf(stores);
+      await expect(client.put("key", "value")).rejects.toMatchObject({ code: "WrongCluster" });
+      expect(stores.a.puts + stores.b.puts).toBe(0);
+    }
+  });
+
+  it("is refused when the client has logged in before", async () => {
+    for (const endpoint of ["http://a:1", "http://b:1"]) {
+      const stores = { a: new Store(), b: new Store() };
+      await using client = clientOf(stores);
+      await client.raw.cluster.memberList({}, { target: { endpoint } });
+      await expect(client.put("key", "value")).rejects.toMatchObject({ code: "WrongCluster" });
+    }
+  });
+
+  it("is sent when both endpoints are one store", async () => {
+    const store = new Store();
+    await using client = clientOf({ a: store, b: store });
+    await client.put("key", "value");
+    expect(store).toMatchObject({ puts: 1, raftIndex: 11n });
+  });
+});
