@@ -202,7 +202,7 @@ onTargets({ name: "a permission on a prefix with bounds", need: "authentication"
     await using guest = createClient({ endpoints: server.endpoint, auth: { username: "guest", password: "guest" } });
     await guest.put("log/2025", "x");
     await expect(guest.put("log/2026", "x")).rejects.toMatchObject({ code: "PermissionDenied" });
-    // litecd permits an empty range only to root; etcd permits it inside any permitted range.
-    if (target.name === "etcd") for (const range of emptyRanges) expect(await guest.count(range)).toBe(0);
+    for (const range of emptyRanges) expect(await guest.count(range)).toBe(0);
+    await expect(guest.count({ from: "z", to: "a" })).rejects.toMatchObject({ code: "PermissionDenied" });
   });
 });

@@ -13,11 +13,6 @@ const unprivileged = ["without rights", "reader", "writer", "with rights"] as co
 
 type Cells = readonly (readonly [cell: string, difference: Difference])[];
 
-const reversedRange: Cells = ["reader", "with rights"].map((actor) => [
-  `Range reversed: ${actor}`,
-  { theirs: "ok", ours: denied, reason: "a range that holds no key is covered by no grant" },
-]);
-
 const emptyTxn: Cells = [
   ["Txn of nothing: no token", { theirs: "ok", ours: nobody, reason: "a call needs an identity" }],
 ];
@@ -68,7 +63,6 @@ const silentObserve: Cells = (
 ]);
 
 export const differences35: ReadonlyMap<string, Difference> = new Map([
-  ...reversedRange,
   ...emptyTxn,
   ...watchLeak,
   ...openStatus,
@@ -89,7 +83,7 @@ const webUsers = ["without rights", "with rights", "old user"] as const;
 const noUser = ["no such user", "old, no user"] as const;
 const notFound = "FAILED_PRECONDITION etcdserver: user name not found";
 
-const webWithRights: Cells = [...reversedRange, ...watchLeak].filter(([cell]) => cell.endsWith(": with rights"));
+const webWithRights: Cells = watchLeak.filter(([cell]) => cell.endsWith(": with rights"));
 
 /** What any user may do, and what etcd 3.5 answers to one that does not exist. */
 const forUsers = {

@@ -139,6 +139,14 @@ export interface KeyRange {
   readonly rangeEnd: Uint8Array;
 }
 
+/**
+ * The range for which a read or a watch needs permission. As in etcd, an empty range needs it for its start key. Deletes and
+ * transactions are denied an empty range instead: members of all versions must apply a log entry with the same result.
+ */
+export function rangeToAuthorize(range: KeyRange): KeyRange {
+  return isEmpty(spanOf(range)) ? { key: range.key, rangeEnd: noBytes } : range;
+}
+
 /** From `from` on, up to and without `to`; without an end if `to` is undefined. */
 interface Span {
   readonly from: Uint8Array;

@@ -14,7 +14,7 @@ import { type AuthView, type Caller, theServer } from "./auth-types.js";
 import { Counters, type CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { changesSince, previousReader } from "./history.js";
-import { authorizeLeases, authorizeReads, type Demand, type KeyRange } from "./permissions.js";
+import { authorizeLeases, authorizeReads, type Demand, type KeyRange, rangeToAuthorize } from "./permissions.js";
 import { intervalOf, range, rangePiece } from "./range.js";
 import { stateSchema } from "./schema.js";
 import { membershipOf } from "./small-tables.js";
@@ -97,14 +97,14 @@ export class LocalReader implements StateReader {
 
   range(request: RangeRequest, caller: Caller = theServer): RangeResult {
     return this.#store.read(() => {
-      if (caller !== theServer) this.#auth.current().access(caller).assert("read", request);
+      if (caller !== theServer) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
       return range(this.#store, this.#counters, request);
     });
   }
 
   rangePiece(request: RangeRequest, caller: Caller = theServer): RangePiece {
     return this.#store.read(() => {
-      if (caller !== theServer) this.#auth.current().access(caller).assert("read", request);
+      if (caller !== theServer) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
       return rangePiece(this.#store, this.#counters, request);
     });
   }
@@ -155,7 +155,7 @@ export class LocalReader implements StateReader {
   }
 
   assertAllowed({ caller, right }: Demand, keyRange: KeyRange): void {
-    this.#store.read(() => this.#auth.current().access(caller).assert(right, keyRange));
+    this.#store.read(() => this.#auth.current().access(caller).assert(right, rangeToAuthorize(keyRange)));
   }
 
   members(): readonly Member[] {
@@ -192,7 +192,7 @@ export class LocalReader implements StateReader {
 
   moment(request: MomentRequest, caller: Caller = theServer): MomentAnswer {
     return this.#store.read(() => {
-      if (caller !== theServer) this.#auth.current().access(caller).assert("read", request);
+      if (caller !== theServer) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
       return momentOf(this.#store, this.#counters, request);
     });
   }
