@@ -190,10 +190,11 @@ function clusterVersionOf({ config, logger, onFatal }: StartOptions, member: Mem
 }
 
 /** A member without fsync needs no ballast: its data may be lost anyway. */
-function spaceWatchOf({ config, logger }: StartOptions, metrics: Metrics): SpaceWatch {
+function spaceWatchOf({ config, logger, onFatal }: StartOptions, metrics: Metrics): SpaceWatch {
   return new SpaceWatch({
     clock: systemClock,
     logger: logger.in("space"),
+    onFatal,
     quotaBytes: quotaBytes(config.quotaBackendBytes),
     onMeasured: (dir, space) => {
       metrics.diskFreeBytes.labels({ dir }).set(space.freeBytes);

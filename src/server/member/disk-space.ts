@@ -3,6 +3,7 @@
  * whichever member took the writes. A disk that is nearly full concerns this member alone, and is reported to its replica.
  * Also keeps a ballast file, which is deleted to make room when the disk is full.
  */
+import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { countedBytes, isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
 import {
@@ -20,6 +21,7 @@ import type { LocalReplica } from "../replica/replica.js";
 import type { Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
+import { isSystemError } from "../sqlite/system-errors.js";
 import type { Applied } from "../state/types.js";
 
 export interface SpaceWatchOptions {
@@ -34,6 +36,8 @@ export interface SpaceWatchOptions {
   readonly measure?: (dir: string) => Promise<DiskSpace>;
   /** Called with every measurement, for metrics. */
   readonly onMeasured?: (dir: string, disk: DiskShortage) => void;
+  /** Called with an error that a later check cannot cure, such as a storage failure. */
+  readonly onFatal: (error: unknown) => void;
 }
 
 const intervalMs = 500;
@@ -113,8 +117,15 @@ export class SpaceWatch {
     try {
       await maintenance.defragment();
     } catch (error) {
-      if (!this.ended.signal.aborted) logger.warn("failed to defragment after the start", { error });
+      this.report(error, "failed to defragment after the start");
     }
+  }
+
+  /** Logs a refused request (no quorum, no space for a copy) or a failed system call. Any other error ends the member. */
+  private report(error: unknown, message: string): void {
+    if (this.ended.signal.aborted) return;
+    if (error instanceof WireError || isSystemError(error)) this.options.logger.warn(message, { error });
+    else this.options.onFatal(error);
   }
 
   /** Never rejects: what fails is tried again at the next check. */
@@ -131,16 +142,14 @@ export class SpaceWatch {
       logger.warn("the state has outgrown its quota, raising the NOSPACE alarm", fields);
       await raiseSpaceAlarm(replica, this.ended.signal);
     } catch (error) {
-      // Raising the alarm needs a quorum.
-      if (!this.ended.signal.aborted) logger.warn("failed to check the quota", { error });
+      this.report(error, "failed to check the quota");
     }
   }
 
   /** Never rejects: if a disk cannot be measured, the last measurement stands. */
   private async checkDisks(replica: DiskListener): Promise<void> {
-    const { dirs, logger } = this.options;
     try {
-      const disks = await Promise.all(dirs.map((dir) => this.measure(dir)));
+      const disks = await Promise.all(this.options.dirs.map((dir) => this.measure(dir)));
       const [lowest] = disks
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
         .toSorted((a, b) => reserveBytes(a) - reserveBytes(b));
@@ -150,7 +159,7 @@ export class SpaceWatch {
       replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
       if (lowest === undefined) for (const disk of disks) await this.keepBallast(disk);
     } catch (error) {
-      if (!this.ended.signal.aborted) logger.warn("failed to check the free disk space", { error });
+      this.report(error, "failed to check the free disk space");
     }
   }
 

@@ -24,12 +24,14 @@ let watch: SpaceWatch | undefined;
 let nowMs: number;
 let timers: (() => void)[];
 let defragmented: number;
+let fatal: unknown[];
 let low: Parameters<LocalReplica["diskMeasured"]>[0];
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-space-"));
   space = { freeBytes: 10 * gibibyte, totalBytes: 100 * gibibyte };
   [sizeBytes, leader, alarms, raised, nowMs, timers, defragmented] = [0, 1n, [], 0, 0, [], 0];
+  fatal = [];
 });
 
 afterEach(async () => {
@@ -74,6 +76,7 @@ function start(options: {
   watch = new SpaceWatch({
     clock,
     logger: silentLogger,
+    onFatal: (error) => fatal.push(error),
     measure: async () => space,
     dirs: [],
     defragBytesMin: 0,
@@ -168,6 +171,15 @@ describe("the disk", () => {
     });
     await start({ quotaBytes: -1, dirs: [dir, "wal"], measure }).watchDisks(replica);
     expect(low).toMatchObject({ shortage: { dir: "wal" }, reserveBytes: 25 * mebibyte });
+  });
+
+  it("is measured again after a failed system call, while any other error ends the member", async () => {
+    const bug = new TypeError("a bug");
+    const errors = [Object.assign(new Error("ESTALE"), { errno: -116 }), bug];
+    await start({ quotaBytes: -1, dirs: [dir], measure: () => Promise.reject(errors.shift()) }).watchDisks(replica);
+    expect(fatal).toEqual([]);
+    await look(2);
+    expect(fatal).toEqual([bug]);
   });
 
   it("loses its ballast when it is almost full, and has no reserve in its last bytes", async () => {
