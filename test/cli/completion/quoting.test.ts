@@ -108,7 +108,7 @@ describe("a completed key reaches litectl unchanged", { timeout: 120_000 }, () =
     await expectKeys(posix, typeInto(["fish", "--no-config", "-i"], setup, posix.map(tabAndEnter)));
   });
 
-  // Debian has no package of PowerShell, so CI may lack it.
+  // Debian has no package of PowerShell; CI installs it only if it has micromamba.
   it.skipIf(!isInPath("pwsh"))("in PowerShell", async () => {
     const cases = [...inEveryQuote, ...partlyQuoted];
     // TabExpansion2 is the function that the Tab key calls.
