@@ -3,7 +3,7 @@
  * were bootstrapped separately can share them. Only behaviour that a single store cannot show counts as proof.
  */
 
-/** What one endpoint reported about one member. */
+/** The state of one member, as an endpoint reported it. */
 interface StoreSample {
   readonly memberId: bigint;
   /** Whether a quorum confirmed, before the sample was taken, that the member is up to date. */
@@ -44,7 +44,7 @@ export interface StoreCalls {
 const rounds = 2;
 
 /**
- * What proves the two endpoints to be separate stores; undefined if nothing does. They are sampled alternately, so each sample is
+ * Evidence that the two endpoints are separate stores; undefined if there is none. They are sampled alternately, so each sample is
  * known to be later than the one before. Different members can only be compared with `linearizable`, which needs a quorum.
  */
 export async function proveSeparate(

@@ -260,7 +260,7 @@ export class Feed {
 
 /** For all readers: to try their tokens one by one would keep the last of them waiting for too long. */
 export function heldEnding(): Extract<Ending, { readonly kind: "failed" }> {
-  const why = "the member does not answer requests with a client's token, as after a restore from a backup";
+  const why = "the member does not respond to requests with a client's token, as after a restore from a backup";
   return { kind: "failed", error: unavailable(`the watch cannot go on: ${why}`) };
 }
 

@@ -273,7 +273,7 @@ export class Subscription implements Reader {
   private readonly feeds: Feeds;
   private readonly options: SubscriptionOptions;
   private isProgressDue = false;
-  /** What it has seen at earlier feeds, until the current one is known to continue that. Nothing is taken meanwhile. */
+  /** The lineage of earlier feeds, until the current feed is known to continue it. Nothing is taken meanwhile. */
   private origin: Lineage | undefined;
   private failure: Failure | undefined;
 

@@ -53,7 +53,7 @@ const probe = { apartMs: 1_000, apartWhenUnwellMs: 250, timeoutMs: 2_000 };
 const patienceMs = 3_000;
 /** So long a call waits for any member. */
 const waitMs = 5_000;
-/** So long a member that is well may leave a request with a token unanswered. */
+/** Maximum wait for a healthy member's response to a request with a token. */
 const holding = { msMax: 5_000, pollMs: 250 };
 
 /** etcd's Go client knows from this text that a write was not sent. */
@@ -147,7 +147,7 @@ export class Members {
   }
 
   /**
-   * Calls the listener if a member is well for some time before the returned function is called. After a restore, etcd holds every
+   * Calls the listener if a member is healthy for some time before the returned function is called. After a restore, etcd holds every
    * request whose simple token is newer than the backup, and only the client can get another token.
    */
   onHeld({ metadata }: Caller, listener: () => void): () => void {
@@ -164,7 +164,7 @@ export class Members {
 
   /** Rejects with a WireError. A request is sent again only if it has surely not left. */
   async unary<Req, Res>(method: Method<Req, Res>, request: Req, passage: Passage): Promise<Res> {
-    // Every client concludes from "no leader" that a write was not applied. But it ends a stream for good, also as the answer to
+    // Every client concludes from "no leader" that a write was not applied. But it ends a stream for good, also as the response to
     // the login that etcd's Go client makes before it reopens one.
     const failsAsLeaderless = passage.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
     if (failsAsLeaderless && this.choose() === undefined) throw new WireError(status.NoLeader);

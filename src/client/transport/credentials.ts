@@ -15,7 +15,7 @@ const noToken = "";
 const simpleToken = /^[A-Za-z]+\.\d+$/;
 /** The least time from one renewal to the next, so that timeouts at a busy server do not add many logins to its load. */
 const renewalPauseMs = { afterSuccess: 30_000, afterFailure: 5_000 };
-/** So long new calls wait for a renewal. Then they use the old token, which may serve where a login cannot, as without a quorum. */
+/** Maximum wait of new calls for a renewal. They then use the old token, which may work where a login cannot, as without a quorum. */
 const renewalWaitMsMax = 1_000;
 
 export class Credentials {
@@ -137,7 +137,7 @@ async function provided(provider: Provider<string>): Promise<string> {
   }
 }
 
-/** So long a read without a deadline may be unanswered before its token is renewed. */
+/** Time without a response after which a read that has no deadline gets a new token. */
 const unansweredMsMax = 5_000;
 
 /** The read was cancelled, and can be sent again with a new token. */

@@ -25,7 +25,7 @@ interface Material {
   readonly ca: Buffer | undefined;
   /** The client's certificate, if it has one. */
   readonly own: X509Certificate | undefined;
-  /** What `context` was made of. */
+  /** The source of `context`. */
   readonly pems: PemBytes;
 }
 

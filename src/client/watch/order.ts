@@ -16,8 +16,8 @@ export class Bookmark {
   /** Events below are repeats on the current stream. */
   private floor: bigint;
   /**
-   * Revision of the last answer to a progress request. As a precaution against servers that send it ahead of events and are
-   * not recognized by checked-progress.ts, it counts only once the next answer has come.
+   * Revision of the last response to a progress request. As a precaution against servers that send it ahead of events and are
+   * not recognized by checked-progress.ts, it counts only once the next response has come.
    */
   private unverified: bigint | undefined;
   private streamStart = 0n;

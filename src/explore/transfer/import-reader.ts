@@ -17,7 +17,7 @@ import {
 import { type Container, etcdKey, fromConsul, ignoredFields, isConsulKey, isEtcdKey } from "./foreign-keys.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
 
-/** The longest line that is read. A value of 1.5 MiB, which is what servers take unless told otherwise, makes at most 3 MiB. */
+/** The longest line that is read. A value of 1.5 MiB, the servers' default limit, takes at most 3 MiB. */
 const lineBytesMaxDefault = 64 * 1024 * 1024;
 const lineFeed = 0x0a;
 /** Unknown fields that a warning names. */

@@ -311,7 +311,7 @@ export function learnerServes(method: Method, request: unknown): boolean {
 }
 
 /**
- * What a paused member tells etcd's Go client, which gives up writes, watches and leases on "no leader". After this exact text it
+ * A paused member's error for etcd's Go client, which gives up writes, watches and leases on "no leader". After this exact text it
  * repeats any request at its next endpoint, even a write: send it only before the handler has run, or to end a stream.
  */
 const tryAnotherMember: WireStatus = { code: Code.UNAVAILABLE, message: "there is no connection available" };
@@ -320,7 +320,7 @@ function isFromGoClient(call: Call): boolean {
   return call.userAgent.includes("grpc-go/");
 }
 
-/** What a member answers from its own state, by path. The casts hold because each method's codec has decoded the request. */
+/** Requests that a member serves from its own state, by path. The casts hold because each method's codec has decoded the request. */
 const servedLocally = new Map<string, (request: unknown) => boolean>([
   ["/etcdserverpb.KV/Range", (request) => (request as RangeRequest).serializable],
   ["/etcdserverpb.Cluster/MemberList", (request) => !(request as MemberListRequest).linearizable],

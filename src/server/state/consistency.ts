@@ -42,7 +42,7 @@ export function checkConsistency(database: Database): void {
   });
 }
 
-/** What `meta` says about the history. */
+/** The bounds of the history, according to `meta`. */
 export interface HistoryBounds {
   readonly revision: number;
   readonly compactRevision: number;
