@@ -1,6 +1,6 @@
 /** Builds released versions of litecd from the project's own history, for tests that run them together with the current one. */
 import { execFile } from "node:child_process";
-import { mkdtemp, rm, symlink } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -30,6 +30,7 @@ export async function buildReleasedVersion(commit: string): Promise<Program & As
     await run("git", ["archive", "--format=tar", `--output=${archive}`, commit], root);
     await run("tar", ["-xf", archive], directory);
     await symlink(join(root, "node_modules"), join(directory, "node_modules"));
+    await stubChartLibrary(directory);
     // Without its types, in which today's compiler finds other faults than that of its time.
     await run("node", ["scripts/bundle.mjs"], directory);
   } catch (error) {
@@ -38,6 +39,14 @@ export async function buildReleasedVersion(commit: string): Promise<Program & As
   }
   const args = [join(directory, "bin", "litecd.js")];
   return { name: "litecd-released", command: process.execPath, args, [Symbol.asyncDispose]: dispose };
+}
+
+/** The console of 084324b bundles uPlot, which is no longer a dependency. Members do not need it. */
+async function stubChartLibrary(directory: string): Promise<void> {
+  const library = join(directory, "src/node_modules/uplot");
+  await mkdir(join(library, "dist"), { recursive: true });
+  await writeFile(join(library, "index.js"), "export default {};");
+  await writeFile(join(library, "dist/uPlot.min.css"), "");
 }
 
 /** Rejects with all that the program said if it fails: compilers complain on stdout. */
