@@ -40,8 +40,16 @@ function checkFields(range: object): void {
 }
 
 /** Options with which other clients turn a key into a range. */
-const rangeFlags: ReadonlySet<string> = new Set(["prefix", "withPrefix", "recursive", "recurse", "fromKey", "all"]);
-const rangeBounds: ReadonlySet<string> = new Set(["from", "to", "rangeEnd", "range_end"]);
+const rangeFlags: ReadonlySet<string> = new Set([
+  "prefix",
+  "withPrefix",
+  "isPrefix",
+  "recursive",
+  "recurse",
+  "fromKey",
+  "all",
+]);
+const rangeBounds: ReadonlySet<string> = new Set(["from", "to", "end", "rangeEnd", "range_end"]);
 
 /**
  * Throws a TypeError if an option that `call` does not have was meant to select keys, as in `list("a/", { prefix: true })`. Ignoring
@@ -54,6 +62,19 @@ export function refuseRangeOption(call: string, range: unknown, [name, value]: r
   throw new TypeError(
     `${call} has no option ${JSON.stringify(name)}: to select several keys, pass a range such as { prefix: "a/" } or { from, to } in place of the key`,
   );
+}
+
+/** Options that narrow a read. */
+const narrowing = ["limit", "range", "modRevision", "createRevision"];
+
+/** Throws a TypeError if the options of a delete were meant to spare some keys of its range. */
+export function refuseNarrowedDelete(call: string, range: unknown, options: unknown): void {
+  if (typeof options === "string" || ArrayBuffer.isView(options)) {
+    throw new TypeError(`${call} takes options after the range, not a second key: pass { from, to } as the range`);
+  }
+  if (typeof range !== "object" || ArrayBuffer.isView(range)) return;
+  const name = narrowing.find((each) => Reflect.get(Object(options), each) !== undefined);
+  if (name !== undefined) throw new TypeError(`${call} has no option "${name}": it deletes every key in the range`);
 }
 
 /** The same for every field of an object that has no range fields of its own. */

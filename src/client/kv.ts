@@ -1,5 +1,6 @@
 /** Reading and writing keys, with values that pass a codec. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
+import { refuseNarrowedDelete } from "../base/key-range.js";
 import { toldTo } from "../base/option-names.js";
 import type { Key } from "./bytes.js";
 import type { Calls } from "./calls/call.js";
@@ -26,7 +27,7 @@ import { ttlsIn, underTtls } from "./lease/ttl.js";
 import type { Binding } from "./lease/types.js";
 import { NamespacedCalls } from "./namespace.js";
 import { known } from "./option-names.js";
-import { checkKey, type KeyRange } from "./ranges.js";
+import { checkKey, type KeyRange, wireRange } from "./ranges.js";
 import { readRange, startScan } from "./read.js";
 import type {
   BindOptions,
@@ -49,7 +50,7 @@ import { anyGuardFailed, txnRequest, txnResultOf } from "./txn.js";
 import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
 import { startFollow } from "./watch/follow.js";
 import { startHistory } from "./watch/history.js";
-import { rememberKeys, rememberPut, rememberTxn } from "./watch/past.js";
+import { rememberCount, rememberKeys, rememberPut, rememberTxn } from "./watch/past.js";
 import type {
   Change,
   Delta,
@@ -86,8 +87,12 @@ export class KvView<V> implements Kv<V> {
   async list(range: KeyRange, options: ListOptions = {}): Promise<RangeResult<V>> {
     known.list.checkWithRange(range, options, this);
     const response = await this.range(range, options, "list");
-    rememberKeys(this.calls, { revision: response.header?.revision ?? 0n }, response.kvs);
-    return rangeResultOf(response, headerOf(response.header), this.codec);
+    const { header, kvs, count } = response;
+    const revision = header?.revision ?? 0n;
+    rememberKeys(this.calls, { revision }, kvs);
+    const isCurrent = options.revision === undefined && options.at === undefined;
+    if (isCurrent && count === BigInt(kvs.length)) rememberCount(this.calls, wireRange(range), revision, count);
+    return rangeResultOf(response, headerOf(header), this.codec);
   }
 
   scan(range: KeyRange, options: ScanOptions = {}): Scan<V> {
@@ -133,6 +138,7 @@ export class KvView<V> implements Kv<V> {
   }
 
   async delete(range: KeyRange, options: DeleteOptions = {}): Promise<DeleteResult<V>> {
+    refuseNarrowedDelete("delete()", range, options);
     known.delete.checkWithRange(range, options, this);
     const { ifRevision: revision } = options;
     if (revision !== undefined) {

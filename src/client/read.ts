@@ -18,7 +18,7 @@ import type { KeyValue } from "./key-value.js";
 import { isBelowEnd, type KeyRange, keyAfter, wireRange } from "./ranges.js";
 import type { ReadOptions, Scan, ScanOptions, ScanPage } from "./read-write-types.js";
 import { asOf } from "./times.js";
-import { rememberKeys } from "./watch/past.js";
+import { rememberCount, rememberKeys } from "./watch/past.js";
 import { WatchSession } from "./watch/session.js";
 
 /** Rejects with an EtcdError; a CompactedError for a revision that is gone. */
@@ -99,6 +99,8 @@ interface WirePage {
   /** The same for all parts. */
   readonly revision: bigint;
   readonly kvs: readonly wire.KeyValue[];
+  /** In the first part, the number of keys in the whole range. */
+  readonly count?: bigint;
 }
 
 /** The size that pages aim at. */
@@ -120,8 +122,13 @@ export function startScan<V>(
   const { calls, codec } = view;
   const pages = async function* (): AsyncGenerator<ScanPage<V>> {
     let newest: wire.KeyValue | undefined;
-    for await (const { revision, kvs } of scanPages(calls, range, options)) {
+    let total: bigint | undefined;
+    let read = 0n;
+    for await (const { revision, kvs, count } of scanPages(calls, range, options)) {
       newest = rememberKeys(calls, { revision, before: newest }, kvs);
+      total ??= count;
+      read += BigInt(kvs.length);
+      if (read === total) rememberCount(calls, wireRange(range), revision, total);
       yield withJson({ revision, kvs: kvs.map((kv) => keyValueOf(kv, codec)) });
     }
   };
@@ -147,7 +154,7 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
     const response = await readPage(calls, { ...request, rangeEnd: pageEnd, limit: BigInt(limit) }, options);
     // The header tells the store's revision, which is that of the data only if none was asked for.
     const revision = request.revision > 0n ? request.revision : (response.header?.revision ?? 0n);
-    if (response.kvs.length > 0 || pageEnd === rangeEnd) yield { revision, kvs: response.kvs };
+    if (response.kvs.length > 0 || pageEnd === rangeEnd) yield { revision, kvs: response.kvs, count: response.count };
     if (!response.more && pageEnd === rangeEnd) return;
     limit = nextLimit(limit, keysMax, response.kvs);
     request = { ...request, revision, key: response.more ? keyBehind(response.kvs, request.key) : pageEnd };

@@ -1,6 +1,6 @@
 /** Transactions: their operations and guards, and how they become etcd's messages and results again. */
 import * as rpc from "../../proto/gen/etcd/rpc.js";
-import { refuseRangeOptions } from "../base/key-range.js";
+import { refuseNarrowedDelete, refuseRangeOptions } from "../base/key-range.js";
 import { type Key, kindOf, valueBytes } from "./bytes.js";
 import type { Codec } from "./codecs.js";
 import {
@@ -50,6 +50,7 @@ export const op = {
   },
   /** Deletes a key or a range. */
   delete: (range: KeyRange, options: OpDeleteOptions = {}): Op<"delete"> => {
+    refuseNarrowedDelete("op.delete()", range, options);
     known.opDelete.checkWithRange(range, options);
     return { kind: "delete", range, options };
   },

@@ -173,6 +173,7 @@ export class Feed {
     timer.cancel();
     stopWaiting();
     this.isBroken = true;
+    this.lineage.interrupt();
     const pause = sleep(pauseAfterBreakMs, signal);
     if (!signal.aborted && this.readers.size > 0) this.host.resumes(pause);
     await pause;

@@ -4,7 +4,7 @@
  */
 import { Event_EventType } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RangeResponse, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
-import { Code, WireError } from "../../proto/status.js";
+import { WireError } from "../../proto/status.js";
 import { kvMethods } from "../client/calls/methods.js";
 import { EtcdError, statusName } from "../client/errors.js";
 import { contradictsPast, Past } from "../client/watch/past.js";
@@ -40,7 +40,7 @@ export class Lineage {
     past.heardOf(this.past.revision);
     past.heardOf(other.past.revision);
     // A past retains the marks that were added last, and the newest are those that a backup lacks.
-    for (const mark of marks.toSorted((a, b) => Number(a.modRevision - b.modRevision))) past.add(mark);
+    for (const mark of marks.toSorted((a, b) => Number(a.revision - b.revision))) past.add(mark);
     this.past = past;
     this.clusterId ||= other.clusterId;
     this.isSampled ||= other.isSampled;
@@ -48,18 +48,21 @@ export class Lineage {
     this.hasPut ||= other.hasPut;
   }
 
-  /** Once, in the background: remembers the newest key of the range, which clients know from a read and not from an event. */
+  /** Once, in the background: remembers the size and the newest key of the range, which clients know from a read and not from an event. */
   sample(members: Members, range: ReadRange, { metadata }: Caller): void {
     if (this.isSampled || this.isSampling) return;
     this.isSampling = true;
     const failed = (error: unknown): void => {
-      // A broken connection also breaks the feed, whose successor is sampled instead.
-      const isExpected = error instanceof WireError && (error.code === Code.UNAVAILABLE || isFromLearner(error));
-      if (!isExpected) this.isPartial = true;
+      if (!(error instanceof WireError && isFromLearner(error))) this.isPartial = true;
     };
     void this.readNewest(members, range, { metadata, signal: AbortSignal.timeout(sampleMsMax) })
       .then(() => (this.isSampled = true), failed)
       .finally(() => (this.isSampling = false));
+  }
+
+  /** The feed's stream has broken. A sample in flight may now come from a restored cluster. */
+  interrupt(): void {
+    this.isPartial ||= this.isSampling;
   }
 
   /** Why the cluster may not continue this history; undefined if it does. Rejects with a WireError if a read fails. */
@@ -87,7 +90,8 @@ export class Lineage {
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
       members.unary(kvMethods.range, RangeRequest.create(request), passage);
     const keysOnly = rangeEnd.length > 0;
-    const { kvs, more } = await read({ key, rangeEnd, keysOnly, limit: sampleKeysMax });
+    const { header, kvs, more, count } = await read({ key, rangeEnd, keysOnly, limit: sampleKeysMax });
+    if (header !== undefined) this.past.add({ kind: "count", key, rangeEnd, revision: header.revision, count });
     this.isPartial ||= more;
     if (kvs.length === 0) return;
     const newest = kvs.reduce((one, other) => (other.modRevision > one.modRevision ? other : one));

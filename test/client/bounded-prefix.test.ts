@@ -149,6 +149,11 @@ onTargets("a prefix with bounds", (target) => {
       () => client.delete({ all: true }, untyped({ prefix: "log/" })),
       () => client.delete({ from: "log/" }, untyped({ prefix: "log/" })),
       () => client.delete({ from: "log/2025", to: "m" }, untyped({ prefix: "log/" })),
+      () => client.delete({ prefix: "log/" }, untyped({ limit: 1 })),
+      () => client.delete({ prefix: "log/" }, untyped({ end: "log/2025" })),
+      () => client.delete({ prefix: "log/" }, untyped({ range: { to: "log/2025" } })),
+      () => op.delete({ prefix: "log/" }, untyped({ modRevision: { max: 2n } })),
+      () => client.list("log/", untyped({ isPrefix: true })),
       () => client.watch("log/", flag),
       () => client.follow("log/", flag),
       () => client.history("log/", flag),
@@ -169,6 +174,7 @@ onTargets("a prefix with bounds", (target) => {
     ];
     for (const call of calls)
       await expect((async () => await call())(), String(call)).rejects.toThrow(/ has no option "/);
+    await expect(client.delete({ prefix: "log/" }, untyped("log/2025"))).rejects.toThrow("not a second key");
     expect(await stored()).toEqual(keys);
   });
 

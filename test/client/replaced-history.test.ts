@@ -96,6 +96,29 @@ onTargets({ name: "another history", timeout: 30_000 }, (target) => {
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced", revision: 7n, resumeRevision: 8n });
   });
 
+  it.each(["before", "after"])("is noticed by a delete that it lacks, made %s the range was read", async (when) => {
+    const backup = async (): Promise<void> => {
+      await lose(server, proxy);
+      for (const key of ["undone/a", "undone/b"]) await direct.put(key, "v");
+    };
+    await backup();
+    proxy.admit("all");
+    await using own = createClient({ endpoints: proxy.endpoint });
+    if (when === "before") await direct.delete("undone/a");
+    await using cache = await createCache(own, { prefix: "undone/" });
+    await using lister = createClient({ endpoints: proxy.endpoint });
+    const { header } = await lister.list({ prefix: "undone/" });
+    await using watch = lister.watch({ prefix: "undone/" }, { from: header.revision + 1n });
+    await watch.started;
+    if (when === "after") await Promise.all([direct.delete("undone/a"), take(watch, 1)]);
+    expect(texts((await cache.list()).kvs)).toEqual(["undone/b: v"]);
+    await backup();
+    for (let index = 0; index < 5; index++) await direct.put("other", "v");
+    proxy.admit("all");
+    expect(texts((await cache.list()).kvs)).toEqual(["undone/a: v", "undone/b: v"]);
+    await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced" });
+  });
+
   it("is noticed by a watch that has seen nothing but what its client wrote before", async () => {
     await client.put("idle/1", "old");
     const watch = client.watch({ prefix: "idle/" });

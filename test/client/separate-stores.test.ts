@@ -40,7 +40,7 @@ class Store implements Connection {
 }
 
 function clientOf(stores: Record<string, Store>) {
-  const transport: Transport = { connect: (endpoint) => stores[new URL(String(endpoint)).hostname]! };
+  const transport: Transport = { connect: (endpoint) => stores[new URL(endpoint).hostname]! };
   const endpoints = Object.keys(stores).map((name) => `http://${name}:1`);
   return createClient({ endpoints, transport, auth: { username: "root", password: "pw" } });
 }

@@ -30,6 +30,25 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect(take(watch, 1)).rejects.toMatchObject({ name: "HistoryReplacedError" });
   });
 
+  it.each(["before", "after"])("do not hide that a delete was undone, made %s the watch began", async (when) => {
+    await using stage = await startStage(target);
+    await using client = createClient({ endpoints: stage.proxy.endpoint, requireLeader: false });
+    await using direct = createClient({ endpoints: stage.member.endpoint });
+    for (const key of ["c/a", "c/b"]) await direct.put(key, "v");
+    if (when === "before") await direct.delete("c/a");
+    await using cache = await createCache(client, { prefix: "c/" });
+    await cache.catchUp();
+    if (when === "after") await direct.delete("c/a");
+    expect(await cache.get("c/a")).toBeUndefined();
+    stage.line.admit("refuse");
+    await stage.member.stop();
+    rmSync(stage.member.dataDir, { recursive: true });
+    await stage.member.start();
+    for (const key of ["c/a", "c/b", "other", "other"]) await direct.put(key, "v");
+    stage.line.admit("all");
+    await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("v");
+  });
+
   it('end a watch that requires a leader with an error that clients retry, not with "no leader"', async () => {
     await using stage = await startStage(target);
     const stream = stage.client.watch({ metadata: { hasleader: "true" } });

@@ -22,17 +22,35 @@ import type { Bytes } from "../bytes.js";
 import type { Calls } from "../calls/call.js";
 import type { ClientContext } from "../calls/context.js";
 import { isEtcdError } from "../errors.js";
+import type { WireRange } from "../ranges.js";
 
 /** At this revision, the key was given the value. */
-interface Mark {
+interface PutMark {
+  readonly kind: "put";
   /** As the wire has it, with the namespace's prefix. */
   readonly key: Bytes;
-  readonly modRevision: bigint;
+  readonly revision: bigint;
   /** Its digest if it is long; undefined if it is not known, since the key was read without it. */
   readonly value: Bytes | string | undefined;
 }
 
-/** More than one, since a change may have come again at its revision by chance. */
+/** At this revision, the key was deleted. */
+interface DeleteMark {
+  readonly kind: "delete";
+  readonly key: Bytes;
+  readonly revision: bigint;
+}
+
+/** At this revision, the range had this many keys. That also covers deletes from before the range was read. */
+interface CountMark extends WireRange {
+  readonly kind: "count";
+  readonly revision: bigint;
+  readonly count: bigint;
+}
+
+type Mark = PutMark | DeleteMark | CountMark;
+
+/** Of each kind. More than one, since a change may have come again at its revision by chance. */
 const marksMax = 4;
 /** Longer values are remembered by their digest, unless the whole message is so small that it may be kept. */
 const valueBytesMax = 1_024;
@@ -43,40 +61,39 @@ const digestedBytesMax = 65_536;
 export class Past {
   /** The highest revision that the store has shown. */
   revision = 0n;
-  private readonly ring: Mark[] = [];
-  private next = 0;
+  private readonly byKind: Readonly<Record<Mark["kind"], Mark[]>> = { put: [], delete: [], count: [] };
 
   get marks(): readonly Mark[] {
-    return this.ring;
+    return Object.values(this.byKind).flat();
   }
 
   heardOf(revision: bigint): void {
     if (revision > this.revision) this.revision = revision;
   }
 
-  /** Remembers the last put of a message, before its keys lose their prefix. */
+  /** Remembers the last put and the last delete of a message, before its keys lose their prefix. */
   takeEvents({ header, events }: WatchResponse): void {
     this.heardOf(header?.revision ?? 0n);
-    for (let index = events.length - 1; index >= 0; index--) {
-      const event = events[index];
-      if (event?.type !== Event_EventType.PUT || event.kv === undefined) continue;
-      return this.takeKey(event.kv);
-    }
+    const put = events.findLast(({ type }) => type === Event_EventType.PUT)?.kv;
+    if (put !== undefined) this.takeKey(put);
+    const deleted = events.findLast(({ type }) => type === Event_EventType.DELETE)?.kv;
+    if (deleted !== undefined) this.add({ kind: "delete", key: kept(deleted.key), revision: deleted.modRevision });
   }
 
   /** Remembers a key with its value, as the wire has it. */
   takeKey({ key, modRevision, value }: KeyValue): void {
-    this.add({ key: kept(key), modRevision, value: remembered(value) });
+    this.add({ kind: "put", key: kept(key), revision: modRevision, value: remembered(value) });
   }
 
   add(mark: Mark): void {
-    this.ring[this.next] = mark;
-    this.next = (this.next + 1) % marksMax;
+    const marks = this.byKind[mark.kind];
+    if (marks.includes(mark)) return;
+    if (marks.push(mark) > marksMax) marks.shift();
   }
 
   join(other: Past): void {
     this.heardOf(other.revision);
-    for (const mark of other.marks) if (!this.ring.includes(mark)) this.add(mark);
+    for (const mark of other.marks) this.add(mark);
   }
 }
 
@@ -96,7 +113,7 @@ function digestOf(value: Bytes): string {
 }
 
 /** Makes a linearizable read. Rejects with an EtcdError. */
-type Read = (request: Pick<RangeRequest, "key" | "revision">) => Promise<Pick<RangeResponse, "kvs">>;
+type Read = (request: Partial<RangeRequest>) => Promise<Pick<RangeResponse, "kvs" | "count">>;
 
 /** Whether the store certainly has another past. Rejects if it could not be asked, and the same question may be answered later. */
 export async function contradictsPast(past: Past, read: Read): Promise<boolean> {
@@ -105,25 +122,28 @@ export async function contradictsPast(past: Past, read: Read): Promise<boolean> 
 }
 
 async function contradictsMark(mark: Mark, read: Read): Promise<boolean> {
-  const { key, modRevision } = mark;
+  const { key, revision } = mark;
   try {
-    const then = await read({ key, revision: modRevision });
-    return !isSame(mark, then.kvs[0]);
+    if (mark.kind !== "count") return !isSame(mark, (await read({ key, revision })).kvs[0]);
+    return (await read({ key, rangeEnd: mark.rangeEnd, revision, countOnly: true })).count !== mark.count;
   } catch (error) {
     if (isEtcdError(error, "FutureRev")) return true;
     if (!isEtcdError(error, "Compacted")) return unclear(error);
   }
+  if (mark.kind === "count") return false;
   try {
     const [now] = (await read({ key, revision: 0n })).kvs;
     // A key that was changed or deleted since tells nothing.
-    return now !== undefined && now.modRevision <= modRevision && !isSame(mark, now);
+    return now !== undefined && now.modRevision <= revision && !isSame(mark, now);
   } catch (error) {
     return unclear(error);
   }
 }
 
-function isSame(mark: Mark, found: KeyValue | undefined): boolean {
-  if (found?.modRevision !== mark.modRevision) return false;
+function isSame(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolean {
+  // A transaction can put a key again after it has deleted it.
+  if (mark.kind === "delete") return found === undefined || found.modRevision === mark.revision;
+  if (found?.modRevision !== mark.revision) return false;
   if (mark.value === undefined) return true;
   if (typeof mark.value === "string") return digestOf(found.value) === mark.value;
   return Buffer.compare(found.value, mark.value) === 0;
@@ -188,23 +208,39 @@ export function rememberTxn(calls: Calls, request: Pick<TxnRequest, "success" | 
   rememberKeys(calls, { revision }, read);
 }
 
+/** Remembers the size of a range, after all its keys were given to {@link rememberKeys}. */
+export function rememberCount(calls: Calls, range: WireRange, revision: bigint, count: bigint): void {
+  const { key, rangeEnd } = calls.watchOutwards(WatchCreateRequest.fromPartial(range));
+  const withKeys = count > 0n ? answers.get(calls.context)?.get(revision) : undefined;
+  (withKeys ?? newPastAt(calls, revision)).add({ kind: "count", key, rangeEnd, revision, count });
+}
+
 type Seen = Pick<KeyValue, "key" | "modRevision" | "value">;
 
 function remember(calls: Calls, revision: bigint, seen: Seen): void {
+  newPastAt(calls, revision).add(wireMark(calls, seen));
+}
+
+function newPastAt(calls: Calls, revision: bigint): Past {
   const known = answers.get(calls.context) ?? new Map<bigint, Past>();
   answers.set(calls.context, known);
   const past = new Past();
   past.heardOf(revision);
-  past.add(wireMark(calls, seen));
   known.delete(revision);
   known.set(revision, past);
   const [oldest] = known.keys();
   if (known.size > answersMax && oldest !== undefined) known.delete(oldest);
+  return past;
 }
 
 /** `seen` is as the view has it, without the prefix of a namespace. */
-function wireMark(calls: Calls, { key, modRevision, value }: Seen): Mark {
+function wireMark(calls: Calls, { key, modRevision, value }: Seen): PutMark {
   const wireKey = calls.watchOutwards(WatchCreateRequest.fromPartial({ key })).key;
   // An answer that has keys only has empty values.
-  return { key: kept(wireKey), modRevision, value: value.length === 0 ? undefined : remembered(value) };
+  return {
+    kind: "put",
+    key: kept(wireKey),
+    revision: modRevision,
+    value: value.length === 0 ? undefined : remembered(value),
+  };
 }
