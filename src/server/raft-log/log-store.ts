@@ -69,6 +69,7 @@ export function openLogDatabase({ dir, syncsApart, unsafeNoFsync }: LogStoreOpti
       synchronous: unsafeNoFsync === true ? "OFF" : syncsApart === true ? "NORMAL" : "FULL",
       lockingMode: "exclusive",
       walAutocheckpointPages: 4000,
+      closesLast: true,
       journalSizeLimitBytes: 64 * 1024 * 1024,
       cacheSizeKib: 8 * 1024,
       busyTimeoutMs: 0,

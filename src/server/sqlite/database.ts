@@ -7,7 +7,7 @@ import { invariant } from "../../base/invariant.js";
 import { compareVersions } from "../../base/versions.js";
 import { type Access, openSqlite } from "./driver.js";
 import { asFailure, isDiskFull, StorageFailure, StorageRefused } from "./failure.js";
-import { companionOf, createFile } from "./files.js";
+import { companionOf, createFile, holdFreeSpace } from "./files.js";
 import { bringUpToDate, goBack, type Schema } from "./migrations.js";
 
 export type Statement<Parameters extends unknown[] = unknown[], Row = unknown> = BetterSqlite3.Statement<
@@ -35,6 +35,8 @@ export interface DatabaseOptions {
   readonly journalSizeLimitBytes: number;
   readonly cacheSizeKib: number;
   readonly busyTimeoutMs: number;
+  /** Whether this is the last connection to the file that closes, and so the one that makes a checkpoint then. */
+  readonly closesLast?: boolean;
   /** The tables. A writer makes them in a new file and brings an older one up to date. */
   readonly schema: Schema;
   /** What a reader does with an older file; `refused` if undefined. `read` is for tables that are the same in all versions. */
@@ -66,6 +68,7 @@ export class Database {
   readonly #version: Statement<[], number>;
   readonly #synchronous: Synchronous;
   readonly #schema: Schema;
+  readonly #closesLast: boolean;
   readonly #onFailure: ((failure: StorageFailure) => void) | undefined;
   #failed = false;
   /** The file of the write-ahead log, once it was to be synced apart from a commit. */
@@ -77,6 +80,7 @@ export class Database {
     this.path = options.path;
     this.#synchronous = options.synchronous;
     this.#schema = options.schema;
+    this.#closesLast = options.closesLast === true;
     this.#onFailure = options.onFailure;
     this.#connection = openConnection(options);
     this.#begin = this.#connection.prepare("BEGIN IMMEDIATE");
@@ -317,6 +321,8 @@ export class Database {
     if (this.#failed || !this.#connection.open) return;
     if (this.#walDescriptor !== undefined && this.#walSyncs === 0) closeSync(this.#walDescriptor);
     try {
+      // SQLite's checkpoint at the close cannot be turned off. If it fails, it must not have taken the space for the next start.
+      using _ = this.#closesLast && !this.#hasSpaceToGrow() ? holdFreeSpace(this.path) : undefined;
       this.#connection.close();
     } catch (error) {
       throw asFailure(error, this.path);

@@ -79,7 +79,8 @@ function errorCode(error: unknown): string | undefined {
 }
 
 function reasonOf(code: string): FailureReason {
-  if (code === "SQLITE_FULL" || code === "ENOSPC" || code === "EDQUOT") return "full";
+  // SQLITE_IOERR_SHMSIZE: the index of the write-ahead log could not grow.
+  if (["SQLITE_FULL", "SQLITE_IOERR_SHMSIZE", "ENOSPC", "EDQUOT"].includes(code)) return "full";
   // A row that is written again is looked at as a whole: damage can have made another type of a value.
   const damaged = ["SQLITE_NOTADB", "SQLITE_CONSTRAINT_DATATYPE"];
   if (code.startsWith("SQLITE_CORRUPT") || damaged.includes(code)) return "corrupt";

@@ -1,4 +1,5 @@
 /** Files of the data directory: their names, their permissions, and when they are durable. */
+import { randomBytes } from "node:crypto";
 import {
   closeSync,
   existsSync,
@@ -9,13 +10,14 @@ import {
   realpathSync,
   rmSync,
   statSync,
+  writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
 import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
-import { StorageRefused } from "./failure.js";
+import { asFailure, isDiskFull, StorageRefused } from "./failure.js";
 import { inWords, isSystemError } from "./system-errors.js";
 
 const directoryMode = 0o700;
@@ -92,6 +94,25 @@ function hasEnded(pid: number): boolean {
     // The other possible error, EPERM, means that the process exists.
     return isSystemError(error) && error.code === "ESRCH";
   }
+}
+
+const heldBytesMax = 64 * 1024 * 1024;
+
+/** Occupies the free space on the disk of `path`, up to 64 MiB, with a file that has no name and so cannot be left behind. */
+export function holdFreeSpace(path: string): Disposable {
+  const name = `${path}-space`;
+  let descriptor: number | undefined;
+  try {
+    descriptor = openSync(name, "w", 0o600);
+    rmSync(name);
+    // Not zeros, which some file systems do not store.
+    const noise = randomBytes(1024 * 1024);
+    for (let held = 0; held < heldBytesMax; held += noise.length) writeFileSync(descriptor, noise);
+  } catch (error) {
+    // The usual end: there is no more free space.
+    if (!isDiskFull(asFailure(error, name))) throw error;
+  }
+  return { [Symbol.dispose]: () => (descriptor === undefined ? undefined : closeSync(descriptor)) };
 }
 
 /** Creates a directory that only its owner may enter, and makes its name durable. Throws {@link StorageRefused}. */

@@ -268,6 +268,7 @@ function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateSto
     synchronous: unsafeNoFsync === true ? "OFF" : "NORMAL",
     lockingMode: "normal",
     walAutocheckpointPages: checkpointFencePages,
+    closesLast: mode !== "beside",
     journalSizeLimitBytes: 256 * 1024 * 1024,
     cacheSizeKib: mode === "beside" ? besideCacheKib : writerCacheKib,
     busyTimeoutMs: 5000,
