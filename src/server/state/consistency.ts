@@ -95,7 +95,7 @@ function beyond(what: string, found: number, revision: number): string {
 
 /** Reading a row checks its checksum. */
 function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBounds): void {
-  const { leases, members, removed, alarms, moments, users, roles, permissions } = tables;
+  const { meta, leases, members, removed, alarms, moments, users, roles, permissions } = tables;
   leases.all();
   alarms.all();
   for (let after: number | undefined = 0; after !== undefined; ) after = moments.after(after, 1000).at(-1)?.first;
@@ -109,6 +109,8 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
   // The root role can be granted without being added. Users converted from etcd are taken as etcd had them.
   const granted = users.all().every((user) => user.roles.every((role) => role === "root" || known.has(role)));
   assertConsistent(granted || convertedRevision > 0, () => "a user has a missing role");
+  const canLogIn = meta.number("auth_enabled") !== 1 || users.all().some(({ name }) => name === "root");
+  assertConsistent(canLogIn || convertedRevision > 0, () => "authentication is enabled, but the user root is missing");
 }
 
 function checkChanges(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {

@@ -99,6 +99,14 @@ describe("a torn file", () => {
     expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("stored twice") });
   });
 
+  it("with authentication enabled and no user root is refused", () => {
+    save("torn.db");
+    const store = new StateStore({ dir: world.dir, file: "torn.db", mode: "existing" });
+    store.writeDurably(() => store.tables.meta.putNumber("auth_enabled", 1));
+    store.close();
+    expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("the user root is missing") });
+  });
+
   it("does not start as a member's state", () => {
     tear(overwrite, ["meta"]);
     expect(() => world.reopen({ file: "torn.db" })).toThrow("torn.db is inconsistent");
