@@ -428,6 +428,6 @@ export interface RevertAnswer {
   readonly deleted: number;
   /** Keys that somebody else has changed meanwhile, and that were left alone. */
   readonly conflicts: readonly string[];
-  /** Keys that were not restored or deleted: their lease has ended, or they are keys of a lock or an election. */
+  /** Keys that were not restored or deleted: their lease has ended or changed, or they are keys of a lock or an election. */
   readonly skipped: readonly string[];
 }

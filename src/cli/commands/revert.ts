@@ -24,7 +24,7 @@ export default class Revert extends BaseCommand<typeof flags> {
     "store was compacted to is gone.\n\n" +
     "A deleted key comes back under the lease that it had. It is skipped if that lease has ended, or if it was a place in\n" +
     "the queue of a lock or an election (it is named after its lease). A key that is in such a queue now is never deleted.\n" +
-    "If a single key is skipped, the exit code is 1.\n\n" +
+    "A key that has passed from one lease to another is skipped. Without --prefix, a skipped key gives exit code 1.\n\n" +
     "With --prefix, keys that were deleted since come back, and those that were created since stay, unless --delete-new is\n" +
     "given. Up to 128 keys change in one transaction or not at all; more are changed one by one, and those that somebody\n" +
     "else changes meanwhile are left alone. Then the exit code is 1.\n\n" +

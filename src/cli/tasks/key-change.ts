@@ -75,7 +75,7 @@ export async function revertPrefix(
 ): Promise<void> {
   const { revertKeys } = await import("../../explore/keys/revert.js");
   const plan = { ...rest, range: scanRange(prefix) };
-  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0 };
+  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
   const { isRehearsal, revision: then } = plan;
   for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
     counts[outcome]++;
@@ -89,7 +89,7 @@ export async function revertPrefix(
     const keys = `${counted(counts.written, "key")} as at revision ${then}, and ${counted(counts.deleted, "key")} deleted`;
     const isSame = counts.written + counts.deleted === 0;
     const text = isSame ? "No change" : isRehearsal ? `Would leave ${keys}` : `OK, ${keys}`;
-    const skipped = counts.expired + counts.lock;
+    const skipped = counts.expired + counts.lock + counts.taken;
     const note =
       skipped === 0 ? "" : `; skipped ${counted(skipped, "key")} with a lease (--no-leases restores such keys)`;
     const held = counts.held === 0 ? "" : `; skipped ${counted(counts.held, "key")} in use by a lock or an election`;
@@ -102,6 +102,7 @@ export const skipTexts = {
   expired: "its lease has ended",
   lock: "it belonged to a lock or an election, and its lease holder would not release it",
   held: "a lock or an election is using it",
+  taken: "it now belongs to another lease",
 } as const;
 
 const asides = {
@@ -112,4 +113,5 @@ const asides = {
   expired: `: skipped, because ${skipTexts.expired}`,
   lock: `: skipped, because ${skipTexts.lock}`,
   held: `: skipped, because ${skipTexts.held}`,
+  taken: `: skipped, because ${skipTexts.taken}`,
 } as const;

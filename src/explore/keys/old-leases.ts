@@ -6,9 +6,10 @@ import type { KeyChange } from "./key-change.js";
 /**
  * Why a key is skipped. "expired": it was deleted and its lease has ended, so nothing would ever remove it again. "lock": it was a
  * place in the queue of a lock or an election, which its owner no longer claims and would not release. "held": it is such a place
- * now, and deleting it would let a second client in while its owner carries on.
+ * now, and deleting it would let a second client in while its owner carries on. "taken": it has passed from one lease to another,
+ * like a lock with a fixed name, and its earlier value would name the earlier owner.
  */
-export type Skipped = "expired" | "lock" | "held";
+export type Skipped = "expired" | "lock" | "held" | "taken";
 
 /** For each change, the reason to skip it, or undefined. Rejects with what a call throws. */
 export async function skipReasons(
@@ -16,13 +17,15 @@ export async function skipReasons(
   changes: readonly KeyChange[],
   options: CallOptions,
 ): Promise<readonly (Skipped | undefined)[]> {
-  // A key that exists keeps its present lease, so its earlier one does not matter.
+  // A key that exists keeps its present lease, so it does not matter whether its earlier one has ended.
   const leases = [...new Set(changes.flatMap(({ before, lease }) => (before === undefined ? (lease ?? []) : [])))];
   const times = await forEach(leases, (id) => client.leases.timeToLive(id, options));
   const ended = new Set(leases.filter((_, at) => times[at] === undefined));
   return changes.map(({ key, before, after, lease }) => {
     if (before !== undefined) {
-      return after === undefined && before.lease !== undefined && isNamedAfter(key, before.lease) ? "held" : undefined;
+      if (before.lease === undefined) return undefined;
+      if (after === undefined) return isNamedAfter(key, before.lease) ? "held" : undefined;
+      return lease === undefined || lease === before.lease ? undefined : "taken";
     }
     if (lease === undefined) return undefined;
     if (ended.has(lease)) return "expired";

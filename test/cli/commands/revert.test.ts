@@ -43,15 +43,15 @@ onServers((server) => {
     const { then, alive } = await leasedKeys();
     const rehearsal = await server.said("revert", "--prefix", "app/", "--to", then, "--dry-run");
     expect(rehearsal).toContain("app/ended: skipped, because its lease has ended\n");
-    expect(rehearsal).toMatch(/; skipped 2 keys with a lease \(--no-leases .*\n$/);
+    expect(rehearsal).toMatch(/; skipped 3 keys with a lease \(--no-leases .*\n$/);
     expect(await server.data("revert", "--prefix", "app/", "--to", then)).toMatchObject([
       { key: "app/ended", outcome: "expired" },
+      { key: "app/leader", outcome: "taken" },
       { key: expect.stringMatching(/^app\/lock\//) as string, outcome: "lock" },
       { key: "app/alive", outcome: "written" },
-      { key: "app/leader", outcome: "written" },
       { key: "app/plain", outcome: "written" },
     ]);
-    expect(await pairs()).toEqual(["app/alive=a", "app/leader=one", "app/plain=p"]);
+    expect(await pairs()).toEqual(["app/alive=a", "app/leader=two", "app/plain=p"]);
     await alive.revoke();
     expect(await pairs()).toEqual(["app/plain=p"]);
   });
@@ -70,20 +70,20 @@ onServers((server) => {
     expect(await pairs()).toEqual(["app/ended=e", "app/leader=one"]);
   });
 
-  it.each(["another lease", "no lease"])(
-    "reverts a key that now has %s, although its old lease has ended",
-    async (now) => {
-      const { client } = server;
-      const ended = await client.leases.grant(600);
-      const lease = now === "no lease" ? undefined : await client.leases.grant(600);
-      const then = (await client.put("k", "one", { lease: ended })).header.revision;
-      await client.put("k", "two", { lease });
-      await ended.revoke();
-      await server.said("revert", "k", "--to", `${then}`);
-      const reverted = await client.get("k");
-      expect([reverted?.value, reverted?.lease]).toEqual(["one", lease?.id]);
-    },
-  );
+  it.each([
+    ["another lease", ["--no-leases"]],
+    ["no lease", []],
+  ])("reverts a key that now has %s with flags %j, although its old lease has ended", async (now, more) => {
+    const { client } = server;
+    const ended = await client.leases.grant(600);
+    const lease = now === "no lease" ? undefined : await client.leases.grant(600);
+    const then = (await client.put("k", "one", { lease: ended })).header.revision;
+    await client.put("k", "two", { lease });
+    await ended.revoke();
+    await server.said("revert", "k", "--to", `${then}`, ...more);
+    const reverted = await client.get("k");
+    expect([reverted?.value, reverted?.lease]).toEqual(["one", lease?.id]);
+  });
 
   it.each([[[]], [["--no-leases"]]])("does not delete the key of a lock that is held, with flags %j", async (more) => {
     const { client } = server;

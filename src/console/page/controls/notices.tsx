@@ -37,7 +37,10 @@ const namesMax = 5;
 export function revertText({ written, deleted, conflicts, skipped }: RevertAnswer): string {
   const left =
     namesSentence("Changed again by somebody, and left alone", conflicts) +
-    namesSentence("Skipped, because their lease has ended or they are keys of a lock or an election", skipped);
+    namesSentence(
+      "Skipped, because their lease has ended or changed, or they are keys of a lock or an election",
+      skipped,
+    );
   return `${counted(written, "key")} brought back${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${left}`;
 }
 
