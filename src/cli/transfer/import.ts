@@ -146,7 +146,7 @@ async function review(plan: ImportPlan, input: Input): Promise<void> {
   if (findings?.edit !== undefined) {
     await writeError(`Warning: ${input.name} was edited after it was exported: ${findings.edit}`);
   }
-  if (findings?.ignored !== undefined) await writeError(`Warning: ${findings.ignored}`);
+  if (findings?.warning !== undefined) await writeError(`Warning: ${findings.warning}`);
   if (findings?.isInOrder === false && plan.existing === "refuse") {
     await refuseSecondValues(plan, recordsOf(input), "--existing=overwrite takes the last");
   }

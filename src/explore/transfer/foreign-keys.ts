@@ -1,4 +1,5 @@
 /** Keys in the JSON of other programs, and fields that an import does not know. */
+import { isUtf8 } from "node:buffer";
 import { InputError } from "../../base/go.js";
 import { type ExportRecord, fieldName, isBase64, type KeyRecord, type Members } from "./export-file.js";
 
@@ -103,9 +104,21 @@ const meaningfulName = /^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values
 /** Between the words of snake_case, kebab-case, camelCase and TTLSeconds. */
 const wordBreak = /[^A-Za-z\d]+|(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
 
+const plainKind = /^(?:(?:type|encoding)=(?:string|text|utf-?8)|(?:type|op|action)=put)$/i;
+
 function isMeaningful(name: string, value: unknown): boolean {
-  if (name === "flags" && isZero(value)) return false;
+  // Such as "ttl": 0, "deleted": false and "type": "string", which say what an import does anyway.
+  const isPlain = typeof value === "string" && plainKind.test(`${name}=${value}`);
+  const isDefault = isPlain || isZero(value) || value === false || value === null || value === "";
+  if (isDefault && !/^(?:keys?|values?)$/i.test(name)) return false;
   return meaningfulName.test(name) || name.split(wordBreak).some((word) => meaningfulWord.test(word));
+}
+
+/** Whether this text is the base64 of printable text, as values are that were taken from etcd's or Consul's JSON. */
+export function looksEncoded(text: unknown): boolean {
+  if (!isBase64(text)) return false;
+  const decoded = Buffer.from(text, "base64");
+  return isUtf8(decoded) && !/[^\P{Cc}\t\n\r]/u.test(decoded.toString());
 }
 
 /** The fields that the record does not contain. Throws InputError if dropping one would change the meaning of the data. */

@@ -14,7 +14,15 @@ import {
   membersOf,
   recordIn,
 } from "./export-file.js";
-import { type Container, etcdKey, fromConsul, ignoredFields, isConsulKey, isEtcdKey } from "./foreign-keys.js";
+import {
+  type Container,
+  etcdKey,
+  fromConsul,
+  ignoredFields,
+  isConsulKey,
+  isEtcdKey,
+  looksEncoded,
+} from "./foreign-keys.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
 
 /** The longest line that is read. A value of 1.5 MiB, the servers' default limit, takes at most 3 MiB. */
@@ -36,8 +44,8 @@ export interface Findings {
   readonly edit: string | undefined;
   /** Whether the keys stand in the order of their bytes, and so each only once. */
   readonly isInOrder: boolean;
-  /** A warning that names fields which were not imported; undefined if there are none. */
-  readonly ignored?: string | undefined;
+  /** About fields that are not imported, and values that may be base64; undefined if there are none. */
+  readonly warning?: string | undefined;
 }
 
 /** A record, and the number of its line, from 1. */
@@ -134,6 +142,8 @@ class ExportReader {
   private readonly ignored = new Set<string>();
   /** Keys in etcd's form, and keys with revisions that are text. */
   private readonly forms = { etcd: 0, text: 0 };
+  /** Whether all values given as text so far look like base64; undefined before the first. */
+  private isAllEncoded: boolean | undefined;
   /** The current document: the line of its first key in etcd's form, and whether any such key has a value. */
   private response: { readonly document: number; line?: number; hasValue?: true } = { document: 0 };
   private readonly checking: ReadOptions["hash"];
@@ -182,6 +192,9 @@ class ExportReader {
     const isEtcd = !this.isExport && isEtcdKey(members, container);
     const record = isEtcd ? etcdKey(members, text) : recordIn(members);
     for (const name of ignoredFields(members, record.kind)) if (this.ignored.size < ignoredMax) this.ignored.add(name);
+    const { value = "" } = members;
+    if (!isEtcd && !this.isExport && value !== "")
+      this.isAllEncoded = this.isAllEncoded !== false && looksEncoded(value);
     if (isEtcd) this.forms.etcd++;
     else if ("mod_revision" in members) this.forms.text++;
     if (isEtcd) this.response.line ??= this.line;
@@ -221,12 +234,21 @@ class ExportReader {
     }
     if (!this.isExport && this.end !== undefined) throw notAnExport("it is cut off: its first line is missing");
     this.checkValues();
-    const ignored =
-      this.ignored.size === 0
-        ? undefined
-        : `unknown fields are not imported: ${[...this.ignored].map(fieldName).join(", ")}`;
     const documentEdit = this.checking === "skip" ? undefined : this.documentEdit;
-    return { edit: this.end === undefined ? documentEdit : this.editOf(this.end), isInOrder: this.isInOrder, ignored };
+    return {
+      edit: this.end === undefined ? documentEdit : this.editOf(this.end),
+      isInOrder: this.isInOrder,
+      warning: this.warning(),
+    };
+  }
+
+  private warning(): string | undefined {
+    const warnings = [
+      this.ignored.size > 0 && `unknown fields are not imported: ${[...this.ignored].map(fieldName).join(", ")}`,
+      this.isAllEncoded === true &&
+        "every value looks like base64 but is imported as text: to decode fields, name them value_base64 and key_base64",
+    ];
+    return warnings.filter(Boolean).join("; ") || undefined;
   }
 
   /** etcd omits empty values, so only a whole response without values shows that they were left out. */

@@ -1,6 +1,7 @@
 /** Keys in what etcdctl and the gateway print, read as an import reads them. */
+import { Readable } from "node:stream";
 import fc from "fast-check";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { contentOf } from "../../../src/explore/transfer/import-reader.js";
 
 interface Pair {
@@ -143,6 +144,24 @@ it.each(["TTL", "TTLSeconds", "ttl_ms", "expiresAt", "expiry", "leaseID", "lease
   "refuses a line with the field %s",
   async (name) => await expect(read(withField(name))).rejects.toThrow(`the field "${name}"`),
 );
+
+it.each([{ ttl: 0 }, { deleted: false }, { expires: null }, { type: "string" }, { op: "PUT" }])(
+  "imports a line with %j, which changes nothing",
+  async (field) => expect(await read(JSON.stringify({ key: "a", value: "x", ...field }))).toHaveLength(1),
+);
+
+it.each([
+  [[base64("hello"), "", base64("two\nlines")], true],
+  [[base64("hello"), "plain text"], false],
+  [["test", "true", "8080"], false],
+  [[""], false],
+])("warns only if all values look like base64: %j", async (values, isWarned) => {
+  const lines = values.map((value, at) => JSON.stringify({ key: `k${at}`, value })).join("\n");
+  const onEnd = vi.fn();
+  for await (const _ of contentOf(Readable.from([Buffer.from(lines)]), { hash: "check", onEnd }));
+  const warning = isWarned ? expect.stringContaining("looks like base64") : undefined;
+  expect(onEnd).toHaveBeenCalledWith(expect.objectContaining({ warning }));
+});
 
 it("reads exported keys in a list as text, even if they look like base64", async () => {
   const exported = { key: "name", value: "shop", create_revision: 2, mod_revision: 2, version: 1 };

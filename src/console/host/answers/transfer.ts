@@ -65,9 +65,9 @@ async function checkFile(plan: ImportPlan, content: Buffer): Promise<string> {
   };
   const records = (): ReturnType<typeof contentOf> => contentOf(Readable.from([content]), { hash: "check", onEnd });
   await checkRecords(plan, records());
-  const { edit, ignored, isInOrder }: Partial<Findings> = findings ?? {};
+  const { edit, warning, isInOrder }: Partial<Findings> = findings ?? {};
   if (isInOrder === false) await refuseSecondValues(plan, records(), "remove one of them");
-  const remarks = [edit && `The file was edited after it was exported: ${edit}`, ignored && `Warning: ${ignored}`];
+  const remarks = [edit && `The file was edited after it was exported: ${edit}`, warning && `Warning: ${warning}`];
   return remarks.filter((remark) => remark !== undefined).join(". ");
 }
 
