@@ -12,6 +12,7 @@ import {
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/abort.js";
+import { proveSeparate, refusalText, type StoreCalls } from "../base/separate-stores.js";
 import { authMethods, clusterMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/methods.js";
 import { withoutSecrets } from "../client/transport/endpoint-forms.js";
 import { connectGrpc } from "../client/transport/grpc.js";
@@ -65,6 +66,8 @@ interface Lane {
 }
 
 class Member {
+  /** From the last probe that found it healthy again. */
+  id: bigint | undefined;
   state: State = "unreachable";
   /** When it was last seen to be well. */
   wellMs = performance.now();
@@ -93,6 +96,17 @@ class Member {
     const due = this.lanes.filter(isDue);
     this.lanes = this.lanes.filter((lane) => !due.includes(lane));
     for (const { connection } of due) connection.close();
+  }
+
+  /** A call fails if the member is down or wants a token. The probes report the former. */
+  storeCalls(): StoreCalls {
+    const wire = { metadata: {}, deadlineMs: probe.timeoutMs, signal: this.gone.signal };
+    const { probing } = this;
+    return {
+      status: () => probing.unary(maintenanceMethods.status, {}, wire).catch(() => undefined),
+      memberList: (linearizable) =>
+        probing.unary(clusterMethods.memberList, { linearizable }, wire).catch(() => undefined),
+    };
   }
 
   close(): void {
@@ -293,11 +307,22 @@ export class Members {
       const wire = { metadata: withLeader, deadlineMs: timeoutMs, signal };
       const list = await member.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
       this.header = list.header;
+      if (member.state !== "well" || member.id === undefined) this.reportSeparateStores(member, list.header?.memberId);
       this.found(member, "well");
       this.sync(list);
     } catch (error) {
       if (!signal.aborted) this.found(member, stateAfter(error), error, turn);
     }
+  }
+
+  /** Two endpoints with one member id are two addresses of a member, or members that each started alone. */
+  private reportSeparateStores(member: Member, id: bigint | undefined): void {
+    member.id = id;
+    const twin = this.all.find((other) => other !== member && other.id === id && other.state === "well");
+    if (twin === undefined || id === undefined) return;
+    void proveSeparate([twin.storeCalls(), member.storeCalls()], false).then((reason) => {
+      if (reason !== undefined) this.options.logger.error(refusalText([twin.endpoint, member.endpoint], reason));
+    });
   }
 
   private found(member: Member, state: State, error?: unknown, turn?: "first"): void {

@@ -7,6 +7,7 @@ import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
+import { Front } from "../support/front.js";
 import { litectl, type Member } from "../support/member.js";
 
 const refused = { code: "WrongCluster", outcome: "not-applied", message: expect.stringContaining("separate stores") };
@@ -48,6 +49,12 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     expect((await run(endpoints, "endpoint", "status")).failed).toBe(false);
     client.setEndpoints(endpoints.slice(1));
     await client.put("key", "value");
+  });
+
+  it("are reported by a gRPC proxy", async () => {
+    await startAlone();
+    await using proxy = await Front.start("grpc-proxy", [`--endpoints=${cluster.endpoints.join()}`]);
+    await expect.poll(() => proxy.log).toMatch(/"level":"error".*separate stores/);
   });
 
   it("that are identical at first are refused before a read misses a write", async () => {
