@@ -1,6 +1,6 @@
 /** Members whose disk is nearly full or full: what they still do, what their clients see, and how they recover. */
 import { execFile, spawn, spawnSync } from "node:child_process";
-import { existsSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, describe, expect, it } from "vitest";
@@ -34,8 +34,11 @@ afterEach(async () => {
 });
 
 /** A cluster whose last member has a small disk, with the ballast that it would have after ten seconds. */
-async function start(size: number): Promise<{ readonly small: Member; readonly ballast: string }> {
-  cluster = await Cluster.create({ program: litecd, size, flags: quickTicks });
+async function start(
+  size: number,
+  flags: readonly string[] = [],
+): Promise<{ readonly small: Member; readonly ballast: string }> {
+  cluster = await Cluster.create({ program: litecd, size, flags: [...quickTicks, ...flags] });
   const small = cluster.member(size);
   disk = new SmallDisk(small.dataDir, diskMebibytes);
   await Promise.all(cluster.members.map((member) => member.start()));
@@ -95,6 +98,12 @@ const allEndpoints = (): string => (cluster?.members ?? []).map(({ endpoint }) =
 
 const run = promisify(execFile);
 
+function snapshot(endpoints: string, ...args: string[]) {
+  return spawnSync(litectl.command, [...litectl.args, "--endpoints", endpoints, "snapshot", ...args], {
+    encoding: "utf8",
+  });
+}
+
 /** All that litectl prints. */
 function asRoot(endpoints: string, ...args: string[]): string {
   const words = [...litectl.args, "--endpoints", endpoints, "--user=root:pw", ...args];
@@ -147,6 +156,70 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     disk?.clear();
     await small.start();
     expect((await clientOf(small).range({ key })).kvs).toHaveLength(1);
+  });
+
+  it("a single member leaves the free space when it stops, and starts again without a ballast", async () => {
+    const { small, ballast } = await start(1);
+    rmSync(ballast);
+    for (let n = 0; n < 10; n += 1) await clientOf(small).put({ key, value: Buffer.alloc(mebibyte, n) });
+    disk?.fill(4 * mebibyte);
+    await small.end("SIGTERM");
+    expect(disk?.freeBytes).toBeGreaterThan(3 * mebibyte);
+    await small.start();
+    expect(await clientOf(small).deleteRange({ key })).toMatchObject({ deleted: 1n });
+  });
+
+  it("a single member drops its ballast to start on a full disk", async () => {
+    const { small } = await start(1);
+    await small.end("SIGTERM");
+    disk?.fill(0);
+    await small.start();
+    expect((await clientOf(small).range({ key })).kvs).toEqual([]);
+  });
+
+  it("a member stays paused while a snapshot does not fit, and takes a smaller one", async () => {
+    const { small } = await start(3, ["--snapshot-count=10", "--snapshot-catchup-entries=2"]);
+    await pause(small);
+    const others = (cluster?.members ?? []).filter((member) => member !== small);
+    await using sdk = createClient({ endpoints: others.map(({ endpoint }) => endpoint) });
+    for (let n = 0; n < 30; n += 1) await sdk.put(`big/${n}`, "v".repeat(mebibyte));
+    for (let n = 0; n < 100; n += 1) await sdk.put("small", `${n}`);
+    disk?.clear();
+    disk?.fill(20 * mebibyte);
+    await expect.poll(async () => (await shortageAt(small))?.neededBytes, soon).toBeGreaterThan(30 * mebibyte);
+    await expect(clientOf(small).range({ key })).rejects.toMatchObject({ details: status.NoLeader.message });
+    const { stdout } = spawnSync(litectl.command, [...litectl.args, "--endpoints", allEndpoints(), "doctor"]);
+    expect(String(stdout)).toContain(`The disk of ${small.name} is nearly full`);
+    expect(String(stdout)).not.toContain("network");
+    const read = spawnSync(litectl.command, [
+      ...litectl.args,
+      "--endpoints",
+      small.endpoint,
+      "--command-timeout=1s",
+      "get",
+      "k",
+    ]);
+    expect(String(read.stderr)).toContain("is paused because its disk is nearly full");
+
+    await sdk.compact((await sdk.delete({ prefix: "big/" })).header.revision, { physical: true });
+    for (const member of others) await clientOf(member).defragment();
+    await expect.poll(() => page(small, "/readyz"), { timeout: 30_000 }).toMatch(/^200/);
+    expect(await shortageAt(small)).toBeUndefined();
+  });
+
+  it("the snapshot agent does not replace a backup with the data of a paused member", async () => {
+    const { small } = await start(3);
+    await pause(small);
+    const backups = join(cluster?.member(1).dataDir ?? "", "backups");
+    const stale = expect.stringContaining("may lack the latest writes");
+    expect(snapshot(allEndpoints(), "agent", "--once", "--keep=1", backups)).toMatchObject({ status: 0 });
+    const saved = readdirSync(backups);
+    expect(snapshot(small.endpoint, "agent", "--once", "--keep=1", backups)).toMatchObject({
+      status: 5,
+      stdout: stale,
+    });
+    expect(readdirSync(backups)).toEqual(saved);
+    expect(snapshot(small.endpoint, "save", join(backups, "anyway.db"))).toMatchObject({ status: 0, stderr: stale });
   });
 
   it("the leader of three hands over, pauses, sends clients away, restarts, and catches up", async () => {

@@ -3,6 +3,7 @@
  * a log line with the cause of a deadline, in the form of etcdctl's own log lines, which it skips.
  */
 import { status } from "../../../proto/status.js";
+import { isEtcdError } from "../../client/index.js";
 import { CertificateFileProblem } from "../../explore/connection/certificate-files.js";
 import { deadlineAdvice, deadlineCause, deadlineText, errorText } from "../../explore/error-text.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
@@ -18,7 +19,7 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
   if (!isReadByPerson()) {
     const cause = deadlineCause(error instanceof Failure ? error.cause : error);
     if (cause === undefined) return;
-    const paused = await pausesBehindLogin(error, tree, argv);
+    const paused = await pausesBehind(error, tree, argv);
     const facts = paused === "" ? { error: cause, hint: deadlineAdvice } : { error: paused, hint: pauseAdvice };
     await writeLog("warn", "the request was not answered in time", facts);
     return;
@@ -28,9 +29,12 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
   if (lines.length > 0) await writeError(lines.join("\n").replace(/^/gm, "  "));
 }
 
-/** A paused member refuses logins, which the client repeats until `--dial-timeout`. Empty if that is not what happened. */
-async function pausesBehindLogin(error: unknown, tree: Root, argv: readonly string[]): Promise<string> {
-  if (!(error instanceof Failure) || error.exitCode !== ExitCode.BadConnection) return "";
+/** A paused member refuses logins and reads, which the client repeats until it times out. Empty if that is not what happened. */
+async function pausesBehind(error: unknown, tree: Root, argv: readonly string[]): Promise<string> {
+  const cause = error instanceof Failure ? error.cause : error;
+  const isLogin = error instanceof Failure && error.exitCode === ExitCode.BadConnection;
+  const wasRepeated = isEtcdError(cause, "TimedOut") && cause.attempts > 1;
+  if (!isLogin && !wasRepeated) return "";
   const { failedLine, pausedEndpoints } = await import("./failed-line.js");
   return (await pausedEndpoints(await failedLine(tree, argv))).join(" ");
 }

@@ -27,5 +27,6 @@ function offlineFailure(face: Offline, error: unknown, operation: string): unkno
   }
   if (!(error instanceof Error) || !("syscall" in error)) return error;
   const path = "path" in error ? ` ${String(error.path)}` : "";
-  return new Failure(ExitCode.Error, `${operation}${path}: ${systemText(error)}`, { cause: error });
+  const failed = path === "" && error.syscall === "write" ? "write" : operation;
+  return new Failure(ExitCode.Error, `${failed}${path}: ${systemText(error)}`, { cause: error });
 }

@@ -99,6 +99,11 @@ async function receive(
   return version;
 }
 
+/** The problem with a member that reports no leader. */
+export function staleSource(endpoint: string): string {
+  return `${endpoint} has no leader or is paused for lack of disk space, so its data may lack the latest writes`;
+}
+
 interface Source {
   readonly endpoint: string;
   readonly status: StatusResponse;

@@ -18,7 +18,7 @@ import type { EventFacts, SnapshotFacts } from "../output/results.js";
 import { Session, type SessionFacts } from "../session/session.js";
 import { writeOut } from "../terminal/streams.js";
 import { offline } from "./offline-files.js";
-import { firstToAnswer, interrupted, saveSnapshot } from "./save-snapshot.js";
+import { firstToAnswer, interrupted, saveSnapshot, staleSource } from "./save-snapshot.js";
 import { outdated, type Retention, SnapshotDirectory } from "./snapshot-retention.js";
 
 /** What the flags of `snapshot agent` ask for. */
@@ -215,6 +215,8 @@ const reservedBytes = 64 * 1024 * 1024;
 async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<Taken> {
   const startedMs = performance.now();
   const { endpoint, status } = await firstToAnswer(session, signal);
+  // Such snapshots would replace the current ones, and keep `snapshot verify --max-age` from noticing.
+  if (status.leader === 0n) throw interrupted(`${staleSource(endpoint)}; 'litectl snapshot save' saves it anyway`);
   await assertRoom(path, status);
   const idle = new IdleLimit(signal);
   let facts: SnapshotFacts | undefined;

@@ -68,12 +68,15 @@ function diskFull({ members }: Facts): Outcome {
         ? "The member is paused: it stores no new writes, and its clients have to use other members."
         : "The member is writing to its last reserve.";
       const refusal = " No quorum has space, so the cluster refuses writes that add data.";
+      const help = "Free space on that disk, or enlarge it. The member then resumes by itself.";
+      const replace =
+        " Deletes and compaction do not reach a paused member: if its own data fills the disk, replace the member.";
       return {
         level: member.isLearner ? "warning" : "critical",
         member: memberName(member),
         what: `The disk of ${memberName(member)} is nearly full: ${describeShortage(shortage)}`,
         meaning: hasSpaceQuorum ? effect : effect + refusal,
-        help: "Free space on that disk, or enlarge it. The member then resumes by itself.",
+        help: isPaused(member) ? help + replace : help,
       };
     }),
   );

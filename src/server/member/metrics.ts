@@ -122,6 +122,11 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
   for (const { name, stage, enabled } of config.features) {
     metrics.serverFeatureEnabled.labels({ name, stage }).set(flag(enabled));
   }
+  metrics.beforeScrape(() => {
+    // A snapshot that does not fit needs more than the threshold that was set with the last measurement.
+    const { diskShortage: short } = replica.status();
+    if (short !== undefined) metrics.diskNeededBytes.labels({ dir: short.dir }).set(short.neededBytes);
+  });
   metrics.beforeScrape(showing(metrics.clusterVersion, () => versionLabels(replica)));
   metrics.beforeScrape(showing(metrics.debuggingServerAlarms, () => alarmLabels(replica)));
   metrics.beforeScrape(showing(metrics.networkKnownPeers, () => peerLabels(replica)));

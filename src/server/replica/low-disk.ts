@@ -20,7 +20,9 @@ const attemptElections = 2;
 
 export class LowDisk {
   /** From the last measurement; undefined if every disk has enough space. */
-  shortage: DiskShortage | undefined;
+  measured: DiskShortage | undefined;
+  /** The last snapshot did not fit. The core is not paused for that, so the leader offers one again, which may be smaller. */
+  private refused: { readonly shortage: DiskShortage; readonly appliedIndex: number } | undefined;
   private readonly options: LowDiskOptions;
   private paused = false;
   private refusing = false;
@@ -30,8 +32,24 @@ export class LowDisk {
     this.options = options;
   }
 
+  get shortage(): DiskShortage | undefined {
+    return this.refused?.shortage ?? this.measured;
+  }
+
+  /** Whether this member cannot follow the log for lack of disk space. */
+  get isPaused(): boolean {
+    return this.options.core.paused || this.refused !== undefined;
+  }
+
+  snapshotChecked(shortage: DiskShortage | undefined): void {
+    this.refused = shortage && { shortage, appliedIndex: this.options.core.appliedIndex };
+  }
+
   /** Once a Raft tick. */
   tick(): void {
+    const { appliedIndex, leader } = this.options.core;
+    // Another leader may still have the entries.
+    if (leader === undefined || appliedIndex !== this.refused?.appliedIndex) this.refused = undefined;
     this.handOver();
     this.followPause();
     this.followRefusal();
@@ -48,9 +66,9 @@ export class LowDisk {
   }
 
   private followPause(): void {
-    const { core, logger, reads, appliedWait, onPaused } = this.options;
-    if (core.paused === this.paused) return;
-    this.paused = core.paused;
+    const { logger, reads, appliedWait, onPaused } = this.options;
+    if (this.isPaused === this.paused) return;
+    this.paused = this.isPaused;
     onPaused?.(this.paused);
     if (!this.paused) {
       logger.info("resumed replication");

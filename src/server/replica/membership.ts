@@ -28,6 +28,8 @@ import { abortError, orAborted, pause } from "./waiting.js";
 export interface MembershipOptions {
   readonly memberId: bigint;
   readonly core: RaftCore;
+  /** Whether this member is paused for lack of disk space. */
+  readonly isPaused: () => boolean;
   readonly state: StateReader;
   readonly peers: Pick<Peers, "ask" | "activeSinceMs">;
   readonly clock: Clock;
@@ -146,7 +148,7 @@ export class MembershipChanges implements MembershipControl {
     const askedMs = clock.monotonicMs();
     for (;;) {
       this.assertOpen(signal);
-      if (core.paused) throw new WireError(status.NoLeader);
+      if (this.options.isPaused()) throw new WireError(status.NoLeader);
       const { leader } = core;
       if (leader === undefined) this.waitOrRefuse(request, askedMs);
       else {

@@ -39,7 +39,8 @@ export function createParts(options: ReplicaOptions, hooks: ReplicaHooks) {
   const common = createCommon(options, hooks);
   const state = options.state.reader;
   const { limits, identity } = options;
-  const files = createFileParts(options, hooks);
+  const lowDisk = new LowDisk({ ...options, ...hooks, ...common });
+  const files = createFileParts(options, hooks, lowDisk);
   // Members compare what they store: hashes taken at compactions are lost in a restart, and older versions have none.
   const hashKv = (revision: number) => files.maintenance.hashStored(revision);
   const shared = { ...options, ...hooks, ...common, state, memberId: identity.memberId, ...limits, hashKv };
@@ -48,6 +49,7 @@ export function createParts(options: ReplicaOptions, hooks: ReplicaHooks) {
   const members = new MembershipChanges({
     ...shared,
     applied: common.appliedWait,
+    isPaused: () => lowDisk.isPaused,
     rules: options.reconfiguration,
     transfer: (to, waitOptions) => transfer.to(to, waitOptions),
   });
@@ -68,7 +70,7 @@ export function createParts(options: ReplicaOptions, hooks: ReplicaHooks) {
     links: new PeerLinks(shared),
     peerDown: new PeerDown(shared),
     removal: new RemovalNotice(shared),
-    lowDisk: new LowDisk(shared),
+    lowDisk,
     heartbeatPace: new HeartbeatPace(shared),
     slowLeader: new SlowLeader({ ...shared, transfer: (to) => hooks.step({ kind: "transfer", to }) }),
   };
@@ -104,7 +106,11 @@ function createCommon(options: ReplicaOptions, { step }: ReplicaHooks) {
 }
 
 /** What writes files beside the log and the state. */
-function createFileParts(options: ReplicaOptions, { step, pauseApplying, linearizableRead }: ReplicaHooks) {
+function createFileParts(
+  options: ReplicaOptions,
+  { step, pauseApplying, linearizableRead }: ReplicaHooks,
+  lowDisk: LowDisk,
+) {
   const { identity, limits } = options;
   const shared = { ...options, ...identity, step, lock: new FileLock(), reports: new Reports() };
   const source = new SnapshotSource(shared);
@@ -114,7 +120,7 @@ function createFileParts(options: ReplicaOptions, { step, pauseApplying, lineari
     source,
     sender,
     defragmentation,
-    receiver: new SnapshotReceiver(shared),
+    receiver: new SnapshotReceiver({ ...shared, onSpaceChecked: (shortage) => lowDisk.snapshotChecked(shortage) }),
     logCompactor: new LogCompactor({ ...shared, pinned: () => lowest(sender.pinned(), defragmentation.pinned()) }),
     maintenance: new Maintenance({ ...shared, source, defragmentation, linearizableRead }),
   };

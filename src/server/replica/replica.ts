@@ -100,13 +100,13 @@ export class LocalReplica implements Replica {
       committedIndex: core.commitIndex,
       appliedIndex: core.appliedIndex,
       diskShortage: this.parts.lowDisk.shortage,
-      paused: core.paused,
+      paused: this.parts.lowDisk.isPaused,
     };
   }
 
   /** Takes each measurement of the disks. `reserveBytes`: the entries that may be written until the next one. */
   diskMeasured(low: { readonly shortage: DiskShortage; readonly reserveBytes: number } | undefined): void {
-    this.parts.lowDisk.shortage = low?.shortage;
+    this.parts.lowDisk.measured = low?.shortage;
     this.turn.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes });
   }
 
@@ -125,8 +125,7 @@ export class LocalReplica implements Replica {
 
   /** Whether there is a leader that this member follows. */
   hasLeader(): boolean {
-    const { core } = this.options;
-    return core.leader !== undefined && !core.paused;
+    return this.options.core.leader !== undefined && !this.parts.lowDisk.isPaused;
   }
 
   /**
@@ -174,7 +173,7 @@ export class LocalReplica implements Replica {
 
   linearizableRead(options?: WaitOptions): Promise<void> {
     if (this.closed) return Promise.reject(new WireError(status.Stopped));
-    if (this.options.core.paused) return Promise.reject(new WireError(status.NoLeader));
+    if (this.parts.lowDisk.isPaused) return Promise.reject(new WireError(status.NoLeader));
     this.turn.schedule();
     return this.parts.reads.wait(this.options.clock.monotonicMs(), options);
   }
@@ -189,7 +188,7 @@ export class LocalReplica implements Replica {
   ): Promise<Outcome> {
     if (this.closed) throw new WireError(status.Stopped);
     // The command would be applied elsewhere, and its result never be known here.
-    if (this.options.core.paused) throw new WireError(status.NoLeader);
+    if (this.parts.lowDisk.isPaused) throw new WireError(status.NoLeader);
     const { proposals } = this.parts;
     const sequence = proposals.nextSequence();
     const data = this.encode(sequence, body, options.caller);

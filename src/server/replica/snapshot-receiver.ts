@@ -3,6 +3,7 @@
  * whether they are installed. One at a time; a snapshot that fails leaves no file behind.
  */
 import { join } from "node:path";
+import type { DiskShortage } from "../../base/disk-shortage.js";
 import type { RaftCore } from "../raft/core.js";
 import type { RaftEvent, SnapshotMeta } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -30,6 +31,8 @@ interface SnapshotReceiverOptions {
   readonly files: SnapshotFiles;
   readonly dataDir: string;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
+  /** Called for each snapshot, with the shortage if it does not fit on the disk. */
+  readonly onSpaceChecked: (shortage: DiskShortage | undefined) => void;
   readonly lock: FileLock;
   readonly step: (event: RaftEvent) => void;
   readonly observer?: Pick<ReplicaObserver, "snapshotStored"> | undefined;
@@ -203,11 +206,13 @@ class IncomingSnapshot implements SnapshotSink {
 
   /** A snapshot that fills the disk would stop the member, which could no longer write its log. */
   private async assertSpace(): Promise<void> {
-    const { diskSpace, dataDir, head } = this.options;
+    const { diskSpace, dataDir, head, onSpaceChecked } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
     const neededBytes = head.sizeBytes + workBytes(space);
-    if (space.freeBytes >= neededBytes) return;
+    const fits = space.freeBytes >= neededBytes;
+    onSpaceChecked(fits ? undefined : { dir: dataDir, freeBytes: space.freeBytes, neededBytes });
+    if (fits) return;
     const [needed, free] = [Math.ceil(neededBytes / mebibyte), Math.floor(space.freeBytes / mebibyte)];
     throw new SnapshotRefused(
       `not enough disk space: it needs ${needed} MiB in ${dataDir}, which has ${free} MiB free`,

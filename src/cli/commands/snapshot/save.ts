@@ -1,9 +1,11 @@
 /** `snapshot save`: saves the data of one member to a file. */
 import { isStandardOutput } from "../../../base/file-names.js";
 import { badArguments } from "../../../explore/failure.js";
+import { answerOf } from "../../../explore/members/survey.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";
-import { firstToAnswer, interrupted, saveSnapshot } from "../../tasks/save-snapshot.js";
+import type { Session } from "../../session/session.js";
+import { firstToAnswer, interrupted, saveSnapshot, staleSource } from "../../tasks/save-snapshot.js";
 import { type Amount, byteMeter, ProgressLine } from "../../terminal/progress-line.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
 
@@ -33,7 +35,8 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
       throw interrupted(`snapshot must be requested to one selected node, not multiple ${list}`);
     }
     const limit = session.isDeadlineGiven ? session.deadline() : withoutLimit;
-    const call = endpoints.length === 1 ? limit : session.at((await firstToAnswer(session)).endpoint, limit);
+    const endpoint = endpoints.length === 1 ? String(endpoints[0]) : (await firstToAnswer(session)).endpoint;
+    const call = endpoints.length === 1 ? limit : session.at(endpoint, limit);
     const toStdout = isStandardOutput(path);
     if (toStdout && process.stdout.isTTY)
       throw badArguments("a snapshot is no text for a terminal: name a file or a pipe");
@@ -41,7 +44,14 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
     const version = await withProgress((onProgress) => saveSnapshot(session, { path: target, call, onProgress }));
     const message = `Snapshot saved at ${path}${version === "" ? "" : `\nServer version ${version}`}`;
     await (toStdout ? writeError(message) : writeOut(`${message}\n`));
+    await warnIfStale(session, endpoint);
   }
+}
+
+/** The snapshot is saved, so a Status that fails is no reason to fail. */
+async function warnIfStale(session: Session, endpoint: string): Promise<void> {
+  const status = await answerOf(session.raw.maintenance.status({}, session.at(endpoint, { timeoutMs: 1_000 })));
+  if (status.kind === "known" && status.value.leader === 0n) await writeError(`Warning: ${staleSource(endpoint)}`);
 }
 
 function withProgress<T>(work: (onProgress: (amount: Amount) => void) => Promise<T>): Promise<T> {
