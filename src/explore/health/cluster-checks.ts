@@ -27,10 +27,10 @@ export function hasQuorum(facts: Facts): boolean {
   return isReadable || there >= quorum;
 }
 
-/** Voters, how many of them answer, and how many it takes. */
+/** Voters, how many of them respond and are not paused, and how many it takes. */
 function voting({ members }: Facts) {
   const voters = members.filter(({ isLearner }) => !isLearner);
-  const there = voters.filter(answers).length;
+  const there = voters.filter((voter) => answers(voter) && !isPaused(voter)).length;
   const quorum = Math.floor(voters.length / 2) + 1;
   return { voters: voters.length, there, quorum, isReadable: voters.some(({ read }) => read.kind === "known") };
 }
@@ -38,11 +38,14 @@ function voting({ members }: Facts) {
 function noQuorum(facts: Facts): Outcome {
   if (hasQuorum(facts)) return nothing;
   const { voters, there, quorum } = voting(facts);
+  const paused = facts.members.filter((member) => !member.isLearner && isPaused(member)).map(memberName);
+  const without = paused.length === 0 ? "" : `, not counting ${paused.join(", ")} (paused for lack of disk space)`;
+  const free = paused.length === 0 ? "" : "Free disk space on a paused member. ";
   return found({
     level: "critical",
-    what: `${there} of ${voters} voters ${there === 1 ? "answers" : "answer"}; it takes ${quorum}`,
+    what: `${there} of ${voters} voters ${there === 1 ? "answers" : "answer"}${without}; it takes ${quorum}`,
     meaning: "Nothing can be written, and nothing be read but stale data.",
-    help: `Start the others again. If they are gone for good, start one that is left with --force-new-cluster, once.`,
+    help: `${free}Start the others again. If they are gone for good, start one that is left with --force-new-cluster, once.`,
   });
 }
 

@@ -70,12 +70,13 @@ function diskFull({ members }: Facts): Outcome {
       const refusal = " No quorum has space, so the cluster refuses writes that add data.";
       const help = "Free space on that disk, or enlarge it. The member then resumes by itself.";
       const replace =
-        " Deletes and compaction do not reach a paused member: if its own data fills the disk, replace the member.";
+        " If it waits for a snapshot, shrink that: delete keys, compact, and defragment the other members." +
+        " If its own data fills the disk, replace the member.";
       return {
         level: member.isLearner ? "warning" : "critical",
         member: memberName(member),
         what: `The disk of ${memberName(member)} is nearly full: ${describeShortage(shortage)}`,
-        meaning: hasSpaceQuorum ? effect : effect + refusal,
+        meaning: hasSpaceQuorum || isPaused(member) ? effect : effect + refusal,
         help: isPaused(member) ? help + replace : help,
       };
     }),

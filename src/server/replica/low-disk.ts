@@ -47,9 +47,8 @@ export class LowDisk {
 
   /** Once a Raft tick. */
   tick(): void {
-    const { appliedIndex, leader } = this.options.core;
-    // Another leader may still have the entries.
-    if (leader === undefined || appliedIndex !== this.refused?.appliedIndex) this.refused = undefined;
+    // Another leader may still have had the entries.
+    if (this.options.core.appliedIndex !== this.refused?.appliedIndex) this.refused = undefined;
     this.handOver();
     this.followPause();
     this.followRefusal();

@@ -46,6 +46,25 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
     ],
   ],
   [
+    "no-quorum",
+    cluster([
+      member(1, { read: unknown("timeout") }),
+      silent(2),
+      member(3, {
+        status: unknown("etcdserver: no leader"),
+        read: unknown("etcdserver: no leader"),
+        metrics: metrics(
+          'litecd_disk_paused 1\nlitecd_disk_free_bytes{dir="/d"} 7000000\nlitecd_disk_needed_bytes{dir="/d"} 13000000',
+        ),
+      }),
+    ]),
+    [
+      "critical no-quorum: 1 of 3 voters answers, not counting m3 (paused for lack of disk space); it takes 2",
+      "critical member-silent: m2 does not answer at http://m2:2379: nobody is there",
+      'critical disk-full: The disk of m3 is nearly full: 7.0 MB free in "/d", 13 MB needed',
+    ],
+  ],
+  [
     "no-leader",
     cluster([member(1), member(2), member(3, { read: unknown("etcdserver: no leader") })]),
     ["critical no-leader: m3 answers, but not a read that needs the leader: etcdserver: no leader"],
@@ -207,7 +226,7 @@ function laggard(number: number, applied: bigint): MemberFacts {
 
 describe("a check", () => {
   it("is tested here, whichever it is", () => {
-    expect(sick.map(([name]) => name)).toEqual(checks.map(({ name }) => name));
+    expect([...new Set(sick.map(([name]) => name))]).toEqual(checks.map(({ name }) => name));
   });
 
   it.each(sick)("called %s finds what it is for", (_, facts, findings) => {
