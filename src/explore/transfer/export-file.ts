@@ -201,7 +201,7 @@ function keyRecord(members: Members): KeyRecord {
     kind: "key",
     key,
     value,
-    lease: "lease" in members ? idIn(members, "lease") : 0n,
+    lease: (members["lease"] ?? 0) === 0 ? 0n : idIn(members, "lease"),
     createRevision: BigInt(optionalCountIn(members, "create_revision")),
     modRevision: BigInt(optionalCountIn(members, "mod_revision")),
     version: optionalCountIn(members, "version"),

@@ -114,9 +114,10 @@ function isMeaningful(name: string, value: unknown): boolean {
   return meaningfulName.test(name) || name.split(wordBreak).some((word) => meaningfulWord.test(word));
 }
 
-/** Whether this text is the base64 of printable text, as values are that were taken from etcd's or Consul's JSON. */
+/** Whether this text is base64 with padding or of printable text, like the values in etcd's and Consul's JSON. */
 export function looksEncoded(text: unknown): boolean {
   if (!isBase64(text)) return false;
+  if (text.endsWith("=")) return true;
   const decoded = Buffer.from(text, "base64");
   return isUtf8(decoded) && !/[^\P{Cc}\t\n\r]/u.test(decoded.toString());
 }

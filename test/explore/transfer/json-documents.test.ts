@@ -145,7 +145,7 @@ it.each(["TTL", "TTLSeconds", "ttl_ms", "expiresAt", "expiry", "leaseID", "lease
   async (name) => await expect(read(withField(name))).rejects.toThrow(`the field "${name}"`),
 );
 
-it.each([{ ttl: 0 }, { deleted: false }, { expires: null }, { type: "string" }, { op: "PUT" }])(
+it.each([{ ttl: 0 }, { lease: 0 }, { deleted: false }, { expires: null }, { type: "string" }, { op: "PUT" }])(
   "imports a line with %j, which changes nothing",
   async (field) => expect(await read(JSON.stringify({ key: "a", value: "x", ...field }))).toHaveLength(1),
 );
@@ -154,6 +154,7 @@ it.each([
   [[base64("hello"), "", base64("two\nlines")], true],
   [[base64("hello"), "plain text"], false],
   [["test", "true", "8080"], false],
+  [["/wD+gAECAwQFBgcICQ=="], true],
   [[""], false],
 ])("warns only if all values look like base64: %j", async (values, isWarned) => {
   const lines = values.map((value, at) => JSON.stringify({ key: `k${at}`, value })).join("\n");
