@@ -1,7 +1,6 @@
 /** `snapshot save`: saves the data of one member to a file. */
 import { isStandardOutput } from "../../../base/file-names.js";
 import { badArguments } from "../../../explore/failure.js";
-import { answerOf } from "../../../explore/members/survey.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
@@ -50,8 +49,10 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
 
 /** The snapshot is saved, so a Status that fails is no reason to fail. */
 async function warnIfStale(session: Session, endpoint: string): Promise<void> {
-  const status = await answerOf(session.raw.maintenance.status({}, session.at(endpoint, { timeoutMs: 1_000 })));
-  if (status.kind === "known" && status.value.leader === 0n) await writeError(`Warning: ${staleSource(endpoint)}`);
+  const status = await session.raw.maintenance
+    .status({}, session.at(endpoint, { timeoutMs: 1_000 }))
+    .catch(() => undefined);
+  if (status?.leader === 0n) await writeError(`Warning: ${staleSource(endpoint)}`);
 }
 
 function withProgress<T>(work: (onProgress: (amount: Amount) => void) => Promise<T>): Promise<T> {
