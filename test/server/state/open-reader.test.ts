@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
 import BetterSqlite3 from "better-sqlite3";
@@ -214,6 +215,7 @@ function startWriter(data: WriterData): Worker {
     bundle: true,
     platform: "node",
     format: "cjs",
+    target: "node20",
     packages: "external",
     write: false,
     // The driver is found from here.
@@ -267,6 +269,8 @@ describe("beside a thread that writes, checkpoints and compacts", () => {
     let replaced = 0;
     const seen = new Set<number>();
     while (seen.size < 300 || reader.compactRevision() < 1) {
+      // Lets a failure of the writer, or the test's timeout, end the loop.
+      await Promise.race([ended, setImmediate()]);
       handle.outdated("no auth");
       if (reader.revision() === 1) continue;
       const { revision, newest, values: distinct, count } = look();
