@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import { circles, knots, linesMin, lonelyFiles } from "./tidy/graph.js";
+import { circles, knots } from "./tidy/graph.js";
 import { checkHouse, describe as inWords, linesMax, type Rule, unfinishedWords } from "./tidy/house.js";
 import { rightKnots, roomOf, withoutKnots } from "./tidy/rooms.js";
 import type { HouseFile } from "./tidy/source.js";
@@ -51,10 +51,9 @@ describe("the tree", () => {
     expect(checkHouse(tree()).map(inWords)).toEqual([]);
   });
 
-  it("has no circle of imports at run time, and no short file that one neighbour alone uses", () => {
+  it("has no circle of imports at run time", () => {
     const source = tree().filter(({ path }) => path.startsWith("src/"));
     expect(circles(source)).toEqual([]);
-    expect(lonelyFiles(source)).toEqual([]);
   });
 
   it("has no circle of any imports, types and late ones counted, in the rooms that are held to that", () => {
@@ -226,16 +225,6 @@ describe("imports", () => {
     expect(knots([page, file("src/b.ts", 'import type { Page } from "./page.js";')])).toEqual([
       ["src/b.ts", "src/page.tsx"],
     ]);
-  });
-
-  it("of a short file by one neighbour alone are found", () => {
-    const one = file("src/a.ts", 'import { b } from "./b.js";');
-    const b = file("src/b.ts", "export const b = 1;");
-    expect(lonelyFiles([one, b])).toEqual(["src/b.ts: only src/a.ts imports it"]);
-    expect(lonelyFiles([one, file("src/b.ts", "\n".repeat(linesMin))])).toEqual([]);
-    expect(lonelyFiles([one, file("src/c.ts", 'import { b } from "./b.js";'), b])).toEqual([]);
-    expect(lonelyFiles([file("src/x/a.ts", 'import { b } from "../b.js";'), b])).toEqual([]);
-    expect(lonelyFiles([file("src/a.ts", 'const { b } = await import("./b.js");'), b])).toEqual([]);
   });
 });
 

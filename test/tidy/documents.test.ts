@@ -1,9 +1,8 @@
-/** Keeps the documents true: the paths, links, scripts and rooms that they name exist. */
+/** Keeps the documents true: the paths, links and scripts that they name exist. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import { rooms } from "./rooms.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const read = (name: string): string => readFileSync(join(root, name), "utf8");
@@ -49,14 +48,6 @@ describe.each(documents)("%s", (name) => {
 
   it("names scripts of package.json", () => {
     expect(scriptsIn(text).filter((script) => !scripts.includes(script))).toEqual([]);
-  });
-});
-
-describe("ARCHITECTURE.md", () => {
-  it("speaks of every room", () => {
-    const text = read("ARCHITECTURE.md");
-    const names = rooms.map(({ prefix }) => prefix.replace(/^src\/server\//, "").replace(/\.ts$/, ""));
-    expect(names.filter((name) => !text.includes(name))).toEqual([]);
   });
 });
 

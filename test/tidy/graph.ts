@@ -1,9 +1,6 @@
-/** What the files of src/ are to each other: who imports whom when the program runs, in circles or all alone. */
+/** Finds import cycles among the files of src/. */
 import { posix } from "node:path";
 import { type HouseFile, readSource, type Source } from "./source.js";
-
-/** A file shorter than this reads better where it is used, if one neighbour alone uses it. */
-export const linesMin = 80;
 
 interface Edge {
   readonly to: string;
@@ -77,21 +74,4 @@ export function knots(files: readonly HouseFile[]): string[][] {
   };
   for (const path of edges.keys()) if (!order.has(path)) visit(path);
   return groups.toSorted(([one = ""], [other = ""]) => (one < other ? -1 : 1));
-}
-
-/** Short files that one neighbour alone imports. Types, commands and what is loaded late stand apart for a reason. */
-export function lonelyFiles(files: readonly HouseFile[]): string[] {
-  const edges = files.flatMap((file) => edgesOf(readSource(file)).map((edge) => ({ ...edge, from: file.path })));
-  return files.flatMap(({ path, text }) => {
-    const importers = edges.filter(({ to }) => to === path);
-    const [first] = importers;
-    const isLate = importers.some(({ kind }) => kind === "late");
-    const isShort = text.split("\n").length <= linesMin;
-    if (!isShort || isLate || isExcepted(path) || first === undefined || importers.length > 1) return [];
-    return posix.dirname(first.from) === posix.dirname(path) ? [`${path}: only ${first.from} imports it`] : [];
-  });
-}
-
-function isExcepted(path: string): boolean {
-  return /(?:^|[/-])types\.ts$/.test(path) || path.startsWith("src/cli/commands/");
 }

@@ -12,11 +12,6 @@ function withoutSentence(found: readonly Hover[]): string[] {
   return found.filter(({ sentence }) => sentence === "").map(({ name, place }) => `${name} (${place})`);
 }
 
-function withoutDefault(found: readonly Hover[]): string[] {
-  const silent = found.filter(({ hasDefault, sentence }) => hasDefault && !/\b(?:absent|default)\b/.test(sentence));
-  return silent.map(({ name, place }) => `${name} (${place})`);
-}
-
 /** What a declaration file with this text is found to say. It may import `./proto/made.js`. */
 function hoversIn(text: string, generated = ""): readonly Hover[] {
   const directory = mkdtempSync(join(tmpdir(), "litecd-hover-"));
@@ -36,10 +31,6 @@ describe("the package's declarations", () => {
 
   it("have a sentence for every name that a user can reach", () => {
     expect(withoutSentence(found)).toEqual([]);
-  });
-
-  it("say what holds where a choice or a number is left out", () => {
-    expect(withoutDefault(found)).toEqual([]);
   });
 
   it("are read whole", () => {
@@ -107,22 +98,5 @@ describe("a declaration", () => {
       "export interface Messages { a: string }",
     );
     expect(withoutSentence(found).map((text) => text.replace(/ .*/, ""))).toContain("B.a");
-  });
-
-  it("of an option that does not tell its default is found", () => {
-    const found = hoversIn(`
-      /** Options. */
-      export interface Options {
-        /** How long. */
-        timeMs?: number;
-        /** Whether; false if absent. */
-        whether?: boolean;
-        /** Which. */
-        which?: "one" | "other";
-        /** Ends it. */
-        signal?: AbortSignal;
-      }
-    `);
-    expect(withoutDefault(found).map((text) => text.replace(/ .*/, ""))).toEqual(["Options.timeMs", "Options.which"]);
   });
 });

@@ -11,8 +11,6 @@ export interface Hover {
   readonly place: string;
   /** Empty if there is none. */
   readonly sentence: string;
-  /** True for a choice or a number that may be left out: something holds without it. */
-  readonly hasDefault: boolean;
 }
 
 /** The declarations of the package's entries, but for `proto`, which is made from etcd's own files. */
@@ -101,7 +99,6 @@ class Tour {
       name,
       place: `${relative(this.root, source.fileName)}:${line + 1}`,
       sentence: ts.displayPartsToString(this.comment(node, symbol)),
-      hasDefault: hasDefault(node),
     });
   }
 
@@ -136,11 +133,4 @@ function namedBy(node: ts.Node): ts.Node | undefined {
   if (ts.isTypeReferenceNode(node)) return node.typeName;
   if (ts.isTypeQueryNode(node)) return node.exprName;
   return ts.isExpressionWithTypeArguments(node) ? node.expression : undefined;
-}
-
-function hasDefault(node: ts.Declaration): boolean {
-  if (!ts.isPropertySignature(node) || node.questionToken === undefined || node.type === undefined) return false;
-  const kinds = ts.isUnionTypeNode(node.type) ? node.type.types : [node.type];
-  const chosen = [ts.SyntaxKind.BooleanKeyword, ts.SyntaxKind.NumberKeyword, ts.SyntaxKind.LiteralType];
-  return kinds.every(({ kind }) => chosen.includes(kind));
 }
