@@ -2,11 +2,11 @@
  * Configuration that programs take over while they run, with its history and a way back. A value that does not fit changes
  * nothing, whoever wrote it.
  *
- *   npx --no litecd                                  # in one terminal: the store
+ *   npx --no -- litecd                               # in one terminal: the store
  *   node config-service.mjs run                      # in another: a program that follows its configuration
  *   node config-service.mjs set requestsMax 50       # in a third: changes one setting, and leaves the others
  *   node config-service.mjs set requestsMax many     # refused, and never written
- *   npx --no litectl put config/server garbage       # written by somebody else: the program keeps what it has
+ *   npx --no -- litectl put config/server garbage    # written by somebody else: the program keeps what it has
  *   node config-service.mjs history                  # what it was, and at which revision
  *   node config-service.mjs back REVISION            # makes it that again
  *

@@ -1,7 +1,7 @@
 /**
  * A job that runs on time, once, however many machines are told to run it.
  *
- *   npx --no litecd                           # in one terminal: the store
+ *   npx --no -- litecd                        # in one terminal: the store
  *   node distributed-cron.mjs 2               # in others: every two seconds; start several
  *
  * Each beat of the clock has a key. The process that writes it first runs the job; all others see that it is there. The keys go

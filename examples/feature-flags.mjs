@@ -1,9 +1,9 @@
 /**
  * Feature flags that are decided in memory, and changed everywhere within milliseconds.
  *
- *   npx --no litecd                                                 # in one terminal: the store
+ *   npx --no -- litecd                                              # in one terminal: the store
  *   node feature-flags.mjs                                          # in another; prints its port
- *   npx --no litectl put flags/dark-mode '{"percent":50}'           # on for half of the users, always the same half
+ *   npx --no -- litectl put flags/dark-mode '{"percent":50}'        # on for half of the users, always the same half
  *   curl 'http://127.0.0.1:PORT/?flag=dark-mode&user=alice'
  *
  * No request waits for the store: a cache holds all flags, and goes on with what it has while the store is away.

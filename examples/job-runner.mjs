@@ -2,12 +2,12 @@
  * A queue of jobs for any number of workers. Each job has one result in the end, also if workers die in the middle of their
  * work, or the leader of the cluster does.
  *
- *   npx --no litecd -- --dev 3                       # in one terminal: three members, which say their process numbers
+ *   npx --no -- litecd --dev 3                       # in one terminal: three members, which say their process numbers
  *   export ETCDCTL_ENDPOINTS=…                       # in all others: the line that it printed
  *   node job-runner.mjs work                         # a worker; start several
  *   node job-runner.mjs add job-{1..200}             # jobs; these are work for some twenty seconds
  *   node job-runner.mjs results
- *   npx --no litectl endpoint status -w table        # which of the members leads
+ *   npx --no -- litectl endpoint status -w table     # which of the members leads
  *   kill -9 PROCESS                                  # of that member, or of a worker: nothing is lost
  *
  * A worker claims a job with a lock, and its result is written in the same transaction that takes the job from the queue. If an

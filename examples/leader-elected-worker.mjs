@@ -1,10 +1,10 @@
 /**
  * Work that only one process may do, and another one goes on with: the leader keeps the sum of all orders, the others stand by.
  *
- *   npx --no litecd                           # in one terminal: the store
+ *   npx --no -- litecd                        # in one terminal: the store
  *   node leader-elected-worker.mjs            # in others; start several, and stop the one that leads
- *   npx --no litectl put orders/1 20          # orders, which change the sum
- *   npx --no litectl get report/sum
+ *   npx --no -- litectl put orders/1 20       # orders, which change the sum
+ *   npx --no -- litectl get report/sum
  *
  * The sum is written in a transaction that only succeeds while this process still leads: one that was suspended, and wakes up
  * deposed, writes nothing. ETCDCTL_ENDPOINTS says where the store is, if not at 127.0.0.1:2379.

@@ -1,7 +1,7 @@
 /**
  * A limit that many servers keep together: so many requests of one caller in each window of time, whichever server is asked.
  *
- *   npx --no litecd                           # in one terminal: the store
+ *   npx --no -- litecd                        # in one terminal: the store
  *   node rate-limiter.mjs 5 10                # in another: five requests in ten seconds; start several, they print their ports
  *   curl -i 'http://127.0.0.1:PORT/?caller=alice'
  *

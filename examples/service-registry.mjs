@@ -2,7 +2,7 @@
  * A registry of services: who is there, where, and in which version. A service stands in it only while its own health check
  * passes: one that falls ill leaves at once, one that dies within five seconds, and one that recovers is back.
  *
- *   npx --no litecd                                  # in one terminal: the store
+ *   npx --no -- litecd                               # in one terminal: the store
  *   node service-registry.mjs serve shop 1.4.0       # in another: a service, which says its address; start several
  *   node service-registry.mjs watch                  # in a third: who is there, and then who comes and goes
  *   node service-registry.mjs list                   # who is there

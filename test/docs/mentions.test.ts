@@ -24,7 +24,7 @@ const pages = [
 
 /** Command lines in code: from the program's name to where the line, the code or the command ends. */
 function mentions(text: string): string[] {
-  const found = [...text.matchAll(/(?:^|`|\$ |npx (?:--no )?|\S \| |\()litectl ([a-z][^`\n|;#<>)]*)/gm)];
+  const found = [...text.matchAll(/(?:^|`|\$ |npx --no -- |\S \| |\()litectl ([a-z][^`\n|;#<>)]*)/gm)];
   return found.map(([, line = ""]) => line.trim());
 }
 

@@ -1,0 +1,14 @@
+#!/usr/bin/env node
+/** `npm start`: runs the server of this clone with the given flags, after printing how to use it. */
+import { fileURLToPath } from "node:url";
+
+const hasFlags = process.argv.length > 2;
+console.log(`Starting litecd; Ctrl-C stops it. Try it from another terminal, in this directory:
+
+  node bin/litectl.js put greeting hello
+  node bin/litectl.js get greeting
+${hasFlags ? "\nIf your flags change the client URLs, as --dev does, set ETCDCTL_ENDPOINTS there first.\n" : ""}`);
+
+// --dev starts its members with this path.
+process.argv[1] = fileURLToPath(new URL("../bin/litecd.js", import.meta.url));
+await import("../bin/litecd.js");
