@@ -10,21 +10,23 @@ const lowest = 10_000;
 const highest = 32_767;
 /** The golden replayer's own. */
 const replayer = { from: 24_300, to: 24_999 };
-const attemptsMax = 200;
+/** Each vitest worker has a slice of the range, since a port looks free until the program that was given it has started. */
+const slices = 8;
 
-/** Handed out by this process already. */
-const taken = new Set<number>();
+const worker = process.env["VITEST_POOL_ID"];
+const size = Math.floor((highest - lowest + 1) / (worker === undefined ? 1 : slices));
+const first = lowest + (Number(worker ?? 0) % slices) * size;
+/** Random, so that separate runs on one machine seldom meet. */
+let cursor = randomInt(size);
 
-/** Free ports, all different from each other and from all earlier ones of this process. */
+/** Free ports. This process hands a port out again only after it has gone through all of its others. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   for (let attempt = 0; ports.length < count; attempt += 1) {
-    if (attempt === attemptsMax) throw new Error(`found ${ports.length} of ${count} free ports`);
-    const port = randomInt(lowest, highest + 1);
+    if (attempt === size) throw new Error(`found ${ports.length} of ${count} free ports`);
+    const port = first + (cursor++ % size);
     const reserved = port >= replayer.from && port <= replayer.to;
-    if (reserved || taken.has(port) || !(await isFree(port))) continue;
-    taken.add(port);
-    ports.push(port);
+    if (!reserved && (await isFree(port))) ports.push(port);
   }
   return ports;
 }
