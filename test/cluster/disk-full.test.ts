@@ -3,7 +3,7 @@ import { execFile, spawn, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, onTestFailed } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
@@ -42,6 +42,7 @@ async function start(
   const small = cluster.member(size);
   disk = new SmallDisk(small.dataDir, diskMebibytes);
   await Promise.all(cluster.members.map((member) => member.start()));
+  onTestFailed(() => console.error(small.log));
   const ballast = join(small.dataDir, "member", "ballast");
   writeFileSync(ballast, Buffer.alloc((diskMebibytes / 20) * mebibyte, 1));
   return { small, ballast };
@@ -184,8 +185,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     await using sdk = createClient({ endpoints: others.map(({ endpoint }) => endpoint) });
     for (let n = 0; n < 30; n += 1) await sdk.put(`big/${n}`, "v".repeat(mebibyte));
     for (let n = 0; n < 100; n += 1) await sdk.put("small", `${n}`);
-    disk?.clear();
-    disk?.fill(20 * mebibyte);
+    disk?.release(20 * mebibyte);
     await expect.poll(async () => (await shortageAt(small))?.neededBytes, soon).toBeGreaterThan(30 * mebibyte);
     await expect(clientOf(small).range({ key })).rejects.toMatchObject({ details: status.NoLeader.message });
     const { stdout } = spawnSync(litectl.command, [...litectl.args, "--endpoints", allEndpoints(), "doctor"]);

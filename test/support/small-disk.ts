@@ -1,6 +1,6 @@
 /** A small file system in memory, for tests of full disks. Needs root. */
 import { execFileSync } from "node:child_process";
-import { appendFileSync, mkdirSync, rmSync, statfsSync } from "node:fs";
+import { appendFileSync, mkdirSync, rmSync, statfsSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 
 const mebibyte = 1024 * 1024;
@@ -35,6 +35,12 @@ export class SmallDisk {
         if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
       }
     }
+  }
+
+  /** Shrinks what {@link fill} has written, in one step, so that no more than `freeBytes` is ever free. */
+  release(freeBytes: number): void {
+    const path = join(this.path, filler);
+    truncateSync(path, statSync(path).size - (freeBytes - this.freeBytes));
   }
 
   /** Takes away what {@link fill} has written. */

@@ -104,7 +104,7 @@ export function staleSource(endpoint: string): string {
   return `${endpoint} has no leader or is paused for lack of disk space, so its data may lack the latest writes`;
 }
 
-interface Source {
+export interface Source {
   readonly endpoint: string;
   readonly status: StatusResponse;
 }

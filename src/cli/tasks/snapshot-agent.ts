@@ -18,7 +18,7 @@ import type { EventFacts, SnapshotFacts } from "../output/results.js";
 import { Session, type SessionFacts } from "../session/session.js";
 import { writeOut } from "../terminal/streams.js";
 import { offline } from "./offline-files.js";
-import { firstToAnswer, interrupted, saveSnapshot, staleSource } from "./save-snapshot.js";
+import { firstToAnswer, interrupted, type Source, saveSnapshot, staleSource } from "./save-snapshot.js";
 import { outdated, type Retention, SnapshotDirectory } from "./snapshot-retention.js";
 
 /** What the flags of `snapshot agent` ask for. */
@@ -215,8 +215,7 @@ const reservedBytes = 64 * 1024 * 1024;
 async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<Taken> {
   const startedMs = performance.now();
   const { endpoint, status } = await firstToAnswer(session, signal);
-  // Such snapshots would replace the current ones, and keep `snapshot verify --max-age` from noticing.
-  if (status.leader === 0n) throw interrupted(`${staleSource(endpoint)}; 'litectl snapshot save' saves it anyway`);
+  await assertCurrent(session, { endpoint, status }, signal);
   await assertRoom(path, status);
   const idle = new IdleLimit(signal);
   let facts: SnapshotFacts | undefined;
@@ -235,6 +234,24 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
   }
   if (facts === undefined) throw interrupted("the snapshot was not verified");
   return { ...facts, file: basename(path), endpoint, tookMs: performance.now() - startedMs };
+}
+
+/** Stale snapshots would replace the current ones, and `snapshot verify --max-age` would not notice. Throws Failure. */
+async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
+  const remedy = "'litectl snapshot save' saves it anyway";
+  if (status.leader === 0n) throw interrupted(`${staleSource(endpoint)}; ${remedy}`);
+  // A learner serves no linearizable reads.
+  if (status.isLearner) return;
+  try {
+    await session.raw.cluster.memberList(
+      { linearizable: true },
+      session.at(endpoint, { ...session.deadline(), signal }),
+    );
+  } catch (error) {
+    signal.throwIfAborted();
+    const problem = `a linearizable read at ${endpoint} failed (${reasonOf(error)}), so its data may lack the latest writes`;
+    throw interrupted(`${problem}; ${remedy}`);
+  }
 }
 
 /** A snapshot is never larger than the database. Throws Failure. */

@@ -50,7 +50,7 @@ interface CountMark extends WireRange {
 
 type Mark = PutMark | DeleteMark | CountMark;
 
-/** Of each kind. More than one, since a change may have come again at its revision by chance. */
+/** Maximum number of marks per kind. A single mark could match by chance, if a restored store repeats that change. */
 const marksMax = 4;
 /** Longer values are remembered by their digest, unless the whole message is so small that it may be kept. */
 const valueBytesMax = 1_024;
