@@ -88,6 +88,10 @@ async function shortageAt(member: Member): Promise<DiskShortage | undefined> {
   return findShortage((await clientOf(member).status()).errors);
 }
 
+async function freeBytesMeasured(member: Member): Promise<number> {
+  return Number(/^litecd_disk_free_bytes\S* (\S+)/m.exec(await page(member, "/metrics"))?.[1]);
+}
+
 const soon = { timeout: 10_000 };
 
 async function pause(small: Member): Promise<void> {
@@ -176,6 +180,50 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     disk?.fill(0);
     await small.start();
     expect((await clientOf(small).range({ key })).kvs).toEqual([]);
+  });
+
+  it("a single member writes, defragments and is backed up on a file system that reports no size", async () => {
+    cluster = await Cluster.create({ program: litecd, size: 1 });
+    const member = cluster.member(1);
+    disk = new SmallDisk(member.dataDir, 0);
+    expect(disk.freeBytes).toBe(0);
+    await member.start();
+    await clientOf(member).put({ key, value });
+    await clientOf(member).defragment();
+    expect(snapshot(member.endpoint, "agent", "--once", join(member.dataDir, "backups"))).toMatchObject({ status: 0 });
+  });
+
+  it("a single member refuses a burst of writes before its disk is full", async () => {
+    const { small, ballast } = await start(1);
+    rmSync(ballast);
+    disk?.fill(12 * mebibyte);
+    await expect.poll(() => freeBytesMeasured(small), soon).toBeLessThan(13 * mebibyte);
+    const client = clientOf(small);
+    const put = (n: number) => client.put({ key, value: Buffer.alloc(mebibyte, n) }).catch(({ details }) => details);
+    const refusals = new Set<unknown>();
+    while (!refusals.has(noSpace.details)) {
+      for (const result of await Promise.all(Array.from({ length: 16 }, (_, n) => put(n)))) {
+        if (typeof result === "string") refusals.add(result);
+      }
+      expect([noSpace.details, status.TooManyRequests.message]).toEqual(expect.arrayContaining([...refusals]));
+    }
+    expect(await client.deleteRange({ key })).toMatchObject({ deleted: 1n });
+  });
+
+  it("a member that resumes pauses again if the entries that it missed do not fit", async () => {
+    const { small, ballast } = await start(3);
+    rmSync(ballast);
+    await pause(small);
+    const other = clientOf(cluster?.member(1) ?? small);
+    for (let n = 0; n < 30; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
+    disk?.release(12 * mebibyte);
+    const pausedAgain = /resumed replication.*paused replication|make room on this disk/s;
+    await expect.poll(() => small.log, soon).toMatch(pausedAgain);
+    expect(small.log).not.toContain("make room on this disk");
+
+    disk?.clear();
+    await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^200/);
+    expect((await clientOf(small).range({ key, keysOnly: true })).kvs[0]?.version).toBe(30n);
   });
 
   it("a member stays paused while a snapshot does not fit, and takes a smaller one", async () => {

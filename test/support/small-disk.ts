@@ -13,7 +13,7 @@ export const noSmallDisk: string | undefined =
 export class SmallDisk {
   readonly path: string;
 
-  /** Mounted at `path`, which is made if it is not there. The creator removes it. */
+  /** Mounted at `path`, which is made if it is not there. The creator removes it. With 0 mebibytes it reports no size. */
   constructor(path: string, mebibytes: number) {
     this.path = path;
     mkdirSync(path, { recursive: true, mode: 0o700 });

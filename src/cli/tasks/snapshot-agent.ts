@@ -8,6 +8,7 @@ import { statfs } from "node:fs/promises";
 import { basename, dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { freeBytesIn } from "../../base/free-space.js";
 import { humanSize } from "../../base/shown-numbers.js";
 import { dieOf, interruption } from "../../base/signals.js";
 import { isSystemError, systemText } from "../../base/system-errors.js";
@@ -256,8 +257,8 @@ async function assertCurrent(session: Session, { endpoint, status }: Source, sig
 
 /** A snapshot is never larger than the database. Throws Failure. */
 async function assertRoom(path: string, { dbSize }: StatusResponse): Promise<void> {
-  const { bavail, bsize } = await statfs(dirname(path));
-  const [free, needed] = [BigInt(bavail) * BigInt(bsize), dbSize + BigInt(reservedBytes)];
+  const free = BigInt(freeBytesIn(await statfs(dirname(path))));
+  const needed = dbSize + BigInt(reservedBytes);
   if (free >= needed) return;
   throw interrupted(`no room: the snapshot may take ${humanSize(dbSize)}, and ${humanSize(free)} are free`);
 }

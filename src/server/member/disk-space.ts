@@ -41,6 +41,8 @@ export interface SpaceWatchOptions {
 }
 
 const intervalMs = 500;
+/** The allowance until the next measurement limits write throughput, so a small one is renewed more often. */
+const smallAllowance = { bytes: 128 * 1024 * 1024, intervalMs: 50 } as const;
 /** A shorter write-ahead log is not worth truncating. */
 const walBytesMin = 1024 * 1024;
 /** The ballast is written late: a start has other things to write, and short-lived members need none. */
@@ -59,6 +61,7 @@ export class SpaceWatch {
   private readonly cancels: Partial<Record<CheckName, () => void>> = {};
   private readonly checking: Partial<Record<CheckName, Promise<void>>> = {};
   private readonly lowDirs = new Set<string>();
+  private readonly intervalsMs: Record<CheckName, number> = { quota: intervalMs, disks: intervalMs };
   private grown = false;
   private defragmenting: Promise<void> = Promise.resolve();
 
@@ -95,7 +98,7 @@ export class SpaceWatch {
 
   private repeat(name: CheckName, check: () => Promise<void>): void {
     if (this.ended.signal.aborted) return;
-    this.cancels[name] = this.options.clock.after(intervalMs, () => {
+    this.cancels[name] = this.options.clock.after(this.intervalsMs[name], () => {
       this.checking[name] = check().finally(() => this.repeat(name, check));
     });
   }
@@ -153,13 +156,18 @@ export class SpaceWatch {
       const [lowest] = disks
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
         .toSorted((a, b) => reserveBytes(a) - reserveBytes(b));
-      replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) });
+      const allowanceBytes = lowest === undefined ? Math.min(...disks.map(reserveBytes)) : Number.POSITIVE_INFINITY;
+      replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) }, allowanceBytes);
+      this.intervalsMs.disks = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
       // On a small disk the write-ahead log alone could cause a shortage, and would never shrink while writes are refused.
       const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
       replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
       if (lowest === undefined) for (const disk of disks) await this.keepBallast(disk);
     } catch (error) {
       this.report(error, "failed to check the free disk space");
+      this.intervalsMs.disks = intervalMs;
+      // An allowance that is never renewed would end all writes.
+      if (this.lowDirs.size === 0) replica.diskMeasured(undefined);
     }
   }
 

@@ -45,7 +45,7 @@ import {
   onSnapshotSent,
   sendAppends,
 } from "./replication.js";
-import { isPaused, quorumSpace, spaceRefusal, votersWithSpace } from "./space.js";
+import { isPaused, onDiskSpace, quorumSpace, spaceRefusal, votersWithSpace } from "./space.js";
 import { RaftState } from "./state.js";
 import type {
   Append,
@@ -264,8 +264,7 @@ export class RaftCore {
       case "snapshotReceived":
         return onSnapshotReceived(state, event);
       case "diskSpace":
-        state.reserveBytes = event.reserveBytes;
-        return;
+        return onDiskSpace(state, event);
       case "peerUnreachable":
         return onPeerUnreachable(state, event.peer);
       case "leaderUnreachable":

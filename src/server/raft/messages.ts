@@ -176,6 +176,7 @@ function onProposeRejected(state: RaftState, message: ProposeRejected): void {
 
 function append(state: RaftState, kind: EntryKind, data: Uint8Array): void {
   state.log.append({ index: state.log.lastIndex + 1, term: state.term, kind, data });
+  state.allowanceBytes -= data.length;
 }
 
 /**

@@ -8,7 +8,7 @@ import { isMember, membershipAfter, quorumReached } from "./membership.js";
 import type { Progress } from "./progress.js";
 import { confirmReads, sendHeartbeats } from "./reads.js";
 import { becomeFollower } from "./roles.js";
-import { learnQuorumSpace, spendReserve, takesEntries } from "./space.js";
+import { learnQuorumSpace, spendSpace, takesEntries } from "./space.js";
 import type { RaftState } from "./state.js";
 import type { MemberId, Membership, Message, RaftEvent } from "./types.js";
 
@@ -146,7 +146,7 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
   } else if (log.term(previousIndex) === previousTerm && isConfigured(state)) {
     const taken = lagsTooFar(state) || !takesEntries(state) ? log.held(entries) : entries;
     log.merge(taken);
-    spendReserve(state, taken);
+    spendSpace(state, taken);
     const last = previousIndex + taken.length;
     // Only what this message covers is known to be the leader's.
     commitTo(state, Math.min(request.commit, last));

@@ -5,11 +5,23 @@
  * Followers report a shortage in their heartbeat replies, and the leader's heartbeats report whether a quorum has
  * space. While one has, members that are low on space pause. While none has, they write to their reserve, and the leader
  * refuses the commands that make the state grow.
+ *
+ * A burst of writes can fill a small disk between two measurements, so each measurement also limits the bytes that may
+ * be written until the next.
  */
 import { majority } from "./membership.js";
 import type { Progress } from "./progress.js";
 import type { RaftState } from "./state.js";
-import type { Entry, MemberId, QuorumSpace, RejectReason } from "./types.js";
+import type { Entry, MemberId, QuorumSpace, RaftEvent, RejectReason } from "./types.js";
+
+export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: "diskSpace" }>): void {
+  const { log } = state;
+  // The measurement misses entries on their way to the disk. Those that wait for a commit are not counted: the commit
+  // may need further entries.
+  const pendingBytes = log.bytesBetween(log.applied, log.commit) + log.bytesBetween(log.stable, log.lastIndex);
+  state.reserveBytes = event.reserveBytes;
+  state.allowanceBytes = (event.allowanceBytes ?? Number.POSITIVE_INFINITY) - pendingBytes;
+}
 
 /** Leader: whether the voters that respond and have space are a majority. */
 export function quorumSpace(state: RaftState): QuorumSpace {
@@ -47,9 +59,11 @@ export function votersWithSpace(state: RaftState): readonly MemberId[] {
  */
 export function spaceRefusal(state: RaftState, data: Uint8Array): RejectReason | undefined {
   const isShort = quorumSpace(state) === "short";
-  if (!isShort && state.reserveBytes === undefined) return undefined;
+  const isLow = state.reserveBytes !== undefined;
+  if (!isShort && !isLow && state.allowanceBytes > 0) return undefined;
   if (state.config.grows?.(data) !== true) return undefined;
-  return isShort ? "noSpace" : "transferring";
+  if (isShort) return "noSpace";
+  return isLow ? "transferring" : "tooManyUnapplied";
 }
 
 /** This member is low on space and does not follow the log: it is not needed, or its reserve is used up. */
@@ -63,13 +77,15 @@ export function isPaused({ role, reserveBytes, needed }: RaftState): boolean {
  */
 export function takesEntries(state: RaftState): boolean {
   const { reserveBytes, needed, tickCount, proposedAtTick, config } = state;
-  if (reserveBytes === undefined) return true;
+  if (reserveBytes === undefined) return state.allowanceBytes > 0;
   return reserveBytes > 0 && (needed === true || tickCount - proposedAtTick < config.electionTicks);
 }
 
-/** Follower: counts entries against the reserve, which only the next measurement refills. */
-export function spendReserve(state: RaftState, entries: readonly Entry[]): void {
-  if (state.reserveBytes !== undefined) state.reserveBytes -= entries.reduce((sum, { data }) => sum + data.length, 0);
+/** Follower: counts entries against the reserve and the allowance, which only the next measurement refills. */
+export function spendSpace(state: RaftState, entries: readonly Entry[]): void {
+  const bytes = entries.reduce((sum, { data }) => sum + data.length, 0);
+  state.allowanceBytes -= bytes;
+  if (state.reserveBytes !== undefined) state.reserveBytes -= bytes;
 }
 
 /** Follower: takes the verdict of a heartbeat. A leader of an older version sends none, and may need every voter. */

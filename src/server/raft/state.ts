@@ -84,6 +84,8 @@ export class RaftState {
 
   /** Bytes of entries that may still be written while the disk is low on space; undefined while it is not. */
   reserveBytes: number | undefined;
+  /** Bytes of entries that may still be written until the next measurement of a disk with enough space. */
+  allowanceBytes = Number.POSITIVE_INFINITY;
   /** Whether the quorum needs this member even if it is low on space; undefined until a leader has reported it. */
   needed: boolean | undefined;
   /** The tick of this member's last own proposal. */

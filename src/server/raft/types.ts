@@ -145,9 +145,14 @@ export type RaftEvent =
   | { readonly kind: "compact"; readonly index: number }
   /**
    * The disk was measured. `reserveBytes` is undefined if it has enough space; otherwise it is the bytes of entries that
-   * a follower may write until the next measurement, if the quorum needs it.
+   * a follower may write until the next measurement, if the quorum needs it. `allowanceBytes` is the same limit for a
+   * disk with enough space, and applies to a leader too; no limit if undefined.
    */
-  | { readonly kind: "diskSpace"; readonly reserveBytes: number | undefined }
+  | {
+      readonly kind: "diskSpace";
+      readonly reserveBytes: number | undefined;
+      readonly allowanceBytes?: number | undefined;
+    }
   /** Messages to this peer were dropped. */
   | { readonly kind: "peerUnreachable"; readonly peer: MemberId }
   /**

@@ -7,6 +7,7 @@ import { randomFillSync } from "node:crypto";
 import { rmSync, statSync } from "node:fs";
 import { open, statfs } from "node:fs/promises";
 import { join } from "node:path";
+import { freeBytesIn } from "../../base/free-space.js";
 
 export interface DiskSpace {
   /** What this process may still write. */
@@ -20,8 +21,8 @@ const workBytesMax = 64 * 1024 ** 2;
 const reservedShare = 0.05;
 
 export async function diskSpace(dir: string): Promise<DiskSpace> {
-  const { bavail, blocks, bsize } = await statfs(dir);
-  return { freeBytes: bavail * bsize, totalBytes: blocks * bsize };
+  const stats = await statfs(dir);
+  return { freeBytes: freeBytesIn(stats), totalBytes: stats.blocks * stats.bsize };
 }
 
 /**
@@ -54,7 +55,7 @@ export function needsBallastSpace(space: DiskSpace): boolean {
 /** An entry is written to the log and to the state, and to the write-ahead log of each. */
 const copiesOfAnEntry = 4;
 
-/** Bytes of entries that a follower may write to a disk that is low on space, so that some is left for votes. */
+/** Bytes of entries that fit on the disk, with some space left for votes. */
 export function reserveBytes(space: DiskSpace): number {
   return Math.max(0, Math.floor((space.freeBytes - workBytes(space) / 8) / copiesOfAnEntry));
 }

@@ -104,10 +104,16 @@ export class LocalReplica implements Replica {
     };
   }
 
-  /** Takes each measurement of the disks. `reserveBytes`: the entries that may be written until the next one. */
-  diskMeasured(low: { readonly shortage: DiskShortage; readonly reserveBytes: number } | undefined): void {
+  /**
+   * Takes each measurement of the disks. `reserveBytes`: the entries that may be written until the next one while a
+   * disk is low on space. `allowanceBytes`: the same while none is.
+   */
+  diskMeasured(
+    low: { readonly shortage: DiskShortage; readonly reserveBytes: number } | undefined,
+    allowanceBytes?: number,
+  ): void {
     this.parts.lowDisk.measured = low?.shortage;
-    this.turn.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes });
+    this.turn.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes, allowanceBytes });
   }
 
   /** Whether this member leads, and refuses writes because no quorum has disk space. */

@@ -3,6 +3,7 @@ import { closeSync, openSync, statfsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import type BetterSqlite3 from "better-sqlite3";
 import { syncData, syncDataAsync } from "../../base/disk-sync.js";
+import { freeBytesIn } from "../../base/free-space.js";
 import { invariant } from "../../base/invariant.js";
 import { compareVersions } from "../../base/versions.js";
 import { type Access, openSqlite } from "./driver.js";
@@ -288,8 +289,7 @@ export class Database {
     const fileBytes = statSync(this.path, { throwIfNoEntry: false })?.size ?? Infinity;
     const growthBytes = Number(this.#connection.pragma("page_count", { simple: true })) * 4096 - fileBytes;
     if (growthBytes <= 0) return true;
-    const { bavail, bsize } = statfsSync(dirname(this.path));
-    return bavail * bsize > growthBytes;
+    return freeBytesIn(statfsSync(dirname(this.path))) > growthBytes;
   }
 
   /** Empties the write-ahead log's file, unless a reader uses it for longer than `waitMs`. Writers are blocked meanwhile. */

@@ -26,6 +26,7 @@ let timers: (() => void)[];
 let defragmented: number;
 let fatal: unknown[];
 let low: Parameters<LocalReplica["diskMeasured"]>[0];
+let allowanceBytes: number | undefined;
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-space-"));
@@ -47,8 +48,8 @@ const replica = {
     alarms: () => alarms,
   },
   limitStateWal: () => undefined,
-  diskMeasured: (measured: typeof low) => {
-    low = measured;
+  diskMeasured: (measured: typeof low, allowed?: number) => {
+    [low, allowanceBytes] = [measured, allowed];
   },
   maintenance: {
     defragment: async () => {
@@ -171,6 +172,16 @@ describe("the disk", () => {
     });
     await start({ quotaBytes: -1, dirs: [dir, "wal"], measure }).watchDisks(replica);
     expect(low).toMatchObject({ shortage: { dir: "wal" }, reserveBytes: 25 * mebibyte });
+  });
+
+  it("limits the entries until the next measurement to a quarter of the free space, unless it cannot be measured", async () => {
+    space = { freeBytes: 2056 * mebibyte, totalBytes: 100 * gibibyte };
+    let measure = async () => space;
+    await start({ quotaBytes: -1, dirs: [dir], measure: () => measure() }).watchDisks(replica);
+    expect([low, allowanceBytes]).toEqual([undefined, 512 * mebibyte]);
+    measure = () => Promise.reject(Object.assign(new Error("ESTALE"), { errno: -116 }));
+    await look(2);
+    expect([low, allowanceBytes]).toEqual([undefined, undefined]);
   });
 
   it("is measured again after a failed system call, while any other error ends the member", async () => {

@@ -46,6 +46,34 @@ async function putMany(id: bigint): Promise<void> {
   for (let n = 0; n < 20; n += 1) await world.put(id, `k${n}`);
 }
 
+describe("the allowance between two measurements of a disk with enough space", () => {
+  it("stops a follower, which catches up after the next measurement", async () => {
+    const [leader, follower] = await start(3);
+    const { core } = world.life(follower);
+    const { lastIndex } = core;
+    world.replica(follower).diskMeasured(undefined, 1);
+    await putMany(leader);
+    await world.run(1000);
+    expect([core.lastIndex, core.paused]).toEqual([lastIndex + 1, false]);
+    world.replica(follower).diskMeasured(undefined, 1_000_000);
+    await world.run(1000);
+    expect(world.keys(follower)).toEqual(world.keys(leader));
+  });
+
+  it("makes a leader refuse puts, but not deletes, until the next measurement", async () => {
+    const [leader, follower] = await start(3);
+    world.replica(leader).diskMeasured(undefined, 1);
+    await world.put(leader, "b");
+    for (const id of [leader, follower]) {
+      await expect(propose(id, putOf("c"))).rejects.toThrow(status.TooManyRequests.message);
+    }
+    await propose(leader, deleteA);
+    world.replica(leader).diskMeasured(undefined, 1);
+    await world.put(leader, "d");
+    expect(world.keys(leader)).toEqual(["b=v", "d=v"]);
+  });
+});
+
 describe("one member of three that is low on space", () => {
   it("stops growing, is sent no entries, and catches up when there is space", async () => {
     const [leader, low] = await start(3);
