@@ -1,158 +1,100 @@
-/** Reads a source file the way the house rules need it: code without comments, code without text, and what it imports. */
+/** Parses a source file with oxc-parser and lists its imports. */
+import { posix } from "node:path";
+import { type Node, type Program, parseSync, Visitor } from "oxc-parser";
 
-/** One file of the house. `path` is relative to the repository's root, with forward slashes. */
-export interface HouseFile {
+export interface TextFile {
+  /** Relative to the repository root, with forward slashes. */
   readonly path: string;
   readonly text: string;
 }
 
-/** A file seen three ways. All three have the same length, so an offset in one is an offset in the others. */
-export interface Source extends HouseFile {
-  /** Comments are blanks. */
-  readonly withoutComments: string;
-  /** Comments, and what stands inside quotes and regular expressions, are blanks. */
-  readonly code: string;
-  readonly imports: readonly ImportOf[];
+export interface Source extends TextFile {
+  readonly program: Program;
+  readonly imports: readonly Import[];
 }
 
-/** One module that a file names, by any of the ways to name one. */
-export interface ImportOf {
+export interface Import {
   readonly specifier: string;
-  readonly line: number;
+  /** Repository path of the imported file, with `.js` replaced by `.ts`. Undefined for packages and built-in modules. */
+  readonly target: string | undefined;
+  /** `lazy` is `import()`, `require()` or the `new URL()` of a worker's entry point. */
+  readonly kind: "static" | "type" | "lazy";
+  /** Offset in the text. */
+  readonly start: number;
 }
 
-/** Line number, from 1, of an offset. */
-export function lineAt(text: string, offset: number): number {
-  return text.slice(0, offset).split("\n").length;
+/** Throws on a syntax error, because an incomplete syntax tree would pass every rule. */
+export function parseSource(file: TextFile): Source {
+  const { program, errors } = parseSync(file.path, file.text, { sourceType: "module", preserveParens: false });
+  if (errors[0] !== undefined) throw new Error(`cannot parse ${file.path}: ${errors[0].message}`);
+  return { ...file, program, imports: findImports(file.path, program) };
 }
 
-export function readSource(file: HouseFile): Source {
-  const blanked = blankOut(file.text);
-  return { ...file, ...blanked, imports: importsOf(blanked) };
+function findImports(path: string, program: Program): Import[] {
+  const imports: Import[] = [];
+  const add = (node: Node | null | undefined, kind: Import["kind"]): void => {
+    // A template literal is checked by the text before its first placeholder.
+    const specifier =
+      node?.type === "TemplateLiteral" ? node.quasis[0]?.value.raw : node?.type === "Literal" && node.value;
+    if (!node || typeof specifier !== "string") return;
+    const target = specifier.startsWith(".")
+      ? posix.join(posix.dirname(path), specifier).replace(/\.js$/, ".ts")
+      : undefined;
+    imports.push({ specifier, target, kind, start: node.start });
+  };
+  // With verbatimModuleSyntax, `import { type A }` still loads the file. Only `import type` is erased.
+  new Visitor({
+    ImportDeclaration: (node) => add(node.source, node.importKind === "type" ? "type" : "static"),
+    ExportNamedDeclaration: (node) => add(node.source, node.exportKind === "type" ? "type" : "static"),
+    ExportAllDeclaration: (node) => add(node.source, node.exportKind === "type" ? "type" : "static"),
+    TSImportType: (node) => add(node.source, "type"),
+    ImportExpression: (node) => add(node.source, "lazy"),
+    CallExpression: (node) => nameOf(node.callee) === "require" && add(node.arguments[0], "lazy"),
+    NewExpression: (node) => nameOf(node.callee) === "URL" && add(node.arguments[0], "lazy"),
+  }).visit(program);
+  return imports;
 }
 
-// `from "x"`, `import "x"`, `import("x")`, `require("x")` and a worker's `new URL("x", …)`.
-const naming = /(?:\bfrom\s*|\bimport\s*|\bimport\s*\(\s*|\brequire\s*\(\s*|\bnew\s+URL\s*\(\s*)(["'`])/g;
-
-function importsOf(blanked: { withoutComments: string; code: string }): ImportOf[] {
-  const found: ImportOf[] = [];
-  for (const match of blanked.code.matchAll(naming)) {
-    const start = match.index + match[0].length;
-    const end = blanked.code.indexOf(match[1] ?? '"', start);
-    found.push({
-      specifier: blanked.withoutComments.slice(start, end),
-      line: lineAt(blanked.code, match.index),
-    });
-  }
-  return found;
+/** The dotted name of an expression, such as `process.stdout.write`. A part that has no name is `?`. */
+export function nameOf(node: Node): string {
+  if (node.type === "Identifier") return node.name;
+  if (node.type === "ThisExpression") return "this";
+  if (node.type !== "MemberExpression") return "?";
+  const { object, property, computed } = node;
+  if (property.type === "Literal") return `${nameOf(object)}.${String(property.value)}`;
+  return `${nameOf(object)}.${computed ? "?" : nameOf(property)}`;
 }
 
-interface Scan {
-  readonly text: string;
-  at: number;
-  withoutComments: string;
-  code: string;
-  /** Depth of braces at which each open template literal continues. */
-  readonly templates: number[];
-  depth: number;
+export interface Reference {
+  readonly name: string;
+  readonly start: number;
 }
 
-/** Blanks comments (once) and text (in the second result). Knows quotes, templates with `${}` and regular expressions. */
-function blankOut(text: string): { withoutComments: string; code: string } {
-  const scan: Scan = { text, at: 0, withoutComments: "", code: "", templates: [], depth: 0 };
-  while (scan.at < text.length) step(scan);
-  return { withoutComments: scan.withoutComments, code: scan.code };
-}
-
-function step(scan: Scan): void {
-  const { text, at } = scan;
-  const two = text.slice(at, at + 2);
-  const one = text[at] ?? "";
-  if (two === "//") comment(scan, endOr(text, text.indexOf("\n", at)));
-  else if (two === "/*") comment(scan, endOr(text, text.indexOf("*/", at + 2), 2));
-  else if (one === '"' || one === "'") quoted(scan, one);
-  else if (one === "`") template(scan);
-  else if (one === "}" && scan.templates.at(-1) === scan.depth) template(scan);
-  else if (one === "/" && opensRegularExpression(scan.code)) regularExpression(scan);
-  else {
-    if (one === "{") scan.depth++;
-    if (one === "}") scan.depth--;
-    keep(scan, at + 1);
-  }
-}
-
-function endOr(text: string, index: number, extra = 0): number {
-  return index < 0 ? text.length : index + extra;
-}
-
-function keep(scan: Scan, to: number): void {
-  const part = scan.text.slice(scan.at, to);
-  scan.withoutComments += part;
-  scan.code += part;
-  scan.at = to;
-}
-
-function comment(scan: Scan, to: number): void {
-  const part = blank(scan.text.slice(scan.at, to));
-  scan.withoutComments += part;
-  scan.code += part;
-  scan.at = to;
-}
-
-function asText(scan: Scan, to: number): void {
-  const part = scan.text.slice(scan.at, to);
-  scan.withoutComments += part;
-  scan.code += blank(part);
-  scan.at = to;
-}
-
-function blank(part: string): string {
-  return part.replace(/[^\n]/g, " ");
-}
-
-function quoted(scan: Scan, quote: string): void {
-  keep(scan, scan.at + 1);
-  asText(scan, endOfText(scan.text, scan.at, quote));
-  keep(scan, scan.at + 1);
-}
-
-/** Goes on at a back quote that opens, or at the brace that ends a `${}`: text up to the next `${` or the closing quote. */
-function template(scan: Scan): void {
-  if (scan.text[scan.at] === "}") scan.templates.pop();
-  keep(scan, scan.at + 1);
-  let end = scan.at;
-  while (end < scan.text.length && scan.text[end] !== "`" && scan.text.slice(end, end + 2) !== "${") {
-    end += scan.text[end] === "\\" ? 2 : 1;
-  }
-  asText(scan, end);
-  if (scan.text[end] === "$") {
-    scan.templates.push(scan.depth);
-    keep(scan, end + 2);
-  } else keep(scan, end + 1);
-}
-
-function regularExpression(scan: Scan): void {
-  keep(scan, scan.at + 1);
-  let end = scan.at;
-  let inClass = false;
-  while (end < scan.text.length && (inClass || scan.text[end] !== "/")) {
-    if (scan.text[end] === "[") inClass = true;
-    if (scan.text[end] === "]") inClass = false;
-    end += scan.text[end] === "\\" ? 2 : 1;
-  }
-  asText(scan, end);
-  keep(scan, scan.at + 1);
-}
-
-function endOfText(text: string, from: number, quote: string): number {
-  let end = from;
-  while (end < text.length && text[end] !== quote && text[end] !== "\n") end += text[end] === "\\" ? 2 : 1;
-  return Math.min(end, text.length);
-}
-
-/** A slash divides after a value and opens a regular expression everywhere else. */
-function opensRegularExpression(before: string): boolean {
-  const trimmed = before.trimEnd();
-  if (/\b(?:return|case|typeof|in|of|do|else|yield|await)$/.test(trimmed)) return true;
-  return !/[\w$)\]}"'`]$/.test(trimmed);
+/**
+ * Every variable, type and member access in a file, by its longest dotted name: `a.b.c` is listed, `a.b` and `a` are
+ * not. Keys of objects, classes and interfaces are left out. Scopes are ignored, so a local `process` is listed too.
+ */
+export function findReferences({ program }: Source): Reference[] {
+  const references: Reference[] = [];
+  const skipped = new Set<Node>();
+  const add = (node: Node): void => {
+    if (!skipped.has(node)) references.push({ name: nameOf(node), start: node.start });
+  };
+  const skipKey = (node: { key: Node; computed: boolean }): void => {
+    if (!node.computed) skipped.add(node.key);
+  };
+  new Visitor({
+    Identifier: add,
+    MemberExpression(node) {
+      add(node);
+      skipped.add(node.object);
+      if (!node.computed) skipped.add(node.property);
+    },
+    Property: skipKey,
+    PropertyDefinition: skipKey,
+    MethodDefinition: skipKey,
+    TSPropertySignature: skipKey,
+    TSMethodSignature: skipKey,
+  }).visit(program);
+  return references;
 }

@@ -1,17 +1,18 @@
-/** Holds the tree to the rules of the house, and shows that each rule can fail by planting what it forbids. */
+/** Checks the repository against the rules, and shows with planted violations that each rule can fail. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
-import { describe, expect, it } from "vitest";
-import { circles, knots } from "./tidy/graph.js";
-import { checkHouse, describe as inWords, linesMax, type Rule, unfinishedWords } from "./tidy/house.js";
-import { rightKnots, roomOf, withoutKnots } from "./tidy/rooms.js";
-import type { HouseFile } from "./tidy/source.js";
+import { beforeAll, describe, expect, it } from "vitest";
+import { findCycles } from "./cycles.js";
+import { acyclicModules, findModule, isUnder } from "./modules.js";
+import { checkSource, checkText, isSource, linesMax, type Rule, type Violation } from "./rules.js";
+import { type Import, parseSource, type Source, type TextFile } from "./source.js";
 
-const root = fileURLToPath(new URL("..", import.meta.url));
+const root = fileURLToPath(new URL("../..", import.meta.url));
 const documents = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", ".ci/run"];
+const allKinds: readonly Import["kind"][] = ["static", "type", "lazy"];
 
-function tree(): HouseFile[] {
+function readRepository(): TextFile[] {
   const found = ["src", "proto", "test", "bench", "scripts"].flatMap((folder) => walk(join(root, folder)));
   return [...found, ...documents.map((name) => join(root, name))].map((path) => ({
     path: relative(root, path).split(sep).join("/"),
@@ -20,52 +21,63 @@ function tree(): HouseFile[] {
 }
 
 function walk(folder: string): string[] {
-  return readdirSync(folder, { withFileTypes: true, recursive: true })
-    .filter((entry) => entry.isFile() && /\.(tsx?|mjs|js|sh|proto)$/.test(entry.name))
-    .filter((entry) => !entry.parentPath.includes("node_modules"))
-    .map((entry) => join(entry.parentPath, entry.name));
+  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+    const path = join(folder, entry.name);
+    if (entry.isDirectory()) return entry.name === "node_modules" ? [] : walk(path);
+    return /\.(?:[cm]?[jt]s|tsx|sh|proto)$/.test(entry.name) ? [path] : [];
+  });
 }
 
-/** The rules that a planted file breaks, each once. The purpose line is added unless the plant is about it. */
+function check(file: TextFile): Violation[] {
+  return [...(isSource(file.path) ? checkSource(parseSource(file)) : []), ...checkText(file)];
+}
+
+/** The distinct rules that a planted file breaks. A header is added unless the text starts with one or with `#!`. */
 function broken(path: string, text: string): Rule[] {
   const whole = text.startsWith("/**") || text.startsWith("#!") ? text : `/** A planted file. */\n${text}`;
-  return [...new Set(checkHouse([{ path, text: whole }]).map((violation) => violation.rule))];
+  return [...new Set(check({ path, text: whole }).map(({ rule }) => rule))];
 }
 
-function file(path: string, text: string): HouseFile {
-  return { path, text };
+function source(path: string, text: string): Source {
+  return parseSource({ path, text });
 }
 
-/** A lawful file of exactly `count` lines. */
+/** A valid file of exactly `count` lines. */
 function lines(count: number): string {
   return `/** Long. */\n${"export {};\n".repeat(count - 1)}`;
 }
 
-/** A lawful command, and more. */
+/** A valid command file, followed by `rest`. */
 function command(rest: string): string {
   return `import { BaseCommand } from "../command.js";\nexport default class Get extends BaseCommand {}\n${rest}`;
 }
 
-describe("the tree", () => {
-  it("follows every rule of the house", () => {
-    expect(checkHouse(tree()).map(inWords)).toEqual([]);
+describe("the repository", () => {
+  let files: TextFile[];
+  let sources: Source[];
+
+  beforeAll(() => {
+    files = readRepository();
+    sources = files.filter(({ path }) => isSource(path)).map(parseSource);
   });
 
-  it("has no circle of imports at run time", () => {
-    const source = tree().filter(({ path }) => path.startsWith("src/"));
-    expect(circles(source)).toEqual([]);
+  it("follows every rule", () => {
+    expect([...sources.flatMap(checkSource), ...files.flatMap(checkText)]).toEqual([]);
   });
 
-  it("has no circle of any imports, types and late ones counted, in the rooms that are held to that", () => {
-    const rooms = tree().filter(({ path }) => withoutKnots.some((prefix) => path.startsWith(prefix)));
-    expect(knots(rooms)).toEqual(rightKnots.map(({ files }) => files));
+  it("has no cycle of static imports", () => {
+    expect(findCycles(sources, ["static"])).toEqual([]);
   });
 
-  it("is read whole", () => {
-    const paths = tree().map(({ path }) => path);
-    for (const known of ["src/base/invariant.ts", "proto/gen/etcd/rpc.ts", "proto/status.ts", "test/tidy.test.ts"]) {
-      expect(paths).toContain(known);
-    }
+  it("has no cycle of any imports in the modules listed as acyclic", () => {
+    const acyclic = sources.filter(({ path }) => isUnder(path, acyclicModules));
+    expect(findCycles(acyclic, allKinds)).toEqual([]);
+  });
+
+  it("is read completely", () => {
+    const parsed = ["src/base/invariant.ts", "src/console/page/app.tsx", "proto/gen/etcd/rpc.ts", "proto/status.ts"];
+    expect(sources.map(({ path }) => path)).toEqual(expect.arrayContaining(parsed));
+    expect(files.map(({ path }) => path)).toContain("test/tidy/rules.test.ts");
   });
 });
 
@@ -90,11 +102,14 @@ describe("layering", () => {
     ["proto/status.ts", 'import { invariant } from "../src/base/invariant.js";'],
     ["src/server/workers/types.ts", 'new Worker(new URL("../api/worker.js", import.meta.url));'],
     ["src/server/raft/core.ts", 'type Machine = import("../state/types.js").Machine;'],
-  ])("refuses %s with %s", (path, text) => {
+    ["src/server/raft/core.ts", 'import "../state/machine.js";'],
+    ["src/server/raft/core.ts", "const loaded = import(`../state/${name}.js`);"],
+    ["src/console/page/app.tsx", 'import { connect } from "../../client/index.js"; const app = <p />;'],
+  ])("rejects in %s: %s", (path, text) => {
     expect(broken(path, text)).toContain("layering");
   });
 
-  it("refuses a file that belongs to no room", () => {
+  it("rejects a file that belongs to no module", () => {
     expect(broken("src/server/cupboard/box.ts", "export const box = 1;")).toEqual(["layering"]);
   });
 
@@ -106,13 +121,13 @@ describe("layering", () => {
     ["src/server/server.ts", 'import { Hub } from "./watch/hub.js";'],
     ["src/server/api/kv.ts", '// import { serve } from "../grpc/server.js";'],
     ["src/server/api/kv.ts", `const note = 'import { serve } from "../grpc/server.js"';`],
-  ])("lets %s have %s", (path, text) => {
+  ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
   });
 
-  it("goes by the longest prefix", () => {
-    expect(roomOf("src/server/server.ts")?.prefix).toBe("src/server/server.ts");
-    expect(roomOf("src/server/state/range.ts")?.prefix).toBe("src/server/state/");
+  it("assigns a file to the module with the longest prefix", () => {
+    expect(findModule("src/server/server.ts")?.prefix).toBe("src/server/server.ts");
+    expect(findModule("src/server/state/range.ts")?.prefix).toBe("src/server/state/");
   });
 });
 
@@ -126,7 +141,9 @@ describe("packages", () => {
     ["src/client/index.ts", 'export { Command } from "@oclif/core";'],
     ["src/server/raft/core.ts", 'import { map } from "lodash/fp";'],
     ["src/server/http/json.ts", 'import { readFileSync } from "fs";'],
-  ])("keeps %s from %s", (path, text) => {
+    ["src/server/state/machine.ts", 'const Database = require("better-sqlite3");'],
+    ["src/console/page/app.tsx", 'import { parse } from "yaml"; const app = <p />;'],
+  ])("rejects in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual(["package"]);
   });
 
@@ -135,7 +152,7 @@ describe("packages", () => {
     ["src/server/grpc/server.ts", 'import { createServer } from "node:http2";'],
     ["src/server/sqlite/database.ts", 'const Database = require("better-sqlite3");'],
     ["src/server/state/machine.ts", 'import { BinaryReader } from "@bufbuild/protobuf/wire";'],
-  ])("lets %s have %s", (path, text) => {
+  ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
   });
 });
@@ -154,23 +171,28 @@ describe("purity", () => {
     ["src/server/state/machine.ts", 'import { randomBytes } from "node:crypto";'],
     ["src/server/state/machine.ts", "const text = `at ${Date.now()}`;"],
     ["src/server/state/machine.ts", "const page = fetch(url);"],
-  ])("refuses in %s: %s", (path, text) => {
+    ["src/server/raft/core.ts", 'const draw = Math["random"]();'],
+    ["src/server/raft/core.ts", "const host = { process };"],
+    ["src/server/raft/core.ts", "const clock = isReal ? Date : fake;"],
+    ["src/server/raft/core.ts", "const value = table[process.pid];"],
+  ])("rejects in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual(["purity"]);
   });
 
   it.each([
     ["src/server/state/machine.ts", 'import { crc32 } from "node:zlib";'],
+    ["src/server/state/store.ts", 'import { statSync } from "node:fs";'],
     ["src/server/raft/core.ts", "// Not a Date, not a process: the tick comes in as an event."],
     ["src/server/raft/core.ts", 'invariant(ok, "process the Date of performance");'],
     ["src/server/raft/core.ts", "this.process(event); const row = { process: 1 };"],
     ["src/server/state/range.ts", "interface Source { fetch(order: Order, rowsMax: number): Row[] }"],
     ["src/server/replica/replica.ts", "const now = Date.now();"],
-  ])("lets %s have %s", (path, text) => {
+  ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
   });
 });
 
-describe("suspension", () => {
+describe("synchronous modules", () => {
   it.each([
     ["src/server/raft/core.ts", "export async function campaign() {}"],
     ["src/server/raft-log/log-store.ts", "const done = new Promise((resolve) => resolve(1));"],
@@ -178,82 +200,89 @@ describe("suspension", () => {
     ["src/server/watch/hub.ts", "await flush();"],
     ["src/server/watch/hub.ts", "flush().then(() => undefined);"],
     ["src/server/state/store.ts", "setImmediate(() => checkpoint());"],
-  ])("refuses in %s: %s", (path, text) => {
-    expect(broken(path, text)).toContain("suspension");
+    ["src/server/watch/hub.ts", "class Hub { async flush() {} }"],
+    ["src/server/watch/hub.ts", "for await (const event of events) send(event);"],
+    ["src/server/watch/hub.ts", "await using stream = open();"],
+    ["src/server/watch/hub.ts", "process.nextTick(flush);"],
+    ["src/server/sqlite/database.ts", "interface Database { close(): Promise<void> }"],
+  ])("rejects in %s: %s", (path, text) => {
+    expect(broken(path, text)).toContain("synchronous");
   });
 
   it.each([
     ["src/server/replica/turn.ts", "export async function turn(): Promise<void> {}"],
     ["src/server/raft-log/log-store.ts", "// The caller must await nothing: no Promise here."],
     ["src/server/raft/core.ts", 'invariant(ok, "async append is still under way");'],
-  ])("lets %s have %s", (path, text) => {
+  ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
   });
 });
 
 describe("size", () => {
-  it("refuses a source file one line over the limit and takes one at the limit", () => {
+  it("rejects a source file one line over the limit and accepts one at the limit", () => {
     expect(broken("src/server/raft/core.ts", lines(linesMax.source + 1))).toEqual(["size"]);
     expect(broken("src/server/raft/core.ts", lines(linesMax.source))).toEqual([]);
+    expect(broken("src/console/page/app.tsx", lines(linesMax.source + 1))).toEqual(["size"]);
   });
 
-  it("gives tests twice the room, and generated code all it wants", () => {
+  it("has a higher limit for tests and none for generated code", () => {
     expect(broken("test/server/raft/core.test.ts", lines(linesMax.test + 1))).toEqual(["size"]);
     expect(broken("test/server/raft/core.test.ts", lines(linesMax.test))).toEqual([]);
     expect(broken("proto/gen/etcd/rpc.ts", lines(10_000))).toEqual([]);
   });
 });
 
-describe("imports", () => {
-  it("in a circle are found, those of types are none", () => {
-    const one = file("src/a.ts", 'import { b } from "./b.js";');
-    expect(circles([one, file("src/b.ts", 'export { a } from "./a.js";')])).toEqual([
-      "src/a.ts -> src/b.ts -> src/a.ts",
-    ]);
-    expect(circles([one, file("src/b.ts", 'import type { A } from "./a.js";')])).toEqual([]);
-    expect(circles([one, file("src/b.ts", 'import { type A, type C } from "./a.js";')])).toEqual([]);
+describe("import cycles", () => {
+  it.each([
+    ['export { a } from "./a.js";', true],
+    ['import "./a.js";', true],
+    ['import { type A } from "./a.js";', true],
+    ['import type { A } from "./a.js";', false],
+    ['export type { A } from "./a.js";', false],
+    ['const { a } = await import("./a.js");', false],
+    ['new Worker(new URL("./a.js", import.meta.url));', false],
+  ])("finds a cycle closed by %s (static: %s)", (text, isStatic) => {
+    const sources = [source("src/a.ts", 'import { b } from "./b.js";'), source("src/b.ts", text)];
+    const cycles = ["src/a.ts -> src/b.ts -> src/a.ts"];
+    expect(findCycles(sources, allKinds)).toEqual(cycles);
+    expect(findCycles(sources, ["static"])).toEqual(isStatic ? cycles : []);
   });
 
-  it("of any kind are a knot where they come back", () => {
-    const a = file("src/a.ts", 'import type { B } from "./b.js";');
-    const b = file("src/b.ts", 'const { c } = await import("./c.js");');
-    expect(knots([a, b, file("src/c.ts", 'import { type A, d } from "./a.js";')])).toEqual([
-      ["src/a.ts", "src/b.ts", "src/c.ts"],
+  it("follows imports through several files, including .tsx files", () => {
+    const a = source("src/a.ts", 'import { b } from "./b.js"; import { c } from "./c.js";');
+    const b = source("src/b.tsx", 'import { c } from "./c.js"; export const b = <p />;');
+    expect(findCycles([a, b, source("src/c.ts", 'import { a } from "./a.js";')], ["static"])).toEqual([
+      "src/a.ts -> src/b.tsx -> src/c.ts -> src/a.ts",
     ]);
-    expect(knots([a, b, file("src/c.ts", "export const c = 1;")])).toEqual([]);
-    const page = file("src/page.tsx", 'import { b } from "./b.js";');
-    expect(knots([page, file("src/b.ts", 'import type { Page } from "./page.js";')])).toEqual([
-      ["src/b.ts", "src/page.tsx"],
-    ]);
+    expect(findCycles([a, b, source("src/c.ts", "export const c = 1;")], allKinds)).toEqual([]);
   });
 });
 
-describe("purpose", () => {
+describe("file headers", () => {
   it.each([
     "#!/usr/bin/env node\nexport const a = 1;\n",
     "/** */\nexport const a = 1;\n",
     "/**\n */\nexport const a = 1;\n",
-  ])("refuses a file that opens with %j", (text) => {
-    expect(broken("src/server/raft/core.ts", text)).toEqual(["purpose"]);
+  ])("rejects a file that starts with %j", (text) => {
+    expect(broken("src/server/raft/core.ts", text)).toEqual(["header"]);
   });
 
-  it("refuses a file that opens with code", () => {
-    const violations = checkHouse([{ path: "src/client/kv.ts", text: "export const a = 1;\n" }]);
-    expect(violations.map((violation) => violation.rule)).toEqual(["purpose"]);
+  it.each(["src/client/kv.ts", "src/console/page/app.tsx"])("rejects %s if it starts with code", (path) => {
+    expect(check({ path, text: "export const a = 1;\n" }).map(({ rule }) => rule)).toEqual(["header"]);
   });
 
   it.each([
     "/** What it is for. */\n",
     "/**\n * What it is for.\n */\n",
     "#!/usr/bin/env node\n/** What it is for. */\n",
-  ])("takes %j", (text) => {
+  ])("accepts %j", (text) => {
     expect(broken("src/server/raft/core.ts", text)).toEqual([]);
   });
 });
 
 describe("names and exports", () => {
-  it.each(["utils", "util", "common", "shared", "helpers", "misc"])("refuses a file called %s.ts", (base) => {
-    expect(broken(`src/client/${base}.ts`, "export const a = 1;")).toEqual(["name"]);
+  it.each(["utils", "util", "common", "shared", "helpers", "misc"])("rejects a file called %s.ts", (base) => {
+    expect(broken(`src/client/${base}.ts`, "export const a = 1;")).toEqual(["file-name"]);
   });
 
   it.each([
@@ -261,11 +290,12 @@ describe("names and exports", () => {
     ["src/client/client.ts", "export default class Client {}"],
     ["src/client/client.ts", "export { Client as default };"],
     ["src/cli/get.ts", 'export * from "./command.js";'],
-  ])("refuses in %s: %s", (path, text) => {
-    expect(broken(path, text)).toEqual(["export"]);
+    ["src/console/page/app.tsx", "export default () => <p />;"],
+  ])("rejects in %s: %s", (path, text) => {
+    expect(broken(path, text)).toEqual(["exports"]);
   });
 
-  it("lets an oclif command export its class by default", () => {
+  it("accepts the default export of a command", () => {
     const imported = 'import { BaseCommand } from "../../command.js";';
     const text = `${imported}\nexport default class Grant extends BaseCommand {}`;
     expect(broken("src/cli/commands/lease/grant.ts", text)).toEqual([]);
@@ -282,7 +312,7 @@ describe("commands", () => {
     ["src/cli/commands/get.ts", command('const { jsonPrinter } = await import("../output/json.js");')],
     ["src/cli/tasks/performance-check.ts", 'process.stderr.write("x");'],
     ["src/cli/output/table.ts", 'process.stdout.write("x");'],
-  ])("do not print by themselves: %s with %s", (path, text) => {
+  ])("rejects direct output in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual(["printing"]);
   });
 
@@ -291,7 +321,7 @@ describe("commands", () => {
     ["src/cli/commands/get.ts", command('import { writeOut } from "../terminal/streams.js";')],
     ["src/cli/terminal/streams.ts", 'process.stdout.write("x");'],
     ["src/cli/output/formats.ts", 'const { jsonPrinter } = await import("./json.js");'],
-  ])("print as they should: %s with %s", (path, text) => {
+  ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
   });
 
@@ -300,53 +330,47 @@ describe("commands", () => {
     'import { Something } from "../command.js";\nexport default class Get extends BaseCommand {}',
     "export class Get extends BaseCommand {}",
     "export const get = 1;",
-    command('import { BaseCommand } from "../command.js";\nexport default class Put extends BaseCommand {}'),
-  ])("are of the one mold: %j is not", (text) => {
-    expect(broken("src/cli/commands/get.ts", text)).toEqual(["mold"]);
+    command("export default class Put extends BaseCommand {}"),
+  ])("rejects a file that is not exactly one command class: %j", (text) => {
+    expect(broken("src/cli/commands/get.ts", text)).toEqual(["command"]);
   });
 
-  it("may extend another command", () => {
+  it("accepts a command that extends another command", () => {
     const text = 'import Status from "../utl/status.js";\nexport default class Old extends Status {}';
     expect(broken("src/cli/commands/snapshot/status.ts", text)).toEqual([]);
   });
 
-  it("know oclif through the mold only", () => {
+  it("rejects a direct import of oclif", () => {
     expect(broken("src/cli/commands/get.ts", command('import { Flags } from "@oclif/core";'))).toEqual(["package"]);
   });
 });
 
 describe("text", () => {
-  it.each(unfinishedWords)("refuses the word %s, in comments and in documents", (word) => {
-    expect(broken("src/client/kv.ts", `// ${word}: later`)).toEqual(["unfinished"]);
-    expect(broken("README.md", `Some day (${word}).`)).toEqual(["unfinished"]);
+  it.each(["work", "opt", "root", "home", "tmp", "Users"])("rejects a machine-specific path under %s", (top) => {
+    expect(broken("src/client/kv.ts", `const path = "/${top}/somewhere/file";`)).toEqual(["local-path"]);
+    expect(broken("CONTRIBUTING.md", `Look in /${top}/somewhere.`)).toEqual(["local-path"]);
   });
 
-  it.each(["work", "opt", "root", "home", "tmp", "Users"])("refuses a path of somebody's machine under %s", (top) => {
-    expect(broken("src/client/kv.ts", `const path = "/${top}/somewhere/file";`)).toEqual(["machine"]);
-    expect(broken("CONTRIBUTING.md", `Look in /${top}/somewhere.`)).toEqual(["machine"]);
+  it.each(["server.md", "cli.md"])("rejects a reference to a specification outside the repository: %s", (name) => {
+    const spec = ["spec", name].join("/");
+    expect(broken("src/client/kv.ts", `// As ${spec} 4.5 says.`)).toEqual(["missing-spec"]);
+    expect(broken("README.md", `See ${spec}.`)).toEqual(["missing-spec"]);
   });
 
-  it.each(["server.md", "cli.md"])("refuses to point to a contract that is not here: %s", (name) => {
-    const contract = ["spec", name].join("/");
-    expect(broken("src/client/kv.ts", `// As ${contract} 4.5 says.`)).toEqual(["reference"]);
-    expect(broken("README.md", `See ${contract}.`)).toEqual(["reference"]);
-  });
-
-  it("takes an API path and a folder of the tree", () => {
+  it("accepts URL paths and repository paths", () => {
     expect(broken("README.md", "POST /v3/kv/put, GET /health; see src/server/raft/ and test/tmp/x.")).toEqual([]);
   });
 });
 
-describe("reading a source", () => {
-  it("is not fooled by quotes in regular expressions, by templates in templates or by escapes", () => {
-    const tricky = [
-      "const quote = /[\"'`]/g.exec(text);",
-      "const half = total / 2; const third = total / 3;",
-      "const deep = `a ${`b ${c} d`} e`;",
-      'const escaped = "a \\" async await Promise";',
-      "const object = { a: `${x}`, b: 1 };",
-    ].join("\n");
-    expect(broken("src/server/raft/core.ts", tricky)).toEqual([]);
-    expect(broken("src/server/raft/core.ts", `${tricky}\nconst late = Date.now();`)).toEqual(["purity"]);
+describe("parsing", () => {
+  it("reports the line of a violation that follows non-ASCII text", () => {
+    const text = `/** ${"é😀".repeat(20)} */\nDate.now();\n\n\n`;
+    expect(check({ path: "src/server/raft/core.ts", text })).toEqual([
+      { rule: "purity", message: "src/server/raft/core.ts:2: Date.now is not allowed in a pure module" },
+    ]);
+  });
+
+  it("fails on a syntax error", () => {
+    expect(() => source("src/a.ts", "const = 1;")).toThrow("cannot parse src/a.ts");
   });
 });

@@ -1,11 +1,11 @@
 /**
- * The one table of who may import whom, and the one table of who may use which package. The longest prefix wins.
- * A room may always import itself; a file that no row covers is a violation, so that a new room is a decision.
+ * The modules of the source tree: what each may import, where each package may be used, and which modules are pure or
+ * synchronous. A file belongs to the module with the longest matching prefix. A file without a module is a violation.
  */
 
-export interface Room {
+export interface Module {
   readonly prefix: string;
-  /** Prefixes of what it may import, besides itself. */
+  /** Path prefixes that the module may import, in addition to its own. */
   readonly mayImport: readonly string[];
 }
 
@@ -13,43 +13,43 @@ const base = "src/base/";
 const runtime = "src/server/runtime/";
 const sdk = "src/client/index.ts";
 const explore = "src/explore/";
-/** What the rooms of litectl and the console stand on. */
+/** The layers below litectl and the console. */
 const below = [base, sdk, explore, "proto/"];
 const raftTypes = "src/server/raft/types.ts";
 const sqlite = "src/server/sqlite/";
 const metrics = ["src/server/metrics/definitions.ts", "src/server/metrics/instruments.ts"];
 
-function cli(...rooms: readonly string[]): readonly string[] {
-  return rooms.map((room) => `src/cli/${room}/`);
+function cli(...names: readonly string[]): readonly string[] {
+  return names.map((name) => `src/cli/${name}/`);
 }
-/** What it takes to talk to a cluster for somebody who has typed a command. */
+/** The CLI modules that a command needs to call a cluster. */
 const session = cli("terminal", "command-line", "output", "session");
 
-export const rooms: readonly Room[] = [
+const modules: readonly Module[] = [
   { prefix: "proto/", mayImport: [] },
   { prefix: base, mayImport: [] },
   { prefix: "src/http2/", mayImport: [] },
   { prefix: "src/certificates/", mayImport: [] },
-  // One framing for clients, for servers and among members.
+  // gRPC framing, shared by the client, the server and peer connections.
   { prefix: "src/grpc/", mayImport: ["src/http2/", "proto/"] },
 
   {
     prefix: "src/client/",
     mayImport: [base, "src/certificates/", "src/http2/", "src/grpc/", "proto/"],
   },
-  // What is built on the SDK stands on its public face, as a user's code would.
-  ...["cache", "concurrency", "discovery", "mirror", "otel"].map((room) => ({
-    prefix: `src/client/${room}/`,
+  // Libraries built on the SDK use only its public API.
+  ...["cache", "concurrency", "discovery", "mirror", "otel"].map((name) => ({
+    prefix: `src/client/${name}/`,
     mayImport: ["src/client/index.ts", base],
   })),
-  // What litectl prints and the console shows.
+  // Logic shared by litectl and the console.
   { prefix: explore, mayImport: [base, sdk, "src/client/transport/endpoint-forms.ts", "proto/"] },
-  // The rooms of litectl, from the ground up.
+  // The modules of litectl, lowest layer first.
   { prefix: "src/cli/terminal/", mayImport: [base, "src/explore/failure.ts"] },
   { prefix: "src/cli/command-line/", mayImport: [base, "src/explore/failure.ts"] },
   { prefix: "src/cli/output/", mayImport: [...below, "src/cli/terminal/", "src/cli/command-line/flags.ts"] },
   { prefix: "src/cli/session/", mayImport: [...below, ...cli("terminal", "command-line", "output")] },
-  // Of the server it knows the face for files at rest.
+  // Tasks use the server only through its API for offline data files.
   { prefix: "src/cli/tasks/", mayImport: [...below, ...session, "src/server/offline/index.ts"] },
   { prefix: "src/cli/transfer/", mayImport: [...below, ...session] },
   { prefix: "src/cli/completion/", mayImport: [...below, ...session] },
@@ -69,15 +69,15 @@ export const rooms: readonly Room[] = [
       "src/console/host/",
     ],
   },
-  // The entry, the tree of commands, and what runs a line.
+  // The entry point, the command tree and the dispatcher.
   { prefix: "src/cli/", mayImport: [base, explore, "src/cli/"] },
 
-  // The page runs in a browser, and knows of its host only what it is told.
+  // The page runs in a browser and shares only the message types with its host.
   { prefix: "src/console/messages.ts", mayImport: [base] },
   { prefix: "src/console/host/", mayImport: [...below, "src/console/messages.ts"] },
   {
     prefix: "src/console/page/",
-    // It edits and merges as litectl does.
+    // The page edits and merges values with the same code as litectl.
     mayImport: [
       "src/base/key-parts.ts",
       "src/console/messages.ts",
@@ -90,7 +90,7 @@ export const rooms: readonly Room[] = [
   { prefix: "src/server/raft/", mayImport: [base] },
   { prefix: sqlite, mayImport: [base] },
   { prefix: "src/server/raft-log/", mayImport: [base, sqlite, raftTypes] },
-  // Two of its files are pure: what a change of the membership is, and what the log stores.
+  // raft/membership.ts and raft-log/types.ts are pure, so the state machine may import them.
   {
     prefix: "src/server/state/",
     mayImport: [base, sqlite, raftTypes, "src/server/raft/membership.ts", "src/server/raft-log/types.ts", "proto/"],
@@ -143,15 +143,15 @@ export const rooms: readonly Room[] = [
   },
   { prefix: "src/server/listen/", mayImport: [base] },
   { prefix: "src/server/tls/", mayImport: [base, "src/certificates/", runtime] },
-  // What TLS is told is a part of the config; what it does is not.
+  // The configuration includes the TLS options, but not the TLS implementation.
   { prefix: "src/server/config/", mayImport: [base, runtime, "src/server/tls/files.ts"] },
   {
     prefix: "src/server/discovery/",
     mayImport: [base, runtime, "src/server/config/", "src/client/index.ts", "src/client/transport/endpoint-forms.ts"],
   },
-  // What an operator sees of all the rooms: it stands around them, and they know its definitions alone.
-  ...["metrics", "tracing"].map((room) => ({
-    prefix: `src/server/${room}/`,
+  // Metrics and tracing wrap the other modules, which import only the metric definitions.
+  ...["metrics", "tracing"].map((name) => ({
+    prefix: `src/server/${name}/`,
     mayImport: [
       base,
       runtime,
@@ -171,13 +171,13 @@ export const rooms: readonly Room[] = [
   },
   { prefix: "src/server/dev/", mayImport: [base, "src/server/config/"] },
   { prefix: "src/server/testing/", mayImport: [base, "src/server/", "src/client/index.ts", "proto/"] },
-  // What builds every room and plugs them together sees all of the server.
+  // The code that assembles a member may import the whole server.
   ...["client-ports.ts", "index.ts", "log-output.ts", "member/", "server.ts"].map((file) => ({
     prefix: `src/server/${file}`,
     mayImport: [base, "src/server/", "proto/"],
   })),
   { prefix: "src/server/main.ts", mayImport: [base, "src/server/", "src/proxy/main.ts"] },
-  // A server to its clients and a client to its members. Of the server it knows the ports, and nothing that holds data.
+  // The proxy uses the client and the server's network layers, but no storage code.
   {
     prefix: "src/proxy/",
     mayImport: [
@@ -208,28 +208,28 @@ const pagePackages = [
   "preact",
 ];
 
-/** Where each package may be named. A package that is not in the table may be named nowhere. */
+/** Path prefixes that may import each package. An unlisted package may not be imported at all. */
 export const packages: Readonly<Record<string, readonly string[]>> = {
-  // The page brings what it needs along: who installs litecd installs none of it.
+  // These are bundled into the page, so users of litecd do not install them.
   ...Object.fromEntries(pagePackages.map((name) => [name, ["src/console/page/"]])),
   "@bufbuild/protobuf": ["proto/", "src/"],
-  // The resolver is a part of the user's own gRPC clients: it speaks to grpc-js' registry and to no server.
-  // The collector of traces is called by the server, if it is asked to trace.
+  // The resolver registers with grpc-js for the user's own gRPC clients.
+  // The server uses grpc-js only to export traces.
   "@grpc/grpc-js": [
     "src/client/transport/grpc-js.ts",
     "src/client/transport/grpc-js-channel.ts",
     "src/client/discovery/resolver.ts",
     "src/server/tracing/tracing.ts",
   ],
-  // Its names are part of the otel sub-path's face; nobody else asks for it.
+  // An optional peer dependency, needed only by litecd/otel.
   "@opentelemetry/api": ["src/client/otel/"],
-  // The mold, and who makes a command; commands know the mold.
+  // Commands use oclif only through the base class.
   "@oclif/core": ["src/cli/command.ts", "src/cli/command-line/command-nodes.ts", "src/cli/program.ts"],
   "@peculiar/x509": ["src/server/tls/self-signed.ts", "src/server/testing/"],
   "better-sqlite3": ["src/server/sqlite/"],
   "cli-table3": ["src/cli/output/"],
   inquirer: ["src/cli/terminal/questions.ts"],
-  // Only where tokens are made: a server without jwt never loads it.
+  // A server without JWT authentication never loads jose.
   jose: ["src/server/api/jwt-tokens.ts"],
   "prom-client": ["src/server/metrics/text.ts"],
   "reflect-metadata": ["src/server/tls/self-signed.ts"],
@@ -238,14 +238,14 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   yaml: ["src/explore/values/syntax.ts", "src/server/config/"],
 };
 
-/** Rooms that know nothing of the world: no clock, no randomness, no I/O of their own. */
-export const pureRooms: readonly string[] = ["src/server/raft/", "src/server/state/"];
+/** Modules without clocks, unseeded randomness or I/O. */
+export const pureModules: readonly string[] = ["src/server/raft/", "src/server/state/"];
 
-/** Of the pure rooms, what opens and looks at files: the state itself lies in them. */
-export const fileOpeners: readonly string[] = ["src/server/state/inspect.ts", "src/server/state/store.ts"];
+/** Files of pure modules that may import `node:fs`, because they manage the state files. */
+export const mayUseFs: readonly string[] = ["src/server/state/inspect.ts", "src/server/state/store.ts"];
 
-/** Rooms that never suspend: what holds at the top of a function still holds at its end. */
-export const synchronousRooms: readonly string[] = [
+/** Modules that never yield to the event loop, so no other code runs in the middle of their functions. */
+export const synchronousModules: readonly string[] = [
   "src/server/raft/",
   "src/server/sqlite/",
   "src/server/raft-log/",
@@ -253,16 +253,28 @@ export const synchronousRooms: readonly string[] = [
   "src/server/watch/",
 ];
 
-/** In these, files import each other in no circle, not even by types or when something is loaded late. */
-export const withoutKnots: readonly string[] = [base, explore, "src/cli/", "src/console/", "src/client/"];
+/** Modules that must have no import cycles even when type-only and lazy imports are counted. */
+export const acyclicModules: readonly string[] = [base, explore, "src/cli/", "src/console/", "src/client/"];
 
-/** Circles that are right all the same: their files in their order, and why. */
-export const rightKnots: readonly { readonly files: readonly string[]; readonly reason: string }[] = [];
+/** The only CLI files that may write to stdout and stderr. */
+export const outputFiles: readonly string[] = [
+  "src/cli/main.ts",
+  "src/cli/terminal/streams.ts",
+  "src/cli/terminal/questions.ts",
+  "src/cli/terminal/passwords.ts",
+  "src/cli/terminal/full-screen.ts",
+  "src/cli/terminal/progress-line.ts",
+  "src/cli/shell/line-editor.ts",
+];
 
-/** The row that rules a path: the one with the longest prefix. */
-export function roomOf(path: string): Room | undefined {
-  return rooms
-    .filter((room) => path.startsWith(room.prefix))
+/** The module with the longest prefix that matches the path. */
+export function findModule(path: string): Module | undefined {
+  return modules
+    .filter(({ prefix }) => path.startsWith(prefix))
     .toSorted((a, b) => b.prefix.length - a.prefix.length)
     .at(0);
+}
+
+export function isUnder(path: string, prefixes: readonly string[]): boolean {
+  return prefixes.some((prefix) => path.startsWith(prefix));
 }
