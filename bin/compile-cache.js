@@ -1,6 +1,7 @@
 /** Code that was compiled once need not be compiled again: Node 22.8 and later keep it, where there is a place for it. */
 const { mkdirSync, statSync } = require("node:fs");
 const { enableCompileCache } = require("node:module");
+// oxlint-disable-next-line typescript/unbound-method -- the functions of node:path do not use `this`
 const { isAbsolute, join } = require("node:path");
 
 /**

@@ -157,15 +157,20 @@ async function rejoining(client, { name }) {
     do mine = await caughtUp();
     while ((mine?.header.revision ?? 0n) < revision && performance.now() < deadlineMs);
     const all = await client.list({ prefix: "" });
-    const text = ({ kvs }) =>
-      JSON.stringify(kvs.map(({ key, value, modRevision }) => [key, value, String(modRevision)]));
-    check(mine !== undefined && text(mine) === text(all), `${member.name} does not hold what the others hold`);
+    check(
+      mine !== undefined && serializeKeys(mine) === serializeKeys(all),
+      `${member.name} does not hold what the others hold`,
+    );
     good(`${member.name} holds the same ${all.kvs.length} keys as the others, ${ms(began)} ms after its start`);
   } finally {
     await own.close();
   }
   const leader = await leading();
   note(`${leader.name} leads in term ${leader.term}`);
+}
+
+function serializeKeys({ kvs }) {
+  return JSON.stringify(kvs.map(({ key, value, modRevision }) => [key, value, String(modRevision)]));
 }
 
 /** Clients that write one key after the other, wherever the cluster takes it. */
@@ -175,6 +180,7 @@ function writing() {
   let stopped = false;
   const clients = Array.from({ length: 8 }, (_, number) => createClient({ endpoints: rotated(endpoints, number) }));
   const done = clients.map(async (client, number) => {
+    // oxlint-disable-next-line no-unmodified-loop-condition -- stop() sets it while a put is in flight
     for (let sequence = 1; !stopped; sequence++) {
       const [key, value] = [`load/w${number}/${sequence}`, `value ${sequence}`];
       const calledMs = performance.now();
@@ -233,8 +239,11 @@ function rotated(list, by) {
   return [...list.slice(first), ...list.slice(0, first)];
 }
 
+function url(port) {
+  return `http://127.0.0.1:${port}`;
+}
+
 function start(member) {
-  const url = (port) => `http://127.0.0.1:${port}`;
   const flags = {
     "--name": member.name,
     "--data-dir": `${member.name}.litecd`,
@@ -314,7 +323,7 @@ function background(args) {
 /** Waits for a condition; fails with the context when the process is gone or it takes too long. */
 async function until(condition, { what, gone = new Promise(() => undefined), context = () => "" }) {
   let ended = false;
-  gone.then(() => {
+  void gone.then(() => {
     ended = true;
   });
   const deadline = performance.now() + waitMsMax;

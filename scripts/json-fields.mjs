@@ -6,7 +6,7 @@
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 
-const arguments_ = [
+const bufArgs = [
   "build",
   "--exclude-source-info",
   "--path",
@@ -16,7 +16,7 @@ const arguments_ = [
   "-o",
   "-#format=json",
 ];
-const { file: files } = JSON.parse(execFileSync("node_modules/.bin/buf", arguments_, { maxBuffer: 64 << 20 }));
+const { file: files } = JSON.parse(execFileSync("node_modules/.bin/buf", bufArgs, { maxBuffer: 64 << 20 }));
 
 const messages = {};
 const enums = {};

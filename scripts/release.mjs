@@ -83,6 +83,7 @@ function packagesIn(system) {
 
 /** Says what the files are: what is inside, what is new, and their checksums. */
 function describe() {
+  // oxlint-disable-next-line typescript/require-array-sort-compare -- the elements are strings
   const contents = contentsOf(version, [...new Set(systems.flatMap(packagesIn))].toSorted());
   writeFileSync(join(out, `litecd-${version}.cdx.json`), `${JSON.stringify(contents, undefined, 2)}\n`);
   writeFileSync(join(out, "notes.md"), notesOf(readFileSync("CHANGELOG.md", "utf8"), version));

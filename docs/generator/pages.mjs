@@ -81,8 +81,11 @@ export function pageOf({ module, file, name }) {
   throw new Error(`${name} of ${file} is on no page of the reference: give it one in docs/generator/pages.mjs`);
 }
 
+function fits(rule, name) {
+  return typeof rule === "function" ? rule(name) : (rule?.test(name) ?? true);
+}
+
 function subject(name, title, about, { first = [], rules }) {
-  const fits = (rule, given) => (typeof rule === "function" ? rule(given) : (rule?.test(given) ?? true));
   const takes = (from) =>
     from.module === "litecd" && rules.some(([file, names]) => file.test(from.file) && fits(names, from.name));
   return { name, title, about, module: "litecd", first, takes };

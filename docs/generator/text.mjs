@@ -5,15 +5,18 @@ const lineMax = 100;
 const functions = ReflectionKind.Function | ReflectionKind.Variable;
 const withMembers = ReflectionKind.Interface | ReflectionKind.Class;
 
+function rankByKind(declaration) {
+  return declaration.kindOf(functions) ? 1 : methodsOf(declaration).length > 0 ? 2 : 3;
+}
+
 /**
  * One page, and where each of its headings is. `declarations` come in the order of the source. Of them, `first` come first, then
  * functions, then what has methods; what cannot be imported comes last.
  */
 export class Page {
   constructor({ name, title, about, module, first }, declarations, isExported) {
-    const kind = (one) => (one.kindOf(functions) ? 1 : methodsOf(one).length > 0 ? 2 : 3);
     const rank = (one) =>
-      first.includes(one.name) ? first.indexOf(one.name) - first.length : isExported(one) ? kind(one) : 4;
+      first.includes(one.name) ? first.indexOf(one.name) - first.length : isExported(one) ? rankByKind(one) : 4;
     Object.assign(this, { file: `${name}.md`, title, about, module, isExported });
     this.declarations = declarations.toSorted((a, b) => rank(a) - rank(b));
     this.anchors = new Map();
@@ -129,8 +132,11 @@ function headingOf(reflection) {
 function membersOf(declaration) {
   const literal = declaration.kindOf(ReflectionKind.Variable) ? declaration.type?.declaration : undefined;
   const owner = declaration.kindOf(withMembers) ? declaration : literal;
-  const own = (member) => member.inheritedFrom === undefined || member.inheritedFrom.reflection === undefined;
-  return (owner?.children ?? []).filter(own).filter((member) => !speaksForItself(member));
+  return (owner?.children ?? []).filter(isOwnMember).filter((member) => !speaksForItself(member));
+}
+
+function isOwnMember(member) {
+  return member.inheritedFrom === undefined || member.inheritedFrom.reflection === undefined;
 }
 
 /** The name of an error's class. */

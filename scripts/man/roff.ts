@@ -26,8 +26,8 @@ export function italic(text: string): string {
 }
 
 /** The line that every page begins with. It has no date, so that a page only changes with what it says. */
-export function header(name: string, section: number): string {
-  return `.TH "${plain(name.toUpperCase())}" "${section}" "" "litecd" "litecd manual"\n`;
+export function header(name: string, sectionNumber: number): string {
+  return `.TH "${plain(name.toUpperCase())}" "${sectionNumber}" "" "litecd" "litecd manual"\n`;
 }
 
 export function section(title: string, body: string): string {
@@ -57,6 +57,6 @@ export function verbatim(lines: readonly string[]): string {
 }
 
 /** Names of pages with their sections, as the last lines of a page. */
-export function seeAlso(pages: readonly (readonly [name: string, section: number])[]): string {
+export function seeAlso(pages: readonly (readonly [name: string, sectionNumber: number])[]): string {
   return `${pages.map(([name, number]) => `${bold(name)}(${number})`).join(",\n")}\n`;
 }

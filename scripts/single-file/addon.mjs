@@ -71,6 +71,8 @@ function run(program, args) {
     execFileSync(program, args, { stdio: "inherit" });
   } catch (error) {
     if (error.code !== "ENOENT") throw error;
-    throw new Error(`${program} is missing: install g++, and for another processor g++-aarch64-linux-gnu`);
+    throw new Error(`${program} is missing: install g++, and for another processor g++-aarch64-linux-gnu`, {
+      cause: error,
+    });
   }
 }
