@@ -6,6 +6,7 @@ import { constants, cpus, tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { etcdIn, litecd, type Program } from "../test/support/member.js";
+import { realEtcdDirectory } from "../test/support/real-etcd.js";
 import { consoleRows } from "./console.js";
 import { failoverRows } from "./failover/rows.js";
 import { largeTables } from "./large/tables.js";
@@ -60,8 +61,7 @@ export async function bench([name = "", ...more]: readonly string[]): Promise<st
       `there is no chapter ${[name, ...more].join(" ")}: leave it out, or say one of ${names.join(", ")}`,
     );
   }
-  const directory = process.env["LITECD_TEST_ETCD"];
-  if (directory === undefined) throw new UsageError("LITECD_TEST_ETCD must name the directory of a real etcd");
+  const directory = process.env["LITECD_TEST_ETCD"] || realEtcdDirectory;
   const version = await etcdVersion(directory);
   process.setMaxListeners(membersMax);
   const scratch = await mkdtemp(join(tmpdir(), "litecd-bench-"));

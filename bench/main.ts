@@ -3,7 +3,7 @@
  * `-- cluster` does the clusters alone. `-- large` measures a store of 10 GB, `-- failover` what failures cost, `-- sdk` our SDK beside
  * microsoft/etcd3, `-- start` what it costs to start, `-- times` what it costs to know when revisions were made, and `-- console` how soon
  * a browser shows a cluster.
- * Needs LITECD_TEST_ETCD, the folder of a real etcd. LITECD_BENCH_RUNTIMES names other runtimes.
+ * LITECD_TEST_ETCD names another etcd than that of the tests. LITECD_BENCH_RUNTIMES names other runtimes.
  */
 import { UsageError } from "./settings.js";
 

@@ -4,6 +4,7 @@
  *
  *   tools   also installs the packages for tests, checks and benchmarks (test/package.json), which `npm ci` leaves out
  *   build   also builds dist/ if the sources have changed
+ *   etcd    also installs the real etcd versions that tests compare with
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
@@ -11,13 +12,14 @@ import { fileURLToPath } from "node:url";
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 const steps = process.argv.slice(2);
-const unknown = steps.find((step) => step !== "tools" && step !== "build");
+const unknown = steps.find((step) => !["tools", "build", "etcd"].includes(step));
 if (unknown !== undefined) {
-  console.error(`unknown step "${unknown}": use tools, build or both`);
+  console.error(`unknown step "${unknown}": use tools, build or etcd`);
   process.exit(2);
 }
 install(steps.includes("tools"));
 if (steps.includes("build")) build();
+if (steps.includes("etcd")) await import("./etcd.mjs");
 
 function install(withTools) {
   const missing = missingPackages(withTools);
@@ -51,7 +53,7 @@ function build() {
   const stamp = "dist/.built";
   const folders = ["src", "proto", "scripts"];
   const sources = folders.flatMap((folder) =>
-    readdirSync(folder, { recursive: true }).map((name) => `${folder}/${name}`),
+    readdirSync(folder, { recursive: true }).map((name) => `${folder}/${String(name)}`),
   );
   const inputs = [...folders, ...sources, "package.json", "package-lock.json", "tsconfig.json"];
   const newest = String(Math.max(...inputs.map((path) => statSync(path).ctimeMs)));

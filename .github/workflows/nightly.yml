@@ -1,4 +1,4 @@
-# What takes too long for each change, in the parts that .ci/nightly has.
+# The parts of .ci/nightly, as parallel jobs.
 name: Nightly
 on:
   schedule:
@@ -13,18 +13,16 @@ jobs:
       fail-fast: false
       matrix:
         part:
-          - connections
+          - seeded
           - crashes
           - chaos
-          - house
-          - sdk
           - clusters
-          - golden
-          - proxy
-          - single-file
           - simulator
           - fuzz
           - soak
+          - toolchains
+          - proxied
+          - standalone
           - node-20
           - node-22
           - node-24
@@ -42,5 +40,4 @@ jobs:
           # Released versions are built from the history.
           fetch-depth: 0
           persist-credentials: false
-      - run: npm ci
       - run: npm run nightly -- ${{ matrix.part }}

@@ -1,4 +1,4 @@
-# What must hold before a change is taken.
+# The checks and suites of .ci/run, as parallel jobs. The recorded transcripts are not in the repository.
 name: Tests
 on:
   push:
@@ -16,10 +16,26 @@ jobs:
       fail-fast: false
       matrix:
         machine: [ubuntu-24.04, ubuntu-24.04-arm]
+        suite:
+          - checks
+          - quick
+          - quick-on-etcd
+          - server
+          - cli
+          - interop
+          - browser
+          - sdk
+          - proxy
+          - docs
+          - packaging
+          - crashes
+          - clusters
+          - chaos
+          - simulator
     runs-on: ${{ matrix.machine }}
     # Debian has the programs that tests need.
     container: node:24-bookworm
-    timeout-minutes: 60
+    timeout-minutes: 30
     env:
       # The clone belongs to another user than the container's.
       GIT_CONFIG_COUNT: 1
@@ -28,10 +44,12 @@ jobs:
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
+          # Released versions are built from the history.
+          fetch-depth: 0
           persist-credentials: false
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.suite }}
 
-  # The tests want Linux. Elsewhere, three members have to outlive the loss of one.
+  # The tests need Linux. Other systems run the demo, in which three members survive the loss of one.
   demonstration:
     strategy:
       fail-fast: false

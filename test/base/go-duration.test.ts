@@ -1,7 +1,8 @@
 /** Go's durations in both directions. */
-import * as fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { formatDuration, parseDuration } from "../../src/base/go.js";
+import { fc } from "../support/fast-check.js";
 
 describe("reading a duration", () => {
   it.each([

@@ -1,7 +1,8 @@
 /** Go string literals, and strings that hold any bytes. */
-import * as fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { bytesOf, byteText, goQuote, leadingLiteral, unquote } from "../../src/base/go.js";
+import { fc } from "../support/fast-check.js";
 
 describe("byte text", () => {
   it("gives any bytes back", () => {

@@ -1,7 +1,8 @@
 /** What key and range_end mean together. */
-import * as fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { contains, intervalOf, isEmpty, isSingleKey, keyBytes, keyText, prefixEnd } from "../../src/base/keys.js";
+import { fc } from "../support/fast-check.js";
 
 const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
 const anyKey = fc.uint8Array({ maxLength: 4 });

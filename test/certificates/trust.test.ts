@@ -203,7 +203,7 @@ describe.each(cases)("a certificate $what", (given) => {
       else expect(said).toMatch(/certificate|altnames|path length/);
     });
 
-    it.skipIf(realEtcdDirectory === undefined)("by etcdctl", async () => {
+    it("by etcdctl", async () => {
       const { exitCode, stderr } = await put(stub.endpoint, { ca, isTaken: isTrusted(given, "server") });
       if (isTrusted(given, "server")) expect({ exitCode, stderr }).toEqual({ exitCode: 0, stderr: "" });
       else expect(stderr).toMatch(/x509: |tls: /);
@@ -235,11 +235,11 @@ describe.each(cases)("a certificate $what", (given) => {
       expect(said === "trusted").toBe(isTrusted(given, "client"));
     });
 
-    it.skipIf(realEtcdDirectory === undefined)("by etcd", async () => {
+    it("by etcd", async () => {
       const { shown, ca } = await given.make("client");
       const server = await root.issue();
       const member = await Member.create(
-        etcdIn(realEtcdDirectory ?? ""),
+        etcdIn(realEtcdDirectory),
         [
           "--unsafe-no-fsync",
           `--cert-file=${server.certFile}`,

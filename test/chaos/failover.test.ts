@@ -1,26 +1,18 @@
 /**
  * The short form of `npm run bench -- failover`: leaders are killed under load, nothing acknowledged is lost, and another
- * member takes over within a few election timeouts. LITECD_FAILOVER_TARGET=etcd runs it against the real etcd.
+ * member takes over. LITECD_TEST_SERVER=etcd runs it against a real etcd.
  */
-import { existsSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
 import { loseLeaders } from "../../bench/failover/leader-loss.js";
 import { restartAll } from "../../bench/failover/rolling-restart.js";
-import { etcdIn, litecd, type Program } from "../support/member.js";
-import { byTurns } from "../support/part.js";
+import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { onlyServer } from "../support/settings.js";
 
-const main = fileURLToPath(new URL("../../dist/server/main.js", import.meta.url));
 const electionTimeoutMs = 1_000;
+const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 
-function target(): Program {
-  if (process.env["LITECD_FAILOVER_TARGET"] === "etcd") return etcdIn(realEtcdDirectory ?? "");
-  if (!existsSync(main)) throw new Error("dist is not built: run npm run build");
-  return litecd;
-}
-
-const cluster = { program: target(), size: 3 };
+const cluster = { program: program, size: 3 };
 
 const words = (outagesMs: readonly number[]): string => outagesMs.map((one) => Math.round(one)).join(", ");
 
@@ -60,5 +52,5 @@ const losses = [
 ];
 
 describe("a cluster of three under load", { timeout: 120_000 }, () => {
-  it.each(byTurns(losses))("$what", ({ happens }) => happens());
+  it.each(losses)("$what", ({ happens }) => happens());
 });

@@ -10,7 +10,7 @@ import { bytesOf, byteText } from "../../src/base/go.js";
 import { exactEnvironment } from "../../src/base/typed-bytes.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
-import { blockName, skips, targets } from "../client/targets.js";
+import { targets } from "../client/targets.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { type Bundled, bundledLitectl } from "./bundled.js";
 import { litectl, litectlBytes } from "./captured.js";
@@ -29,7 +29,7 @@ afterAll(() => bundled[Symbol.asyncDispose]());
 const linux = process.platform === "linux";
 
 describe.each(targets)("names that are no UTF-8", (target) => {
-  describe.skipIf(skips(target) || !linux)(blockName("names that are no UTF-8", target), () => {
+  describe.skipIf(!linux)(`names that are no UTF-8, against ${target.name}`, () => {
     let server: RealEtcd;
     let client: EtcdClient;
     beforeAll(async () => {

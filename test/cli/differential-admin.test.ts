@@ -9,7 +9,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { type RealEtcd, realEtcdDirectory, realEtcdMissing, startRealEtcd } from "../support/real-etcd.js";
+import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../support/real-etcd.js";
 import { type Captured, litectl } from "./captured.js";
 
 const testMsMax = 120_000;
@@ -39,7 +39,7 @@ function wordsOf(line: string): string[] {
 function real(tool: "etcdctl" | "etcdutl", words: readonly string[], endpoint = ""): Promise<Captured> {
   const env = { PATH: process.env["PATH"], ...(words.some(isEndpoints) ? {} : { ETCDCTL_ENDPOINTS: endpoint }) };
   return new Promise((resolve) => {
-    execFile(join(realEtcdDirectory ?? "", tool), words, { env }, (error, stdout, stderr) => {
+    execFile(join(realEtcdDirectory, tool), words, { env }, (error, stdout, stderr) => {
       resolve({ exitCode: typeof error?.code === "number" ? error.code : 0, stdout, stderr });
     });
   });
@@ -67,7 +67,7 @@ function said({ exitCode, stdout, stderr }: Captured, endpoint = ""): unknown {
   return { exitCode, stdout: named(stdout), errors: [...new Set(lines)] };
 }
 
-describe.skipIf(realEtcdMissing !== undefined)("litectl and etcdctl agree on", () => {
+describe("litectl and etcdctl agree on", () => {
   let etcds: readonly [RealEtcd, RealEtcd];
   let id: string;
 
@@ -259,7 +259,7 @@ describe.skipIf(realEtcdMissing !== undefined)("litectl and etcdctl agree on", (
   );
 });
 
-describe.skipIf(realEtcdMissing !== undefined)("litectl utl and etcdutl agree on", () => {
+describe("litectl utl and etcdutl agree on", () => {
   it.each([
     "nosuch",
     "defra",

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, type Mock, vi } from "vitest";
 import { standardInput } from "../../src/cli/terminal/streams.js";
 import { feed } from "../support/feed.js";
-import { type RealEtcd, realEtcdDirectory, realEtcdMissing, startRealEtcd } from "../support/real-etcd.js";
+import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../support/real-etcd.js";
 import { litectl } from "./captured.js";
 
 const testMsMax = 120_000;
@@ -34,7 +34,7 @@ function asked(vector: Vector): Asked {
 /** Both etcds get the same ids, which follow from the peer URL. A cluster of one does not use that URL. */
 const twin = ["--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=m1=http://127.0.0.1:1"];
 
-describe.skipIf(realEtcdMissing !== undefined)("litectl and etcdctl", () => {
+describe("litectl and etcdctl", () => {
   let etcds: readonly [RealEtcd, RealEtcd];
 
   beforeAll(async () => {
@@ -295,7 +295,7 @@ describe.skipIf(realEtcdMissing !== undefined)("litectl and etcdctl", () => {
 function sayEtcdctl({ words, stdin, env }: Asked, endpoint: string): Promise<Said> {
   const options = { env: { PATH: process.env["PATH"], ETCDCTL_ENDPOINTS: bare(endpoint), ...env }, timeout: 20_000 };
   return new Promise((resolve) => {
-    const program = join(realEtcdDirectory ?? "", "etcdctl");
+    const program = join(realEtcdDirectory, "etcdctl");
     const child = execFile(program, withEndpoint(words, options.env), options, (error, stdout, stderr) => {
       resolve({ exitCode: typeof error?.code === "number" ? error.code : error === null ? 0 : -1, stdout, stderr });
     });

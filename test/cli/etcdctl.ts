@@ -12,7 +12,7 @@ export function etcdctl(
 ): Promise<Captured> {
   return new Promise((resolve, reject) => {
     const all = { env: { PATH: process.env["PATH"], ...env } };
-    const child = execFile(join(realEtcdDirectory ?? "", "etcdctl"), argv, all, (error, stdout, stderr) => {
+    const child = execFile(join(realEtcdDirectory, "etcdctl"), argv, all, (error, stdout, stderr) => {
       if (error !== null && typeof error.code !== "number") return reject(error);
       resolve({ exitCode: typeof error?.code === "number" ? error.code : 0, stdout, stderr });
     });

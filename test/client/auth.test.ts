@@ -29,7 +29,7 @@ describe("a range of a permission", () => {
   });
 });
 
-onTargets({ name: "auth", need: "authentication" }, (target) => {
+onTargets("auth", (target) => {
   let server: RealEtcd;
   let setup: EtcdClient;
   let admin: EtcdClient;

@@ -1,6 +1,6 @@
 /** A range selects the keys that satisfy all of its fields, in every function that takes one. */
 /* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
-import fc from "fast-check";
+
 import { beforeEach, describe, expect, it } from "vitest";
 import { contains, intervalOf, keyText } from "../../src/base/keys.js";
 import { createCache } from "../../src/client/cache/index.js";
@@ -9,7 +9,9 @@ import { cmp, createClient, type EtcdClient, type KeyRange, op } from "../../src
 import { mirror } from "../../src/client/mirror/index.js";
 import { rangeInside, wireRange } from "../../src/client/ranges.js";
 import { intervalIn } from "../../src/explore/keys/ranges.js";
+import { fc } from "../support/fast-check.js";
 import type { RealEtcd } from "../support/real-etcd.js";
+import { seedOr } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
 
 const keys = ["lob", "log/2024", "log/2025", "log/2026", "loh"];
@@ -47,7 +49,7 @@ describe("a range with several fields", () => {
       );
       expect(contains(intervalIn(range), keyText(key))).toBe(expected);
     });
-    fc.assert(property, { numRuns: 3_000, seed: 1 });
+    fc.assert(property, { numRuns: 3_000, seed: seedOr(1) });
   });
 
   it("is narrowed by fields beside all: true", () => {
@@ -188,7 +190,7 @@ onTargets("a prefix with bounds", (target) => {
   });
 });
 
-onTargets({ name: "a permission on a prefix with bounds", need: "authentication" }, (target) => {
+onTargets("a permission on a prefix with bounds", (target) => {
   let server: RealEtcd;
   let client: EtcdClient;
   withServer(target, (started) => ({ server, client } = started), { flags: ["--bcrypt-cost=4"] });

@@ -2,12 +2,12 @@
  * The cache against its model, the server: random writes, cuts and compactions, and after every few of them a read
  * whose answer the history of the store decides.
  */
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it } from "vitest";
 import { type Cache, type CacheBatch, createCache } from "../../src/client/cache/index.js";
 import { createClient, type EtcdClient, isEtcdError, type KeyValue, op } from "../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { blockName, skips, targets } from "./targets.js";
+import { onTargets } from "./on-targets.js";
 
 const rounds = 40;
 
@@ -123,53 +123,51 @@ async function checkFresh(cache: Cache<string>, direct: EtcdClient, below: Below
   expect(await early).toBeGreaterThanOrEqual(before);
 }
 
-describe.each(targets)("cache model", (target) => {
-  describe.skipIf(skips(target))(blockName("cache model", target), () => {
-    let server: RealEtcd;
-    let direct: EtcdClient;
-    beforeAll(async () => {
-      server = await target.start();
-      direct = createClient({ endpoints: server.endpoint });
-    });
-    afterAll(async () => {
-      await direct.close();
-      await server.stop();
-    });
-
-    it.each([1, 2])(
-      "is the store at some revision, and at a new enough one (seed %i)",
-      { timeout: 60_000 },
-      async (seed) => {
-        const below = random(seed);
-        await using proxy = await startTcpProxy(server.endpoint);
-        await using client = createClient({ endpoints: proxy.endpoint });
-        await direct.delete({ prefix });
-        await using cache = await createCache(client, { prefix });
-        const replay = new Replay();
-        const replaying = (async () => {
-          for await (const batch of cache.watch(undefined, { initial: "state" })) replay.take(batch);
-        })();
-        let checked = 0;
-        for (let round = 0; round < rounds; round++) {
-          await write(direct, below);
-          await disturb(proxy, direct, below);
-          const strength = below(2) === 0 ? "strong" : "weak";
-          // Held replies would hold a strong read for ever.
-          if (strength === "strong") {
-            proxy.flow({ replies: "pass" });
-            await checkFresh(cache, direct, below);
-          }
-          if (await checkRead(cache, direct, strength)) checked++;
-        }
-        proxy.flow({ replies: "pass" });
-        const { revision, kvs } = await cache.list();
-        expect(kvs).toEqual((await direct.list({ prefix }, { revision })).kvs);
-        await cache.close();
-        await replaying;
-        expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
-        expect(checked).toBeGreaterThan(rounds / 4);
-        expect(replay.resyncs).toBeGreaterThan(0);
-      },
-    );
+onTargets("cache model", (target) => {
+  let server: RealEtcd;
+  let direct: EtcdClient;
+  beforeAll(async () => {
+    server = await target.start();
+    direct = createClient({ endpoints: server.endpoint });
   });
+  afterAll(async () => {
+    await direct.close();
+    await server.stop();
+  });
+
+  it.each([1, 2])(
+    "is the store at some revision, and at a new enough one (seed %i)",
+    { timeout: 60_000 },
+    async (seed) => {
+      const below = random(seed);
+      await using proxy = await startTcpProxy(server.endpoint);
+      await using client = createClient({ endpoints: proxy.endpoint });
+      await direct.delete({ prefix });
+      await using cache = await createCache(client, { prefix });
+      const replay = new Replay();
+      const replaying = (async () => {
+        for await (const batch of cache.watch(undefined, { initial: "state" })) replay.take(batch);
+      })();
+      let checked = 0;
+      for (let round = 0; round < rounds; round++) {
+        await write(direct, below);
+        await disturb(proxy, direct, below);
+        const strength = below(2) === 0 ? "strong" : "weak";
+        // Held replies would hold a strong read for ever.
+        if (strength === "strong") {
+          proxy.flow({ replies: "pass" });
+          await checkFresh(cache, direct, below);
+        }
+        if (await checkRead(cache, direct, strength)) checked++;
+      }
+      proxy.flow({ replies: "pass" });
+      const { revision, kvs } = await cache.list();
+      expect(kvs).toEqual((await direct.list({ prefix }, { revision })).kvs);
+      await cache.close();
+      await replaying;
+      expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
+      expect(checked).toBeGreaterThan(rounds / 4);
+      expect(replay.resyncs).toBeGreaterThan(0);
+    },
+  );
 });

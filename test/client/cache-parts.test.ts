@@ -1,9 +1,10 @@
 /** The parts of the cache that need no server: the order of keys and the sorted map. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { contains } from "../../src/base/keys.js";
 import { byteKey, checked, covers, firstKey, rangeInterval, SortedMap } from "../../src/client/cache/content.js";
 import type { KeyRange } from "../../src/client/index.js";
+import { fc } from "../support/fast-check.js";
 
 const everything = { start: "", end: undefined };
 

@@ -5,7 +5,7 @@ import { createClient, type EtcdClient, optionsFromEnv } from "../../src/client/
 import { endpointsIn } from "../../src/client/transport/endpoint-forms.js";
 import { etcdctl } from "../cli/etcdctl.js";
 import { type GrpcStub, startGrpcStub } from "../support/grpc-stub.js";
-import { realEtcdDirectory } from "../support/real-etcd.js";
+import { onlyServer } from "../support/settings.js";
 
 let stub: GrpcStub;
 let port: string;
@@ -50,7 +50,7 @@ describe("forms that etcdctl connects to", () => {
     await client.get("x", { target: { endpoint } });
     await using fromEnv = createClient(optionsFromEnv({ ETCDCTL_ENDPOINTS: endpoint }));
     expect(await outcome(fromEnv)).toBe("answered");
-    if (realEtcdDirectory === undefined) return;
+    if (onlyServer === "litecd") return;
     expect(await etcdctl(["put", "k", "v", "--endpoints", endpoint, "--command-timeout", "15s"])).toMatchObject({
       exitCode: 0,
     });

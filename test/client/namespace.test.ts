@@ -1,6 +1,6 @@
 /** Namespaces: a part of the store that behaves like a whole one. */
 /* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import {
   bytes,
@@ -14,6 +14,7 @@ import {
   op,
 } from "../../src/client/index.js";
 import { rangeInside, wireRange } from "../../src/client/ranges.js";
+import { fc } from "../support/fast-check.js";
 import { StoreTransport } from "../support/store-transport.js";
 
 type Store = Kv<Uint8Array>;

@@ -1,4 +1,5 @@
-/** etcd before 3.4.25 reports requested progress ahead of events. LITECD_TEST_OLD_ETCD names a folder with such an etcd. */
+/** etcd before 3.4.25 reports requested progress ahead of events. scripts/etcd.mjs installs such a version. */
+import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
@@ -6,10 +7,9 @@ import { reportsProgressEarly } from "../../src/client/watch/checked-progress.js
 import { Front } from "../support/front.js";
 import { etcdIn } from "../support/member.js";
 import { type RealEtcd, startRealEtcd } from "../support/real-etcd.js";
+import { cacheDirectory } from "../support/settings.js";
 import { take, watcherCount } from "./watching.js";
 
-const directory = process.env["LITECD_TEST_OLD_ETCD"] || undefined;
-const isSkipped = directory === undefined && process.env["LITECD_MUST_HAVE_OLD_ETCD"] !== "1";
 /** etcd sends 1 000 revisions at a time. */
 const count = 4_500;
 
@@ -18,13 +18,13 @@ it("distrusts the progress of etcd before 3.4.25 and 3.5.8", () => {
   expect(versions.filter(reportsProgressEarly)).toEqual(["3.4.9", "3.4.24", "3.5.0-rc.1", "3.5.7"]);
 });
 
-describe.skipIf(isSkipped)("an old etcd (needs LITECD_TEST_OLD_ETCD)", () => {
+describe("an old etcd", () => {
   let server: RealEtcd;
   let proxy: Front;
   let direct: EtcdClient;
   let last = 0n;
   beforeAll(async () => {
-    server = await startRealEtcd({ program: etcdIn(directory ?? "") });
+    server = await startRealEtcd({ program: etcdIn(join(cacheDirectory, "etcd-3.4")) });
     proxy = await Front.start("grpc-proxy", [`--endpoints=${server.endpoint}`]);
     direct = createClient({ endpoints: server.endpoint });
     for (let at = 0; at < count; at += 100) {

@@ -3,22 +3,18 @@ import { afterAll, beforeAll, beforeEach, describe } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { blockName, type SdkTarget, skips, type TargetOptions, targets } from "./targets.js";
+import { type SdkTarget, type TargetOptions, targets } from "./targets.js";
 
 export interface Block {
   readonly name: string;
-  /** Skips the block where the server cannot do this. */
-  readonly need?: SdkTarget["lacks"][number];
   /** For each test, in milliseconds. */
   readonly timeout?: number;
 }
 
-/** A block of tests for each target. Where a target is missing, its block is skipped, and says why in its name. */
+/** A block of tests for each target. */
 export function onTargets(block: string | Block, tests: (target: SdkTarget) => void): void {
-  const { name, need, ...limits }: Block = typeof block === "string" ? { name: block } : block;
-  describe.each(targets)(name, (target) => {
-    describe.skipIf(skips(target, need))(blockName(name, target), limits, () => tests(target));
-  });
+  const { name, ...limits }: Block = typeof block === "string" ? { name: block } : block;
+  for (const target of targets) describe(`${name} against ${target.name}`, limits, () => tests(target));
 }
 
 /** One server for all tests of the block, and a client that reaches it without a fault. `take` gets both before the first test. */

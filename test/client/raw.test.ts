@@ -7,7 +7,8 @@ import { LockDefinition } from "../../proto/gen/etcd/lock.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { createClient, type EtcdClient, LeaseLostError } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
-import { type RealEtcd, realEtcdDirectory } from "../support/real-etcd.js";
+import { type RealEtcd } from "../support/real-etcd.js";
+import { onlyServer } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
 
 interface Service {
@@ -217,7 +218,7 @@ onTargets("raw", (target) => {
     expect(await client.maintenance.alarms()).toEqual([]);
     await client.maintenance.defragment();
     await expect(client.maintenance.moveLeader(1n)).rejects.toMatchObject({ code: "BadLeaderTransferee" });
-    if (realEtcdDirectory !== undefined) {
+    if (onlyServer !== "litecd") {
       const text = await server.etcdctl(["endpoint", "hashkv", "--write-out=fields"]);
       expect(text.stdout).toContain(`"Hash" : ${hash}`);
     }

@@ -1,5 +1,5 @@
 /** Scans: every key once, at one revision, whatever happens to their streams and pages. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import {
   bytes,
@@ -9,6 +9,7 @@ import {
   type KeyValue,
   type ScanOptions,
 } from "../../src/client/index.js";
+import { fc } from "../support/fast-check.js";
 import { StoreTransport, type StreamFate } from "../support/store-transport.js";
 
 const name = (index: number): string => `k/${String(index).padStart(4, "0")}`;

@@ -16,7 +16,7 @@ async function loginCount(server: RealEtcd): Promise<number> {
   return Number(pattern.exec(text)?.[1] ?? 0);
 }
 
-onTargets({ name: "authentication", need: "authentication" }, (target) => {
+onTargets("authentication", (target) => {
   let server: RealEtcd;
   let setup: EtcdClient;
   let admin: EtcdClient;
@@ -89,7 +89,7 @@ onTargets({ name: "authentication", need: "authentication" }, (target) => {
   });
 });
 
-onTargets({ name: "TLS", need: "TLS" }, (target) => {
+onTargets("TLS", (target) => {
   let server: RealEtcd;
   withServer(target, (started) => ({ server } = started), { tls: "self-signed" });
 

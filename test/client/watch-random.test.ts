@@ -1,11 +1,10 @@
 /**
  * Many watchers and followers under cuts, outages, stalls, sleepy readers and compaction, checked against everything
  * that was ever written: each must get exactly the events of its range, in order and once. What happens is drawn from a
- * seed: LITECD_WATCH_SEED repeats a run's decisions (the timing is the machine's), LITECD_WATCH_SECONDS makes it
- * longer.
+ * seed, which repeats a run's decisions but not its timing.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it } from "vitest";
 import {
   CompactedError,
   createClient,
@@ -19,11 +18,12 @@ import {
 } from "../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { blockName, skips, targets } from "./targets.js";
+import { isNightly, seedOr } from "../support/settings.js";
+import { onTargets } from "./on-targets.js";
 import { keyOf, revisionOf } from "./watching.js";
 
-const seconds = Number(process.env["LITECD_WATCH_SECONDS"] ?? 3);
-const seed = Number(process.env["LITECD_WATCH_SEED"] ?? 20_261_122);
+const seconds = isNightly ? 30 : 3;
+const seed = seedOr(20_261_122);
 
 /** Numbers in [0, 1) that the seed decides (mulberry32). */
 function randomFrom(start: number): () => number {
@@ -290,55 +290,53 @@ function fleet(random: () => number): { start: string; options: WatchOptions }[]
   }));
 }
 
-describe.each(targets)("watchers", (target) => {
-  describe.skipIf(skips(target))(blockName("watchers in a rough world", target), () => {
-    let server: RealEtcd;
-    let direct: EtcdClient;
-    let client: EtcdClient;
-    let proxies: TcpProxy[];
-    beforeAll(async () => {
-      server = await target.start();
-      direct = createClient({ endpoints: server.endpoint });
-      proxies = [await startTcpProxy(server.endpoint), await startTcpProxy(server.endpoint)];
-      client = createClient({ endpoints: proxies.map(({ endpoint }) => endpoint), connectTimeoutMs: 500 });
-    });
-    afterAll(async () => {
-      await client.close();
-      await Promise.all(proxies.map((proxy) => proxy.stop()));
-      await direct.close();
-      await server.stop();
-    });
+onTargets("watchers in a rough world", (target) => {
+  let server: RealEtcd;
+  let direct: EtcdClient;
+  let client: EtcdClient;
+  let proxies: TcpProxy[];
+  beforeAll(async () => {
+    server = await target.start();
+    direct = createClient({ endpoints: server.endpoint });
+    proxies = [await startTcpProxy(server.endpoint), await startTcpProxy(server.endpoint)];
+    client = createClient({ endpoints: proxies.map(({ endpoint }) => endpoint), connectTimeoutMs: 500 });
+  });
+  afterAll(async () => {
+    await client.close();
+    await Promise.all(proxies.map((proxy) => proxy.stop()));
+    await direct.close();
+    await server.stop();
+  });
 
-    it(`get every event once and in order (seed ${seed})`, { timeout: 30_000 + seconds * 3_000 }, async () => {
-      const random = randomFrom(seed);
-      const history = new History();
-      const world: World = { client, direct, proxies, history, random };
-      const phase = { over: false, done: false };
-      await prehistory(world);
-      const writing = writer(world, phase);
-      const troubling = trouble(world, phase);
-      const crew = fleet(random);
-      const watching = crew.map(({ start, options }) => watcher(world, start, options));
-      const following = Array.from({ length: 4 }, (_, index) => follower(world, `k${index * 2}`));
-      await delay(seconds * 1_000);
-      phase.over = true;
-      await troubling;
-      const [seen, followed] = await Promise.all([Promise.all(watching), Promise.all(following)]);
-      phase.done = true;
-      await writing;
-      for (const [index, { start, options }] of crew.entries()) {
-        for (const { from, to, changes } of seen[index] ?? []) {
-          expect(changes, `watcher ${index} from ${from} to ${to}`).toEqual(
-            history.between(start, { from, to }, options.only),
-          );
-        }
+  it(`get every event once and in order (seed ${seed})`, { timeout: 30_000 + seconds * 3_000 }, async () => {
+    const random = randomFrom(seed);
+    const history = new History();
+    const world: World = { client, direct, proxies, history, random };
+    const phase = { over: false, done: false };
+    await prehistory(world);
+    const writing = writer(world, phase);
+    const troubling = trouble(world, phase);
+    const crew = fleet(random);
+    const watching = crew.map(({ start, options }) => watcher(world, start, options));
+    const following = Array.from({ length: 4 }, (_, index) => follower(world, `k${index * 2}`));
+    await delay(seconds * 1_000);
+    phase.over = true;
+    await troubling;
+    const [seen, followed] = await Promise.all([Promise.all(watching), Promise.all(following)]);
+    phase.done = true;
+    await writing;
+    for (const [index, { start, options }] of crew.entries()) {
+      for (const { from, to, changes } of seen[index] ?? []) {
+        expect(changes, `watcher ${index} from ${from} to ${to}`).toEqual(
+          history.between(start, { from, to }, options.only),
+        );
       }
-      for (const [index, steps] of followed.entries()) {
-        for (const { at, keys } of steps) {
-          expect(keys, `follower ${index} as of ${at}`).toEqual(sorted(history.keysAt(`k${index * 2}`, at)));
-        }
+    }
+    for (const [index, steps] of followed.entries()) {
+      for (const { at, keys } of steps) {
+        expect(keys, `follower ${index} as of ${at}`).toEqual(sorted(history.keysAt(`k${index * 2}`, at)));
       }
-      expect(history.changes.length).toBeGreaterThan(100);
-    });
+    }
+    expect(history.changes.length).toBeGreaterThan(100);
   });
 });

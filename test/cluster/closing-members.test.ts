@@ -3,9 +3,10 @@ import { expect, it, onTestFinished } from "vitest";
 import { Cluster } from "../support/cluster.js";
 import { onOurCluster } from "../support/cluster-targets.js";
 import type { Member } from "../support/member.js";
+import { isNightly } from "../support/settings.js";
 
 /** Faults depend on what is under way at that moment, so the nightly run has more rounds. */
-const rounds = (process.env["LITECD_NIGHTLY"] ?? "") === "" ? 1 : 50;
+const rounds = isNightly ? 50 : 1;
 /** More than all waits of a round together: each of them says what it waited for. */
 const roundMsMax = 120_000;
 

@@ -8,8 +8,8 @@ import { quickTicks } from "../support/cluster.js";
 import { onOurCluster } from "../support/cluster-targets.js";
 import { startDnsStub } from "../support/dns-stub.js";
 import { freePorts } from "../support/free-ports.js";
-import { etcdIn, litecd, Member } from "../support/member.js";
-import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
+import { etcdIn, Member } from "../support/member.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 
 async function expectOneCluster(members: readonly Member[]): Promise<void> {
   await Promise.all(members.map((member) => member.start()));
@@ -44,7 +44,7 @@ onOurCluster("Members that look for each other", ({ program, flags: usual }) => 
   }
 
   // What a registry is asked is tested with both; a cluster takes the other one's, so that each serves the other's members.
-  const registrar = realEtcdMissing === undefined ? etcdIn(realEtcdDirectory ?? "") : litecd;
+  const registrar = etcdIn(realEtcdDirectory);
 
   it(`found a cluster through ${registrar.name}`, async () => {
     const service = await Member.create(registrar);

@@ -13,7 +13,7 @@ import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { litecd, litectl, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
-import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
 
 const mebibyte = 1024 * 1024;
@@ -310,9 +310,9 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     expect(kvs.map((found) => Buffer.from(found.value).toString())).toEqual(["after"]);
   });
 
-  it.skipIf(realEtcdMissing !== undefined)("etcdctl writes, watches and logs in past a paused member", async () => {
+  it("etcdctl writes, watches and logs in past a paused member", async () => {
     const { small } = await start(3);
-    const program = join(realEtcdDirectory ?? "", "etcdctl");
+    const program = join(realEtcdDirectory, "etcdctl");
     const flags = ["--endpoints", allEndpoints(), "--dial-timeout=10s", "--command-timeout=10s"];
     const etcdctl = async (...args: string[]): Promise<string> => (await run(program, [...flags, ...args])).stdout;
     const watchOnce = (...args: string[]): Promise<string> =>

@@ -16,7 +16,7 @@ export function etcdctl(endpoints: readonly string[], ...args: readonly string[]
   const words = ["--endpoints", endpoints.join(","), ...args];
   const options = { env: { PATH: process.env["PATH"] }, timeout: 30_000 };
   return new Promise((resolve) => {
-    execFile(join(realEtcdDirectory ?? "", "etcdctl"), words, options, (error, stdout, stderr) => {
+    execFile(join(realEtcdDirectory, "etcdctl"), words, options, (error, stdout, stderr) => {
       const problem = stderr.trimEnd().split("\n").at(-1) ?? "";
       resolve({ code: typeof error?.code === "number" ? error.code : error === null ? 0 : 1, out: stdout, problem });
     });

@@ -8,7 +8,6 @@ import { scrape } from "../server/metrics/scrape.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onOurCluster } from "../support/cluster-targets.js";
 import type { Member } from "../support/member.js";
-import { realEtcdMissing } from "../support/real-etcd.js";
 import { leaderAmong, like, messageOf, on } from "./asking.js";
 import { etcdctl, etcdctlUntilWell } from "./etcdctl.js";
 
@@ -16,10 +15,6 @@ const everything = { key: Buffer.from("\0"), rangeEnd: Buffer.from("\0") };
 const quota = "--quota-backend-bytes=3000000";
 
 onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
-  if (realEtcdMissing !== undefined) {
-    it.skip(`skipped: ${realEtcdMissing}`, () => undefined);
-    return;
-  }
   let cluster: Cluster;
   let founders: readonly string[];
   let newcomer: Member;

@@ -1,5 +1,5 @@
 /** Builds released versions of litecd from the project's own history, for tests that run them together with the current one. */
-import { execFile } from "node:child_process";
+import { execFile, spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,15 +14,13 @@ export const releasedCommits = {
   "members over HTTP/2 of our own": "084324b660567584406185db471c704d5be6ad1e",
 } as const;
 
-/**
- * Builds the programs of a commit into a temporary directory, which goes with them; takes some seconds. Rejects if the repository does
- * not have the commit.
- */
+/** False in a shallow clone or a source archive. */
+export const hasReleasedCommits: boolean = Object.values(releasedCommits).every(
+  (commit) => spawnSync("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: root }).status === 0,
+);
+
+/** Builds the programs of a commit into a temporary directory, which is deleted on disposal. */
 export async function buildReleasedVersion(commit: string): Promise<Program & AsyncDisposable> {
-  await run("git", ["cat-file", "-e", `${commit}^{commit}`], root).catch((cause: unknown) => {
-    const remedy = "it takes a clone of the project with its whole history (git fetch --unshallow)";
-    throw new Error(`the released version cannot be built, because commit ${commit} is not here: ${remedy}`, { cause });
-  });
   const directory = await mkdtemp(join(tmpdir(), "litecd-released-"));
   const dispose = (): Promise<void> => rm(directory, { recursive: true, force: true });
   try {

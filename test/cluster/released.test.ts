@@ -1,6 +1,7 @@
 /**
  * Members of the released and the current version form one cluster, under load, in clear and over TLS: what they send each other
- * is understood in both directions, and the cluster's version keeps those apart that cannot. Runs when LITECD_NIGHTLY is set, because released versions are built first.
+ * is understood in both directions, and the cluster's version keeps those apart that cannot.
+ * Released versions are built from the git history, which a shallow clone lacks.
  */
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
@@ -8,10 +9,9 @@ import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Mo
 import { Authority } from "../support/certificates.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member, type Program } from "../support/member.js";
-import { buildReleasedVersion, releasedCommits } from "./released-version.js";
+import { buildReleasedVersion, hasReleasedCommits, releasedCommits } from "./released-version.js";
 import { Load, outrun, patience, replace, shortLog, start } from "./rolling.js";
 
-const isNightly = Boolean(process.env["LITECD_NIGHTLY"]);
 const area = "Members of the released version and of today";
 const flags = ["--unsafe-no-fsync", ...shortLog];
 
@@ -144,8 +144,7 @@ async function expectRefused(member: Member, program: Program, why: RegExp): Pro
   member.program = own;
 }
 
-const title = isNightly ? area : `${area} (skipped: LITECD_NIGHTLY is not set)`;
-describe.skipIf(!isNightly).each(Object.entries(releasedCommits))(`${title}: %s`, (_name, commit) => {
+describe.skipIf(!hasReleasedCommits).each(Object.entries(releasedCommits))(`${area}: %s`, (_name, commit) => {
   let released: Program & AsyncDisposable;
   let authority: Authority;
 

@@ -8,7 +8,6 @@ import { Authority, type Issued } from "../support/certificates.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onOurCluster } from "../support/cluster-targets.js";
 import { Member } from "../support/member.js";
-import { realEtcdMissing } from "../support/real-etcd.js";
 import { etcdctl } from "./etcdctl.js";
 
 onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
@@ -64,40 +63,34 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     );
   }
 
-  it.skipIf(realEtcdMissing !== undefined)(
-    "founds itself, writes, reads, changes its leader, loses one and takes in another",
-    async () => {
-      const { words } = await tlsFlags();
-      const cluster = await secureCluster(words);
-      await Promise.all(cluster.members.map((member) => member.start()));
-      expect((await ctl(cluster.members, "put", "a", "1")).out).toBe("OK\n");
-      for (const member of cluster.members) expect((await ctl([member], "get", "a")).out).toBe("a\n1\n");
-      const leaderOf = async (): Promise<string> => {
-        const { out } = await ctl(cluster.members, "endpoint", "status", "-w", "json");
-        return BigInt(/"leader":(\d+)/.exec(out)?.[1] ?? 0).toString(16);
-      };
-      const leader = await leaderOf();
-      const listed = (await ctl(cluster.members, "member", "list")).out;
-      expect(listed.match(/https:\/\/127\.0\.0\.1:\d+, https:\/\/127\.0\.0\.1:\d+/g)).toHaveLength(3);
-      const [other = ""] = [...listed.matchAll(/^([0-9a-f]+),/gm)]
-        .map(([, id = ""]) => id)
-        .filter((id) => id !== leader);
-      expect((await ctl(cluster.members, "move-leader", other)).out).toContain("Leadership transferred");
-      expect(await leaderOf()).toBe(other);
-      const name = new RegExp(`^${other}, started, (m\\d),`, "m").exec(listed)?.[1];
-      const leading = cluster.members.find((member) => member.name === name);
-      await leading?.end("SIGKILL");
-      const left = cluster.members.filter((member) => member !== leading);
-      await vi.waitFor(async () => expect((await ctl(left, "put", "a", "2")).out).toBe("OK\n"), { timeout: 15_000 });
-      await leading?.start();
-      const added = await cluster.prepare("m4", cluster.members);
-      const add = () => ctl(left, "member", "add", "m4", `--peer-urls=${added.peerUrl}`);
-      await vi.waitFor(async () => expect((await add()).code).toBe(0), { timeout: 15_000, interval: 300 });
-      await added.start();
-      expect((await ctl([added], "get", "a")).out).toBe("a\n2\n");
-    },
-    60_000,
-  );
+  it("founds itself, writes, reads, changes its leader, loses one and takes in another", async () => {
+    const { words } = await tlsFlags();
+    const cluster = await secureCluster(words);
+    await Promise.all(cluster.members.map((member) => member.start()));
+    expect((await ctl(cluster.members, "put", "a", "1")).out).toBe("OK\n");
+    for (const member of cluster.members) expect((await ctl([member], "get", "a")).out).toBe("a\n1\n");
+    const leaderOf = async (): Promise<string> => {
+      const { out } = await ctl(cluster.members, "endpoint", "status", "-w", "json");
+      return BigInt(/"leader":(\d+)/.exec(out)?.[1] ?? 0).toString(16);
+    };
+    const leader = await leaderOf();
+    const listed = (await ctl(cluster.members, "member", "list")).out;
+    expect(listed.match(/https:\/\/127\.0\.0\.1:\d+, https:\/\/127\.0\.0\.1:\d+/g)).toHaveLength(3);
+    const [other = ""] = [...listed.matchAll(/^([0-9a-f]+),/gm)].map(([, id = ""]) => id).filter((id) => id !== leader);
+    expect((await ctl(cluster.members, "move-leader", other)).out).toContain("Leadership transferred");
+    expect(await leaderOf()).toBe(other);
+    const name = new RegExp(`^${other}, started, (m\\d),`, "m").exec(listed)?.[1];
+    const leading = cluster.members.find((member) => member.name === name);
+    await leading?.end("SIGKILL");
+    const left = cluster.members.filter((member) => member !== leading);
+    await vi.waitFor(async () => expect((await ctl(left, "put", "a", "2")).out).toBe("OK\n"), { timeout: 15_000 });
+    await leading?.start();
+    const added = await cluster.prepare("m4", cluster.members);
+    const add = () => ctl(left, "member", "add", "m4", `--peer-urls=${added.peerUrl}`);
+    await vi.waitFor(async () => expect((await add()).code).toBe(0), { timeout: 15_000, interval: 300 });
+    await added.start();
+    expect((await ctl([added], "get", "a")).out).toBe("a\n2\n");
+  }, 60_000);
 
   it("lets no one but members talk to members", async () => {
     const { words } = await tlsFlags();
@@ -183,23 +176,20 @@ onOurCluster("A member with TLS", ({ program, flags }) => {
     );
   });
 
-  it.skipIf(realEtcdMissing !== undefined)(
-    "makes certificates of its own for both sides, and members that do talk to each other",
-    async () => {
-      const own = ["--auto-tls", "--peer-auto-tls", "--self-signed-cert-validity=2"];
-      const cluster = await Cluster.create({
-        program,
-        size: 2,
-        scheme: "https",
-        flags: [...flags, ...quickTicks, ...own],
-      });
-      members.push(...cluster.members);
-      await Promise.all(cluster.members.map((member) => member.start()));
-      const caFile = join(cluster.member(1).dataDir, "fixtures", "client", "cert.pem");
-      const said = await etcdctl([`https://${cluster.member(1).endpoint}`], "--cacert", caFile, "put", "a", "1");
-      expect(said.out).toBe("OK\n");
-    },
-  );
+  it("makes certificates of its own for both sides, and members that do talk to each other", async () => {
+    const own = ["--auto-tls", "--peer-auto-tls", "--self-signed-cert-validity=2"];
+    const cluster = await Cluster.create({
+      program,
+      size: 2,
+      scheme: "https",
+      flags: [...flags, ...quickTicks, ...own],
+    });
+    members.push(...cluster.members);
+    await Promise.all(cluster.members.map((member) => member.start()));
+    const caFile = join(cluster.member(1).dataDir, "fixtures", "client", "cert.pem");
+    const said = await etcdctl([`https://${cluster.member(1).endpoint}`], "--cacert", caFile, "put", "a", "1");
+    expect(said.out).toBe("OK\n");
+  });
 });
 
 function outcome(socket: Socket, words: string): Promise<"in" | "out"> {

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, it } from "vitest";
 import { type RawClient, rawClient } from "../support/raw-client.js";
-import { oneOfEach } from "../support/targets.js";
+import { targets } from "../support/targets.js";
 import { outcomeOf } from "./auth-calls.js";
 import { populate } from "./auth-world.js";
 import { bytes } from "./words.js";
@@ -137,7 +137,7 @@ async function judged(client: RawClient): Promise<Readonly<Record<string, string
   return Object.fromEntries(await Promise.all(ends));
 }
 
-describe.each(oneOfEach())("a web token [$name]", (target) => {
+describe.each(targets)("a web token [$name]", (target) => {
   it("is judged by its signature, its time and its claims alone", async () => {
     const token = `jwt,pub-key=${publicFile},priv-key=${privateFile},sign-method=RS256,ttl=10m`;
     const server = await target.start({ "bcrypt-cost": "4", "auth-token": token });

@@ -3,10 +3,9 @@
  * ours; every answer must be the same, and so must be what the store holds in the end.
  */
 import { describe, expect, it } from "vitest";
-import { partOf } from "../support/part.js";
 import { type CallExtras, type RawClient, rawClient } from "../support/raw-client.js";
-import { realEtcdMissing } from "../support/real-etcd.js";
-import { oneOfEach } from "../support/targets.js";
+import { isNightly, seeds } from "../support/settings.js";
+import { etcdTarget, litecdTarget } from "../support/targets.js";
 import { outcomeOf } from "./auth-calls.js";
 import { Dice } from "./random-requests.js";
 
@@ -177,30 +176,26 @@ class Run {
   }
 }
 
-const targets = oneOfEach();
-const incomplete = realEtcdMissing ?? (targets.length < 2 ? "two targets are needed" : undefined);
+const targets = [litecdTarget, etcdTarget];
 
-describe.skipIf(incomplete !== undefined)(
-  `random users and roles${incomplete === undefined ? "" : ` (${incomplete})`}`,
-  () => {
-    it.each(partOf([1, 2, 3, 4, 5, 6]))(
-      "seed %i comes to the same on both",
-      async (seed) => {
-        const servers = await Promise.all(targets.map((target) => target.start({ "bcrypt-cost": "4" })));
-        try {
-          const [ours = [], theirs = []] = await Promise.all(
-            servers.map(({ endpoint }) => new Run(endpoint).lived(seed)),
-          );
-          expect(ours).toEqual(theirs);
-          // Some calls are refused and some allowed, so both outcomes are compared.
-          const count = (ending: string): number => ours.filter((line) => line.endsWith(ending)).length;
-          expect(count("permission denied")).toBeGreaterThan(10);
-          expect(count(": ok")).toBeGreaterThan(100);
-        } finally {
-          await Promise.all(servers.map((server) => server.close()));
-        }
-      },
-      60_000,
-    );
-  },
-);
+describe("random users and roles", () => {
+  it.each(seeds(isNightly ? 30 : 6))(
+    "seed %i comes to the same on both",
+    async (seed) => {
+      const servers = await Promise.all(targets.map((target) => target.start({ "bcrypt-cost": "4" })));
+      try {
+        const [ours = [], theirs = []] = await Promise.all(
+          servers.map(({ endpoint }) => new Run(endpoint).lived(seed)),
+        );
+        expect(ours).toEqual(theirs);
+        // Some calls are refused and some allowed, so both outcomes are compared.
+        const count = (ending: string): number => ours.filter((line) => line.endsWith(ending)).length;
+        expect(count("permission denied")).toBeGreaterThan(10);
+        expect(count(": ok")).toBeGreaterThan(100);
+      } finally {
+        await Promise.all(servers.map((server) => server.close()));
+      }
+    },
+    60_000,
+  );
+});

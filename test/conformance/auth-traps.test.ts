@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Event_EventType } from "../../proto/gen/etcd/kv.js";
 import { type CallExtras, type RawClient, rawClient } from "../support/raw-client.js";
-import { chosenTargets, type TargetServer } from "../support/targets.js";
+import { type TargetServer, targets } from "../support/targets.js";
 import { outcomeOf } from "./auth-calls.js";
 import { loggedIn, populate } from "./auth-world.js";
 import { bytes } from "./words.js";
@@ -29,8 +29,6 @@ async function outcomesOf(calls: Calls): Promise<Readonly<Record<string, string>
 function everywhere(calls: Calls, outcome: string): Readonly<Record<string, string>> {
   return Object.fromEntries(Object.keys(calls).map((name) => [name, outcome]));
 }
-
-const targets = chosenTargets().filter(({ unavailable }) => unavailable === undefined);
 
 for (const target of targets) {
   describe(`ways around rights [${target.name}]`, () => {

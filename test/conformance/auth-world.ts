@@ -1,7 +1,7 @@
 /** A server with users, roles and rights, and the table of how every call ends for every kind of caller. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type CallExtras, type RawClient, rawClient } from "../support/raw-client.js";
-import { type Flags, oneOfEach, type TargetServer } from "../support/targets.js";
+import { type Flags, type TargetServer, targets } from "../support/targets.js";
 import { outcomeOf, rows, type Scene } from "./auth-calls.js";
 import type { Difference } from "./auth-differences.js";
 import { bytes } from "./words.js";
@@ -56,7 +56,7 @@ export interface AuthTable {
 
 /** Defines a test a target: all must give the same table, a real etcd 3.5 but for the differences. */
 export function authTable({ title, file, flags, actors, differences35 }: AuthTable): void {
-  for (const target of oneOfEach()) {
+  for (const target of targets) {
     describe(`${title} [${target.name}]`, () => {
       let server: TargetServer;
       let client: RawClient;

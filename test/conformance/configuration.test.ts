@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { sampleConfig } from "../../src/server/config/help.js";
 import { etcdSample } from "../server/config/etcd-sample.js";
 import { parse } from "../server/config/parse.js";
-import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 
 interface Sources {
   readonly line?: string;
@@ -42,7 +42,7 @@ function etcd({ line = "", env = {}, file }: Sources): Promise<Verdict> {
   const place = file === undefined ? `--data-dir=${nowhere}` : `--config-file=${path}`;
   const args = [...line.split(" ").filter((word) => word !== ""), place];
   return new Promise((resolve) => {
-    execFile(join(realEtcdDirectory ?? "", "etcd"), args, { env, timeout: 10_000 }, (error, ...outputs) => {
+    execFile(join(realEtcdDirectory, "etcd"), args, { env, timeout: 10_000 }, (error, ...outputs) => {
       const message = outputs.join("");
       const isTaken = message.includes(configTaken);
       resolve({ code: isTaken ? 0 : Number(error?.code), message: isTaken ? "" : message });
@@ -157,7 +157,7 @@ const differences: readonly (readonly [Sources, ours: 0 | 1 | 2, etcds: 0 | 1 | 
 
 const title = (sources: Sources): string => JSON.stringify(sources).slice(0, 100);
 
-describe.skipIf(realEtcdMissing)("A config, beside a real etcd", () => {
+describe("A config, beside a real etcd", () => {
   it.concurrent.each(good.map((sources) => [title(sources), sources] as const))(
     "starts both: %s",
     async (_title, sources) => {

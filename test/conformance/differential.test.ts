@@ -1,25 +1,17 @@
 /** Differential: the same random requests to a real etcd and to ours; every answer must be the same. */
 
 import { describe, expect, it } from "vitest";
-import { partOf } from "../support/part.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
-import { realEtcdMissing } from "../support/real-etcd.js";
-import { chosenTargets, type Target } from "../support/targets.js";
+import { isNightly, seeds } from "../support/settings.js";
+import { etcdTarget, litecdTarget, type Target } from "../support/targets.js";
 import { Dice, randomDelete, randomPut, randomRange, randomTxn, randomWatch } from "./random-requests.js";
 import { Watch } from "./watch.js";
 import { FROM_KEY } from "./words.js";
 
 const STEPS = 400;
 const WATCHERS = 6;
-/** LITECD_DIFFERENTIAL_SEEDS=from-to runs other seeds by hand. */
-const seeds = partOf(seedsOf(process.env["LITECD_DIFFERENTIAL_SEEDS"] ?? "1-6"));
 
 type Call = (client: RawClient) => Promise<object>;
-
-function seedsOf(text: string): number[] {
-  const [from = 1, to = from] = text.split("-").map(Number);
-  return Array.from({ length: to - from + 1 }, (_, index) => from + index);
-}
 
 interface Step {
   readonly name: string;
@@ -154,16 +146,9 @@ async function play(seed: number, ours: RawClient, theirs: RawClient): Promise<v
 }
 
 describe("the same random requests to a real etcd and to ours", () => {
-  const targets = chosenTargets();
-  const etcd = targets.find((target) => target.isEtcd35);
-  const ours = targets.find((target) => !target.isEtcd35);
-  if (etcd === undefined || ours === undefined || realEtcdMissing !== undefined) {
-    it.skip(`skipped: ${realEtcdMissing ?? "needs a real etcd and one of our targets"}`, () => undefined);
-    return;
-  }
-  for (const seed of seeds) {
+  for (const seed of seeds(isNightly ? 60 : 6)) {
     it(`gives the same answers, seed ${seed}`, async () => {
-      await withClients([ours, etcd], ([mine, real]) => play(seed, mine, real));
+      await withClients([litecdTarget, etcdTarget], ([mine, real]) => play(seed, mine, real));
     });
   }
 });

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, it } from "vitest";
 import { isProxied } from "../support/member.js";
-import { chosenTargets, type Flags, type Target, type TargetServer } from "../support/targets.js";
+import { type Flags, type Target, type TargetServer, targets } from "../support/targets.js";
 import { Context, type Origin } from "./context.js";
 
 export interface CaseOptions {
@@ -38,28 +38,13 @@ function sharedServer(target: Target, flags: Flags): Promise<TargetServer> {
 /** Cases about one area; `flags` are those of the shared server. */
 export function conformance(area: string, define: (test: DefineCase) => void, flags: Flags = {}): void {
   afterAll(closeShared);
-  for (const target of chosenTargets()) {
-    describe(`${area} [${target.name}]`, () => {
-      if (target.unavailable === undefined) defineOn(target, define, flags);
-      else reportUnavailable(target.unavailable);
-    });
-  }
+  for (const target of targets) describe(`${area} [${target.name}]`, () => defineOn(target, define, flags));
 }
 
 /** Cases about the pages of a member. A gRPC proxy, etcd's as ours, has none but its own health and metrics: see test/proxy. */
 export function memberConformance(area: string, define: (test: DefineCase) => void, flags: Flags = {}): void {
   if (isProxied) it.skip(`${area} (not through a proxy, which has pages of its own)`, () => undefined);
   else conformance(area, define, flags);
-}
-
-function reportUnavailable(reason: string): void {
-  if (process.env["LITECD_MUST_HAVE_ETCD"] !== "1") {
-    it.skip(`skipped: ${reason}`, () => undefined);
-    return;
-  }
-  it("has its target", () => {
-    throw new Error(reason);
-  });
 }
 
 function defineOn(target: Target, define: (test: DefineCase) => void, flags: Flags): void {

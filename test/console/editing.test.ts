@@ -2,183 +2,178 @@
 import { readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import { bytes } from "../../src/client/index.js";
-import { byTurns } from "../support/part.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
-describe.skipIf(!hasBrowser).each(byTurns(servers))(
-  "editing in the console of $name",
-  { timeout: 40_000 },
-  (program) => {
-    const stage = new Stage(program);
+describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", { timeout: 40_000 }, (program) => {
+  const stage = new Stage(program);
 
-    /** Types "my " before the value of a key. */
-    async function edit(value = "one") {
-      await stage.put({ a: value });
-      const page = await stage.open("/keys/a");
-      await stage.button("Edit").click();
-      await page.keyboard.type("my ");
-      return page;
+  /** Types "my " before the value of a key. */
+  async function edit(value = "one") {
+    await stage.put({ a: value });
+    const page = await stage.open("/keys/a");
+    await stage.button("Edit").click();
+    await page.keyboard.type("my ");
+    return page;
+  }
+
+  async function conflict() {
+    const page = await edit();
+    await stage.put({ a: "theirs" });
+    await page.getByText("Somebody else has changed the key").waitFor();
+    await stage.button("Compare …").click();
+    return page;
+  }
+
+  /** What the page asks its host from now on. */
+  function questions(): string[] {
+    const asked: string[] = [];
+    stage.page.on("request", (request) => asked.push(new URL(request.url()).pathname));
+    return asked;
+  }
+
+  it("saves nothing for an Enter that is held, or a second click", async () => {
+    const page = await edit();
+    const asked = questions();
+    await page.keyboard.press("Tab");
+    await page.keyboard.down("Enter");
+    await expect.poll(() => stage.button("Save").isEnabled()).toBe(true);
+    for (let repeat = 0; repeat < 5; repeat++) await page.keyboard.down("Enter");
+    await page.keyboard.up("Enter");
+    await stage.button("Save").hover();
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+    expect(asked).not.toContain("/put");
+    await stage.button("Save").click();
+    await expect.poll(() => stage.stored("a")).toBe("my one");
+  });
+
+  it("saves nothing for a key that is held by a keyboard which does not say so", async () => {
+    const page = await edit();
+    const asked = questions();
+    await page.clock.install();
+    await page.clock.pauseAt(Date.now() + 60_000);
+    await page.keyboard.press("Tab");
+    for (let repeat = 0; repeat < 20; repeat++) {
+      await page.keyboard.press("Enter");
+      await page.clock.runFor(100);
     }
+    expect([await page.locator(":focus").innerText(), asked.includes("/put")]).toEqual(["Save", false]);
+  });
 
-    async function conflict() {
-      const page = await edit();
-      await stage.put({ a: "theirs" });
-      await page.getByText("Somebody else has changed the key").waitFor();
-      await stage.button("Compare …").click();
-      return page;
-    }
+  it("asks anew if the key changes while the difference is looked at, and overwrites what was shown", async () => {
+    const page = await edit();
+    await stage.button("Compare …").click();
+    await stage.textbox("Stored now", "one").waitFor();
+    await stage.put({ a: "theirs" });
+    await stage.textbox("Stored now", "theirs").waitFor();
+    expect([await page.locator(":focus").innerText(), await stage.button("Save").count()]).toEqual([
+      "Back to typing",
+      0,
+    ]);
+    await stage.button("Overwrite").click();
+    await expect.poll(() => stage.stored("a")).toBe("my one");
+  });
 
-    /** What the page asks its host from now on. */
-    function questions(): string[] {
-      const asked: string[] = [];
-      stage.page.on("request", (request) => asked.push(new URL(request.url()).pathname));
-      return asked;
-    }
-
-    it("saves nothing for an Enter that is held, or a second click", async () => {
-      const page = await edit();
-      const asked = questions();
-      await page.keyboard.press("Tab");
-      await page.keyboard.down("Enter");
-      await expect.poll(() => stage.button("Save").isEnabled()).toBe(true);
-      for (let repeat = 0; repeat < 5; repeat++) await page.keyboard.down("Enter");
-      await page.keyboard.up("Enter");
-      await stage.button("Save").hover();
-      await page.mouse.down({ clickCount: 2 });
-      await page.mouse.up({ clickCount: 2 });
-      expect(asked).not.toContain("/put");
-      await stage.button("Save").click();
-      await expect.poll(() => stage.stored("a")).toBe("my one");
+  it("overwrites nothing that was written after the click", async () => {
+    const page = await conflict();
+    await page.route("**/put", async (route) => {
+      await stage.put({ a: "later" });
+      await route.continue();
     });
+    await stage.button("Overwrite").click();
+    await page.getByText("so nothing was written").waitFor();
+    await stage.textbox("Stored now", "later").waitFor();
+    expect(await stage.stored("a")).toBe("later");
+  });
 
-    it("saves nothing for a key that is held by a keyboard which does not say so", async () => {
-      const page = await edit();
-      const asked = questions();
-      await page.clock.install();
-      await page.clock.pauseAt(Date.now() + 60_000);
-      await page.keyboard.press("Tab");
-      for (let repeat = 0; repeat < 20; repeat++) {
-        await page.keyboard.press("Enter");
-        await page.clock.runFor(100);
-      }
-      expect([await page.locator(":focus").innerText(), asked.includes("/put")]).toEqual(["Save", false]);
-    });
+  it("keeps theirs, and gives one's own text back to who regrets that", async () => {
+    await conflict();
+    await stage.button("Keep theirs").click();
+    await stage.textbox("Value", "theirs").waitFor();
+    await stage.button("Undo").click();
+    await stage.textbox("New value", "my one").waitFor();
+    expect(await stage.stored("a")).toBe("theirs");
+  });
 
-    it("asks anew if the key changes while the difference is looked at, and overwrites what was shown", async () => {
-      const page = await edit();
-      await stage.button("Compare …").click();
-      await stage.textbox("Stored now", "one").waitFor();
-      await stage.put({ a: "theirs" });
-      await stage.textbox("Stored now", "theirs").waitFor();
-      expect([await page.locator(":focus").innerText(), await stage.button("Save").count()]).toEqual([
-        "Back to typing",
-        0,
-      ]);
-      await stage.button("Overwrite").click();
-      await expect.poll(() => stage.stored("a")).toBe("my one");
-    });
+  it("opens both versions of the same line, and saves none of their marks", async () => {
+    const page = await conflict();
+    await stage.button("Merge").click();
+    await stage.textbox("New value", "<<<<<<< yoursmy one=======theirs>>>>>>>").waitFor();
+    await stage.button("Compare …").click();
+    await page.getByText("Both versions are still there").waitFor();
+    await page.getByRole("textbox", { name: "New value" }).fill("ours");
+    await stage.button("Compare …").click();
+    await stage.button("Save").click();
+    await expect.poll(() => stage.stored("a")).toBe("ours");
+  });
 
-    it("overwrites nothing that was written after the click", async () => {
-      const page = await conflict();
-      await page.route("**/put", async (route) => {
-        await stage.put({ a: "later" });
-        await route.continue();
-      });
-      await stage.button("Overwrite").click();
-      await page.getByText("so nothing was written").waitFor();
-      await stage.textbox("Stored now", "later").waitFor();
-      expect(await stage.stored("a")).toBe("later");
-    });
+  it("saves what is no JSON any more only after saying so", async () => {
+    const page = await edit('{"a":1}');
+    await stage.button("Compare …").click();
+    await stage.button("Save").click();
+    await page.getByText("This is no JSON").waitFor();
+    expect(await stage.stored("a")).toBe('{"a":1}');
+    await stage.button("Save all the same").click();
+    await expect.poll(() => stage.stored("a")).toBe('my {\n  "a": 1\n}');
+  });
 
-    it("keeps theirs, and gives one's own text back to who regrets that", async () => {
-      await conflict();
-      await stage.button("Keep theirs").click();
-      await stage.textbox("Value", "theirs").waitFor();
-      await stage.button("Undo").click();
-      await stage.textbox("New value", "my one").waitFor();
-      expect(await stage.stored("a")).toBe("theirs");
-    });
+  it("keeps a text while one looks elsewhere, and asks before a reload takes it", async () => {
+    await stage.put({ b: "two" });
+    const page = await edit();
+    await stage.go("/keys/b");
+    await stage.textbox("Value", "two").waitFor();
+    const asking = page.waitForEvent("dialog");
+    await page.evaluate("setTimeout(() => location.reload())");
+    const dialog = await asking;
+    expect(dialog.type()).toBe("beforeunload");
+    await dialog.dismiss();
+    await stage.button("not saved a").click();
+    await stage.textbox("New value", "my one").waitFor();
+  });
 
-    it("opens both versions of the same line, and saves none of their marks", async () => {
-      const page = await conflict();
-      await stage.button("Merge").click();
-      await stage.textbox("New value", "<<<<<<< yoursmy one=======theirs>>>>>>>").waitFor();
-      await stage.button("Compare …").click();
-      await page.getByText("Both versions are still there").waitFor();
-      await page.getByRole("textbox", { name: "New value" }).fill("ours");
-      await stage.button("Compare …").click();
-      await stage.button("Save").click();
-      await expect.poll(() => stage.stored("a")).toBe("ours");
-    });
+  it("takes back no change over one that somebody has made since", async () => {
+    const page = await edit();
+    await stage.button("Compare …").click();
+    await stage.button("Save").click();
+    await page.getByText("a is saved.").waitFor();
+    await stage.put({ a: "theirs" });
+    await stage.button("Undo").click();
+    await page.getByText("Changed again by somebody, and left alone: a.").waitFor();
+    expect(await stage.stored("a")).toBe("theirs");
+  });
 
-    it("saves what is no JSON any more only after saying so", async () => {
-      const page = await edit('{"a":1}');
-      await stage.button("Compare …").click();
-      await stage.button("Save").click();
-      await page.getByText("This is no JSON").waitFor();
-      expect(await stage.stored("a")).toBe('{"a":1}');
-      await stage.button("Save all the same").click();
-      await expect.poll(() => stage.stored("a")).toBe('my {\n  "a": 1\n}');
-    });
+  it("deletes no key that was written while the question was open", async () => {
+    await stage.put({ a: "one" });
+    const page = await stage.open("/keys/a");
+    await stage.choose("More", "Delete …");
+    await page.getByRole("dialog", { name: "Delete 1 key?" }).waitFor();
+    expect(await page.locator(":focus").innerText()).toBe("Cancel");
+    await stage.put({ a: "theirs" });
+    await page.getByText("theirs").first().waitFor();
+    await stage.button("Delete").click();
+    await page.getByText("so nothing was deleted").waitFor();
+    expect(await stage.stored("a")).toBe("theirs");
+    await stage.button("Delete").click();
+    await page.getByText("This key is not there.").waitFor();
+  });
 
-    it("keeps a text while one looks elsewhere, and asks before a reload takes it", async () => {
-      await stage.put({ b: "two" });
-      const page = await edit();
-      await stage.go("/keys/b");
-      await stage.textbox("Value", "two").waitFor();
-      const asking = page.waitForEvent("dialog");
-      await page.evaluate("setTimeout(() => location.reload())");
-      const dialog = await asking;
-      expect(dialog.type()).toBe("beforeunload");
-      await dialog.dismiss();
-      await stage.button("not saved a").click();
-      await stage.textbox("New value", "my one").waitFor();
-    });
-
-    it("takes back no change over one that somebody has made since", async () => {
-      const page = await edit();
-      await stage.button("Compare …").click();
-      await stage.button("Save").click();
-      await page.getByText("a is saved.").waitFor();
-      await stage.put({ a: "theirs" });
-      await stage.button("Undo").click();
-      await page.getByText("Changed again by somebody, and left alone: a.").waitFor();
-      expect(await stage.stored("a")).toBe("theirs");
-    });
-
-    it("deletes no key that was written while the question was open", async () => {
-      await stage.put({ a: "one" });
-      const page = await stage.open("/keys/a");
-      await stage.choose("More", "Delete …");
-      await page.getByRole("dialog", { name: "Delete 1 key?" }).waitFor();
-      expect(await page.locator(":focus").innerText()).toBe("Cancel");
-      await stage.put({ a: "theirs" });
-      await page.getByText("theirs").first().waitFor();
-      await stage.button("Delete").click();
-      await page.getByText("so nothing was deleted").waitFor();
-      expect(await stage.stored("a")).toBe("theirs");
-      await stage.button("Delete").click();
-      await page.getByText("This key is not there.").waitFor();
-    });
-
-    it("copies and downloads what is stored, not how it is shown", async () => {
-      const [value, binary] = ['{"a":1,"b":[1,2]}', Buffer.from([0, 255, 13, 10])];
-      await stage.put({ "x/ a ": value });
-      await stage.client.as(bytes).put("x/blob.bin", binary);
-      const page = await stage.open("/keys/x/%20a%20");
-      await stage.button("Copy value").click();
-      await expect.poll(() => stage.clipboard()).toBe(value);
-      await stage.button("Copy name").click();
-      await expect.poll(() => stage.clipboard()).toBe("x/ a ");
-      await stage.textbox("Value", '"a": 1').press("Control+a");
-      await page.keyboard.press("Control+c");
-      await expect.poll(() => stage.clipboard()).toBe(value);
-      await stage.button("as stored").click();
-      await stage.textbox("Value", value).waitFor();
-      await stage.go("/keys/x/blob.bin");
-      await page.getByText("00 ff 0d 0a").waitFor();
-      const [file] = await Promise.all([page.waitForEvent("download"), stage.button("Download").click()]);
-      expect([file.suggestedFilename(), await readFile(await file.path())]).toEqual(["blob.bin", binary]);
-    });
-  },
-);
+  it("copies and downloads what is stored, not how it is shown", async () => {
+    const [value, binary] = ['{"a":1,"b":[1,2]}', Buffer.from([0, 255, 13, 10])];
+    await stage.put({ "x/ a ": value });
+    await stage.client.as(bytes).put("x/blob.bin", binary);
+    const page = await stage.open("/keys/x/%20a%20");
+    await stage.button("Copy value").click();
+    await expect.poll(() => stage.clipboard()).toBe(value);
+    await stage.button("Copy name").click();
+    await expect.poll(() => stage.clipboard()).toBe("x/ a ");
+    await stage.textbox("Value", '"a": 1').press("Control+a");
+    await page.keyboard.press("Control+c");
+    await expect.poll(() => stage.clipboard()).toBe(value);
+    await stage.button("as stored").click();
+    await stage.textbox("Value", value).waitFor();
+    await stage.go("/keys/x/blob.bin");
+    await page.getByText("00 ff 0d 0a").waitFor();
+    const [file] = await Promise.all([page.waitForEvent("download"), stage.button("Download").click()]);
+    expect([file.suggestedFilename(), await readFile(await file.path())]).toEqual(["blob.bin", binary]);
+  });
+});

@@ -2,11 +2,10 @@
 import { readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import { litectl } from "../cli/captured.js";
-import { byTurns } from "../support/part.js";
 import { putAll } from "./console.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
-describe.skipIf(!hasBrowser).each(byTurns(servers))("the console of $name", { timeout: 40_000 }, (program) => {
+describe.skipIf(!hasBrowser).each(servers)("the console of $name", { timeout: 40_000 }, (program) => {
   const stage = new Stage(program);
   const names = (): Promise<string[]> => stage.page.getByRole("grid").getByRole("link").allInnerTexts();
 

@@ -4,7 +4,6 @@ import type { Locator } from "playwright-core";
 import { describe, expect, it } from "vitest";
 import { bytes } from "../../src/client/index.js";
 import { residentLitecd } from "../support/member.js";
-import { byTurns } from "../support/part.js";
 import { startConsole } from "./console.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
@@ -18,7 +17,7 @@ const stays = async (line: Locator, grow: () => Promise<unknown>, sign: Locator)
   expect(await topOf(line)).toBe(top);
 };
 
-describe.skipIf(!hasBrowser).each(byTurns(servers))("the page of $name", { timeout: 40_000 }, (program) => {
+describe.skipIf(!hasBrowser).each(servers)("the page of $name", { timeout: 40_000 }, (program) => {
   const stage = new Stage(program);
 
   it("shows names and values as text, whatever they are, and asks nobody else for anything", async () => {

@@ -1,5 +1,5 @@
 /** What the console works out by itself: levels that are read in parts, the lines of charts, times, and what is wrong with a cluster. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { byteText } from "../../src/base/go.js";
 import { troublesOf } from "../../src/console/host/answers/troubles.js";
@@ -8,6 +8,8 @@ import { curvesOf } from "../../src/console/page/curve.js";
 import { Level } from "../../src/console/page/level.js";
 import { duration, nameText } from "../../src/console/page/words.js";
 import type { MemberLoad } from "../../src/explore/members/load.js";
+import { fc } from "../support/fast-check.js";
+import { seedOr } from "../support/settings.js";
 
 const keys = (...names: string[]) => names.map((name) => ({ kind: "key", name, keys: 1 }) as const);
 
@@ -60,7 +62,7 @@ describe("a level", () => {
         }
         expect(level.entries().map(({ name }) => name)).toEqual([...there].toSorted().map(nameOf));
       }),
-      { seed: 36 },
+      { seed: seedOr(36) },
     );
   });
 });

@@ -3,12 +3,11 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type TlsOptions } from "../../src/client/index.js";
 import { Authority, type Issued } from "../support/certificates.js";
 import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
-import { byTurns } from "../support/part.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { underTest } from "../support/settings.js";
 import { type RunningConsole, startConsole } from "./console.js";
 
-const etcd = realEtcdDirectory === undefined ? [] : [etcdIn(realEtcdDirectory)];
-const servers: readonly Program[] = byTurns([residentLitecd, ...etcd]);
+const servers: readonly Program[] = underTest([residentLitecd, etcdIn(realEtcdDirectory)]);
 
 describe.each(servers)("a user of $name who may read two prefixes and a key", (program) => {
   let house: Authority;

@@ -5,13 +5,11 @@ import { afterAll, afterEach, beforeAll, expect } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { underTest } from "../support/settings.js";
 import { browserFile, type RunningConsole, startBrowser, startConsole } from "./console.js";
 
 export const hasBrowser = browserFile !== undefined || process.env["CI"] === "true";
-export const servers: readonly Program[] = [
-  residentLitecd,
-  ...(realEtcdDirectory === undefined ? [] : [etcdIn(realEtcdDirectory)]),
-];
+export const servers: readonly Program[] = underTest([residentLitecd, etcdIn(realEtcdDirectory)]);
 
 export class Stage {
   member!: Member;

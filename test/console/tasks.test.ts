@@ -3,12 +3,11 @@ import { describe, expect, it } from "vitest";
 import { createClient, op } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { residentLitecd } from "../support/member.js";
-import { byTurns } from "../support/part.js";
 import { putAll, startConsole } from "./console.js";
 import { hands } from "./hands.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
-const ways = byTurns(hands.flatMap((hand) => servers.map((program) => ({ program, hand }))));
+const ways = hands.flatMap((hand) => servers.map((program) => ({ program, hand })));
 
 describe.skipIf(!hasBrowser).each(ways)(
   "on $program.name with $hand.name, somebody",

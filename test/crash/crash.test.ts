@@ -1,30 +1,18 @@
 /**
  * Kills the member with SIGKILL under load, again and again, and checks after each restart that nothing acknowledged is lost.
- * LITECD_CRASH_CYCLES sets the kills, LITECD_CRASH_SEED replays the choices of a run, and
- * LITECD_CRASH_TARGET=etcd runs the same loop against the real etcd in LITECD_TEST_ETCD to prove the loop itself.
+ * LITECD_TEST_SERVER=etcd runs the same loop against a real etcd, to check the loop itself.
  */
-import { randomInt } from "node:crypto";
-import { existsSync } from "node:fs";
 import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import { etcdIn, litecd, type Program } from "../support/member.js";
+import { etcdIn, litecd } from "../support/member.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
+import { isNightly, onlyServer, repeatCommand, seedOr } from "../support/settings.js";
 import { runCrashes } from "./run.js";
 
-const cycles = Number(process.env["LITECD_CRASH_CYCLES"] ?? "20");
-const seed = Number(process.env["LITECD_CRASH_SEED"] ?? randomInt(2 ** 31));
-const main = fileURLToPath(new URL("../../dist/server/main.js", import.meta.url));
-
-function target(): Program {
-  if (process.env["LITECD_CRASH_TARGET"] !== "etcd") {
-    if (!existsSync(main)) throw new Error("dist is not built: run npm run build");
-    return litecd;
-  }
-  const directory = process.env["LITECD_TEST_ETCD"];
-  if (directory === undefined) throw new Error("LITECD_TEST_ETCD names no directory with a real etcd");
-  return etcdIn(directory);
-}
+const cycles = isNightly ? 500 : 20;
+const seed = seedOr(1);
+const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 
 /** Keeps a copy of the first dead member's data and gives the next ones that copy for their own. */
 async function putBack(directory: string, cycle: number): Promise<void> {
@@ -38,8 +26,8 @@ describe("a member that is killed under load", () => {
   it(
     `loses nothing acknowledged, repeats nothing and never goes back, over ${cycles} kills`,
     async () => {
-      const again = `LITECD_CRASH_SEED=${seed} LITECD_CRASH_CYCLES=${cycles} npx vitest run test/crash`;
-      const report = await runCrashes({ program: target(), seed, cycles }).catch((error: unknown) => {
+      const again = repeatCommand("test/crash/crash");
+      const report = await runCrashes({ program, seed, cycles }).catch((error: unknown) => {
         throw new Error(`${error instanceof Error ? error.message : String(error)}\nAgain: ${again}`, { cause: error });
       });
       console.log(
@@ -52,7 +40,7 @@ describe("a member that is killed under load", () => {
   );
 
   it("is found out when its disk is put back to an older state", { timeout: 60_000 }, async () => {
-    const run = runCrashes({ program: target(), seed, cycles: 2, whileDead: putBack });
+    const run = runCrashes({ program, seed, cycles: 2, whileDead: putBack });
     await expect(run).rejects.toThrow(/lost|went back|not ready|ended with/);
   });
 });

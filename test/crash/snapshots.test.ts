@@ -1,6 +1,6 @@
 /**
  * Snapshots taken under write load, with the member's threads paused at random: each is one consistent state and has every write that was
- * acknowledged before it began. LITECD_SNAPSHOTS sets how many are taken.
+ * acknowledged before it began.
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -12,9 +12,10 @@ import { expect, it, onTestFailed, onTestFinished } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { litecd, Member, type Program } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
+import { isNightly } from "../support/settings.js";
 import { compiler } from "../support/slow-disk.js";
 
-const snapshots = Number(process.env["LITECD_SNAPSHOTS"] ?? (process.env["LITECD_NIGHTLY"] === "1" ? 2000 : 90));
+const snapshots = isNightly ? 2000 : 90;
 const keys = 500;
 const keptRevisions = 1000;
 const canPreload = process.platform === "linux" && isInstalled(compiler);

@@ -3,20 +3,16 @@ import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { expect, it } from "vitest";
 import { etcdIn, residentLitecd } from "../support/member.js";
-import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 import { Desk } from "./desk.js";
 import { move } from "./moving.js";
 import { stepsIn } from "./transcript.js";
 
 const page = fileURLToPath(new URL("../../docs/guides/moving.md", import.meta.url));
 
-it.skipIf(realEtcdMissing !== undefined)(
-  "docs/guides/moving.md shows what appears on the way from litecd to etcd, too",
-  { timeout: 300_000 },
-  async () => {
-    const steps = stepsIn(await readFile(page, "utf8"));
-    await using desk = await Desk.create();
-    await move(desk, steps, { from: residentLitecd, to: etcdIn(realEtcdDirectory ?? "") });
-    expect(await desk.remains()).toEqual([]);
-  },
-);
+it("docs/guides/moving.md shows what appears on the way from litecd to etcd, too", { timeout: 300_000 }, async () => {
+  const steps = stepsIn(await readFile(page, "utf8"));
+  await using desk = await Desk.create();
+  await move(desk, steps, { from: residentLitecd, to: etcdIn(realEtcdDirectory) });
+  expect(await desk.remains()).toEqual([]);
+});

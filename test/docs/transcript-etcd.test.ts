@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, it } from "vitest";
-import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 import { Desk } from "./desk.js";
 import { Names, type Step, stepsIn } from "./transcript.js";
 
@@ -22,9 +22,8 @@ function toldByEtcd(step: Step): Step {
   return { ...step, shown: step.typed?.startsWith("litectl endpoint hashkv") ? shown.replace(/\d+$/m, "0") : shown };
 }
 
-it("the first ten minutes go the same way with an etcd", { timeout: 300_000 }, async ({ skip }) => {
-  skip(realEtcdMissing !== undefined, realEtcdMissing);
-  const etcd = join(realEtcdDirectory ?? "", "etcd");
+it("the first ten minutes go the same way with an etcd", { timeout: 300_000 }, async () => {
+  const etcd = join(realEtcdDirectory, "etcd");
   await using desk = await Desk.create({
     name: "litecd",
     command: process.execPath,

@@ -9,7 +9,6 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { clusterIdOf, memberIdOf } from "../../src/server/config/bootstrap-checks.js";
 import { freePorts } from "../support/free-ports.js";
 import { etcdIn, residentLitecd } from "../support/member.js";
-import { byTurns } from "../support/part.js";
 import { isInstalled } from "../support/programs.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { Desk } from "./desk.js";
@@ -18,12 +17,10 @@ import { Names, stepsIn } from "./transcript.js";
 
 const docs = fileURLToPath(new URL("../../docs", import.meta.url));
 const contents = readFileSync(join(docs, "README.md"), "utf8");
-/** The guides after the first one take turns where a run does a part of what is long. */
-const [first, ...others] = readdirSync(join(docs, "guides"))
+const sessions = readdirSync(join(docs, "guides"))
   .map((name) => [name, stepsIn(readFileSync(join(docs, "guides", name), "utf8"))] as const)
   .filter(([, steps]) => steps.length > 0)
   .toSorted(([a], [b]) => contents.indexOf(a) - contents.indexOf(b));
-const sessions = [...(first === undefined ? [] : [first]), ...byTurns(others)];
 
 /**
  * The addresses of the guide for operators, and others for them. Ids come of them, and short ones would be printed with a blank in
@@ -53,8 +50,7 @@ describe("each guide shows what appears, after the one before it, and leaves nei
     skip(steps.some(({ typed }) => /\bjq /.test(typed ?? "")) && !isInstalled("jq"), "jq is not installed");
     expect(steps.length).toBeGreaterThan(10);
     if (name === "moving.md") {
-      const from = realEtcdDirectory === undefined ? residentLitecd : etcdIn(realEtcdDirectory);
-      await move(desk, steps, { from, to: residentLitecd });
+      await move(desk, steps, { from: etcdIn(realEtcdDirectory), to: residentLitecd });
     } else await desk.play(steps, name === "operations.md" ? await founders() : new Names());
     expect(await desk.remains()).toEqual([]);
   });

@@ -3,8 +3,7 @@ import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { describe, expect, it } from "vitest";
-import { byTurns } from "../support/part.js";
-import { realEtcdMissing, startRealEtcd } from "../support/real-etcd.js";
+import { startRealEtcd } from "../support/real-etcd.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
@@ -31,16 +30,12 @@ describe("the recipe", () => {
     expect(await run(name, "")).toMatch(recipes[name].passed);
   });
 
-  it.skipIf(realEtcdMissing !== undefined).each(byTurns(names))(
-    "for %s passes against an etcd that runs already",
-    { timeout: 70_000 },
-    async (name) => {
-      const etcd = await startRealEtcd();
-      try {
-        expect(await run(name, etcd.endpoint)).toMatch(recipes[name].passed);
-      } finally {
-        await etcd.stop();
-      }
-    },
-  );
+  it.each(names)("for %s passes against an etcd that runs already", { timeout: 70_000 }, async (name) => {
+    const etcd = await startRealEtcd();
+    try {
+      expect(await run(name, etcd.endpoint)).toMatch(recipes[name].passed);
+    } finally {
+      await etcd.stop();
+    }
+  });
 });

@@ -1,36 +1,28 @@
 /**
- * Replays etcdctl's recorded transcripts with litectl, against a real etcd and against litecd. Needs LITECD_GOLDEN (the
- * folder of the transcripts, with replay.py in it) and LITECD_TEST_ETCD (the folder of a real etcd).
+ * Replays etcdctl's recorded transcripts with litectl, against a real etcd and against litecd. The transcripts are not in the
+ * repository: LITECD_GOLDEN names their folder, with replay.py in it. Every scenario is listed in scenarios.json, which only
+ * grows, or has its expected differences in differences.ts.
  *
  * - LITECD_GOLDEN_ONLY chooses scenarios by pattern.
- * - LITECD_GOLDEN_RAISE=1 also replays the other scenarios as recorded, and adds those that pass to the set.
- * - LITECD_PART=2/3 replays the second third against etcd, and another third against litecd.
- * - LITECD_TEST_PROXY=1 puts a gRPC proxy in front of every member.
- * - LITECD_GOLDEN_PROCESSES=1 starts a process for every litectl and every litecd, and not only where that matters.
+ * - LITECD_GOLDEN_RAISE=1 also replays the other scenarios as recorded, and adds those that pass to scenarios.json.
  */
-import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { asAsked, etcdIn, isProxied, litectl, litecd as ours } from "../support/member.js";
-import { partOf } from "../support/part.js";
+import { asAsked, etcdIn, isProxied, isSingleFile, litectl, litecd as ours } from "../support/member.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 import { differences } from "./differences.js";
 import { faults, mustPass, type Opponent, passAmended, passAsRecorded, raise } from "./ratchet.js";
 import { type Replay, readVerdicts, replay, type Verdict } from "./replay.js";
 import { type Resident, residentLitecd, residentLitectl } from "./resident.js";
 import { amended, readTranscript, recordedNames, type Transcript } from "./transcripts.js";
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
 const folder = process.env["LITECD_GOLDEN"];
-const etcdDirectory = process.env["LITECD_TEST_ETCD"];
 const only = new RegExp(process.env["LITECD_GOLDEN_ONLY"] ?? "");
 const raising = process.env["LITECD_GOLDEN_RAISE"] === "1";
-const always = process.env["LITECD_GOLDEN_PROCESSES"] === "1" || process.env["LITECD_TEST_PROGRAMS"] !== undefined;
-const missing = folder === undefined ? "LITECD_GOLDEN" : etcdDirectory === undefined ? "LITECD_TEST_ETCD" : undefined;
 
 /** The server's command. The members of a cluster have a process each, since some are killed. */
 function serverOf(opponent: Opponent, holds: Lane["holds"]): string {
-  const server = asAsked(opponent === "etcd" ? etcdIn(etcdDirectory ?? "") : ours);
+  const server = asAsked(opponent === "etcd" ? etcdIn(realEtcdDirectory) : ours);
   const line = [server.command, ...server.args].join(" ");
   if (opponent === "etcd") return line;
   const command = holds === isCluster || isProxied ? line : (residents?.litecd.command ?? line);
@@ -42,7 +34,7 @@ const program = [litectl.command, ...litectl.args].join(" ");
 let residents: { readonly litectl: Resident; readonly litecd: Resident } | undefined;
 
 beforeAll(async () => {
-  if (missing !== undefined || always) return;
+  if (folder === undefined || isSingleFile) return;
   residents = { litectl: await residentLitectl(program), litecd: await residentLitecd() };
 });
 
@@ -52,17 +44,6 @@ afterAll(async () => {
 });
 
 const chosen = (names: readonly string[]): readonly string[] => names.filter((name) => only.test(name));
-
-/** What this run replays. If that is only a part, it is a different one for each opponent. */
-const parts: Readonly<Record<Opponent, readonly string[]>> = {
-  etcd: partOf(mustPass("etcd")),
-  litecd: partOf(mustPass("litecd").toReversed()),
-};
-
-/** Those of the names that this run replays against the opponent. */
-function chosenFor(opponent: Opponent, names: readonly string[]): readonly string[] {
-  return chosen(names).filter((name) => parts[opponent].includes(name));
-}
 
 const replayMsMax = 8 * 60_000;
 const opponents = ["etcd", "litecd"] as const;
@@ -96,30 +77,16 @@ function transcriptOf(opponent: Opponent, name: string): Transcript {
   return difference === undefined ? recorded : amended(recorded, difference);
 }
 
-/** Replays all, and then those that failed once more, one at a time: some scenarios depend on timing within a second. */
-async function replayTwice(opponent: Opponent): Promise<ReadonlyMap<string, Verdict>> {
-  const transcripts = chosenFor(opponent, mustPass(opponent)).map((name) => transcriptOf(opponent, name));
-  const first = await replayAll(opponent, transcripts);
-  const failed = transcripts.filter(({ name }) => first.get(name)?.outcome === "failed");
-  if (failed.length === 0) return first;
-  console.log(`${opponent}: once more, one at a time: ${failed.map(({ name }) => name).join(" ")}`);
-  return new Map([...first, ...(await replayAll(opponent, failed, 1))]);
-}
-
 /** Replays each transcript in its lane. */
-async function replayAll(
-  opponent: Opponent,
-  transcripts: readonly Transcript[],
-  jobsMax = Number.POSITIVE_INFINITY,
-): Promise<Map<string, Verdict>> {
+async function replayAll(opponent: Opponent, transcripts: readonly Transcript[]): Promise<Map<string, Verdict>> {
   const replays = lanes.map(
     ({ holds, jobs, slow, portOffset }): Replay => ({
       replayer: join(folder ?? "", "replay.py"),
       transcripts: transcripts.filter(holds),
       ctl: residents?.litectl.command ?? program,
       server: serverOf(opponent, holds),
-      referenceCtl: join(etcdDirectory ?? "", "etcdctl"),
-      jobs: Math.min(jobs, jobsMax),
+      referenceCtl: join(realEtcdDirectory, "etcdctl"),
+      jobs,
       slow,
       portBase: portBases[opponent] + portOffset,
     }),
@@ -134,7 +101,10 @@ const replays = new Map<Opponent, Promise<ReadonlyMap<string, Verdict>>>();
 function verdictsOf(opponent: Opponent): Promise<ReadonlyMap<string, Verdict>> {
   if (replays.size === 0) {
     for (const each of opponents) {
-      const started = replayTwice(each);
+      const started = replayAll(
+        each,
+        chosen(mustPass(each)).map((name) => transcriptOf(each, name)),
+      );
       // The call that asks for these verdicts gets the failure.
       started.catch(() => undefined);
       replays.set(each, started);
@@ -144,14 +114,13 @@ function verdictsOf(opponent: Opponent): Promise<ReadonlyMap<string, Verdict>> {
 }
 
 describe.each(opponents)("litectl against %s", (opponent) => {
-  if (missing !== undefined) {
-    it.skip(`says what etcdctl says (${missing} is not set)`, () => undefined);
+  if (folder === undefined) {
+    it.skip("prints what etcdctl prints (LITECD_GOLDEN is not set)", () => undefined);
     return;
   }
   let verdicts: ReadonlyMap<string, Verdict> = new Map();
 
   beforeAll(async () => {
-    if (!existsSync(join(root, "dist/cli/main.cjs"))) throw new Error("dist is not built: run npm run build");
     verdicts = await verdictsOf(opponent);
     if (raising) await raiseWhatPasses(opponent);
   }, replayMsMax);
@@ -165,8 +134,8 @@ describe.each(opponents)("litectl against %s", (opponent) => {
     const { outcome, detail } = verdicts.get(name) ?? { outcome: "never replayed", detail: "" };
     expect(outcome, detail).toBe("passed");
   };
-  it.each(chosenFor(opponent, passAsRecorded(opponent)))("%s", passes);
-  it.each(chosenFor(opponent, passAmended(opponent)))("%s, but for what differs by nature", passes);
+  it.each(chosen(passAsRecorded(opponent)))("%s", passes);
+  it.each(chosen(passAmended(opponent)))("%s, but for what differs by nature", passes);
 });
 
 /** Replays scenarios that are new or have a difference as they were recorded, and adds those that pass to the set. */

@@ -1,7 +1,9 @@
 /** Bytes that wait come out unchanged, and do not keep the buffer alive in which they arrived. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { KeptBytes } from "../../src/http2/kept-bytes.js";
+import { fc } from "../support/fast-check.js";
+import { seedOr } from "../support/settings.js";
 
 type Step = { readonly add: Uint8Array } | { readonly take: number } | "keep";
 
@@ -27,7 +29,7 @@ describe("bytes that wait for more", () => {
         }
         expect(Buffer.concat([...taken, bytes.view]).toJSON().data).toEqual(added);
       }),
-      { seed: 1, numRuns: 500 },
+      { seed: seedOr(1), numRuns: 500 },
     );
   });
 

@@ -1,11 +1,13 @@
 /** What holds for all traffic: server and client with each other, and bytes however they are cut. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { ClientConnection } from "../../src/http2/client.js";
 import { type Frame, FrameReader } from "../../src/http2/frames.js";
 import { ServerConnection } from "../../src/http2/server.js";
 import type { Stream } from "../../src/http2/stream.js";
 import { frame, headers, settings, type } from "../server/attacks/frames.js";
+import { fc } from "../support/fast-check.js";
+import { seedOr } from "../support/settings.js";
 import { duplexPair, quiet } from "./duplex-pair.js";
 import {
   data,
@@ -20,7 +22,7 @@ import {
   windowUpdate,
 } from "./wire.js";
 
-const seeded = { seed: 9113 };
+const seeded = { seed: seedOr(9113) };
 
 describe("frames", () => {
   const frames = fc.array(

@@ -16,7 +16,7 @@ import { feed } from "../support/feed.js";
 import { Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
 import { rawClient } from "../support/raw-client.js";
-import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 
 const rangePath = "/etcdserverpb.KV/Range";
 const large = Buffer.alloc(1 << 20, "0123456789abcdefg");
@@ -166,18 +166,15 @@ describe.each(["http", "https"] as const)("a member is understood over %s", { ti
     if (key === "large") expect(Number(dataBytes)).toBeGreaterThan(count * large.length);
   });
 
-  it.skipIf(realEtcdMissing !== undefined)(
-    title("by etcdctl, with large values", realEtcdMissing === undefined, realEtcdMissing ?? ""),
-    async () => {
-      const server = ["--endpoints", url, ...(ca === undefined ? [] : ["--cacert", authority.caFile])];
-      const etcdctl = (args: readonly string[], input = ""): Promise<Buffer> =>
-        run(join(realEtcdDirectory ?? "", "etcdctl"), [...server, ...args], input);
-      const puts = [1, 2, 3].map((number) => etcdctl(["put", `ctl/${number}`], large.toString()));
-      expect((await Promise.all(puts)).map(textOf)).toEqual(["OK\n", "OK\n", "OK\n"]);
-      const values = textOf(await etcdctl(["get", "ctl/", "--prefix", "--print-value-only"]));
-      expect(values === `${large.toString()}\n`.repeat(3)).toBe(true);
-    },
-  );
+  it("by etcdctl, with large values", async () => {
+    const server = ["--endpoints", url, ...(ca === undefined ? [] : ["--cacert", authority.caFile])];
+    const etcdctl = (args: readonly string[], input = ""): Promise<Buffer> =>
+      run(join(realEtcdDirectory, "etcdctl"), [...server, ...args], input);
+    const puts = [1, 2, 3].map((number) => etcdctl(["put", `ctl/${number}`], large.toString()));
+    expect((await Promise.all(puts)).map(textOf)).toEqual(["OK\n", "OK\n", "OK\n"]);
+    const values = textOf(await etcdctl(["get", "ctl/", "--prefix", "--print-value-only"]));
+    expect(values === `${large.toString()}\n`.repeat(3)).toBe(true);
+  });
 
   it.skipIf(!hasPython)(title("by python3-etcd3", hasPython, `${python} has no etcd3`), async () => {
     const script = fileURLToPath(new URL("python/values_story.py", import.meta.url));

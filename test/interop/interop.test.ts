@@ -1,17 +1,14 @@
 /**
  * etcdctl with litecd, and litectl with a real etcd. Each story is also played by etcdctl against the real etcd, and the
- * other transcripts must equal that one. Needs LITECD_TEST_ETCD, the folder of a real etcd.
+ * other transcripts must equal that one.
  */
 import { describe, expect, it } from "vitest";
 import { etcdIn, litectl, Member, type Program, residentLitecd } from "../support/member.js";
-import { byTurns } from "../support/part.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 import { type Exchange, etcdctlIn, Session } from "./session.js";
 import { type Story, stories } from "./stories.js";
 
-const etcdDirectory = process.env["LITECD_TEST_ETCD"];
-if (etcdDirectory === undefined && process.env["LITECD_MUST_HAVE_ETCD"] === "1")
-  throw new Error("LITECD_TEST_ETCD must be set");
-const [etcd, etcdctl] = [etcdIn(etcdDirectory ?? ""), etcdctlIn(etcdDirectory ?? "")];
+const [etcd, etcdctl] = [etcdIn(realEtcdDirectory), etcdctlIn(realEtcdDirectory)];
 
 const storyMsMax = 60_000;
 
@@ -50,15 +47,13 @@ const strangers = [
   { name: "litectl and etcd", tool: litectl, server: etcd, as35: asEtcdctl35 },
 ];
 
-const title = etcdDirectory === undefined ? "interop (skipped: LITECD_TEST_ETCD is not set)" : "interop";
-
-describe.skipIf(etcdDirectory === undefined).each(stories)(`${title}: $name`, (story) => {
+describe.each(stories)("interop: $name", (story) => {
   it("goes as it should between etcdctl and etcd", { timeout: storyMsMax }, async () => {
     const told = (await original(story)).map(({ stdout, errors }) => [stdout, ...errors].join("\n")).join("");
     for (const text of story.shows) expect(told).toContain(text);
   });
 
-  it.each(byTurns(strangers))("goes the same between $name", { timeout: storyMsMax }, async ({ as35, ...pair }) => {
+  it.each(strangers)("goes the same between $name", { timeout: storyMsMax }, async ({ as35, ...pair }) => {
     const told = await play(story, pair);
     expect(told.map(as35)).toEqual(await original(story));
   });

@@ -32,14 +32,13 @@ async function tell(story: string, server: Program): Promise<readonly [string, u
 
 const title = (name: string, reason: string | undefined): string =>
   reason === undefined ? name : `${name} (skipped: ${reason})`;
-const withoutEtcd = missing ?? (realEtcdDirectory === undefined ? "LITECD_TEST_ETCD is not set" : undefined);
 
-describe.skipIf(withoutEtcd !== undefined)(title("clients in Python", withoutEtcd), () => {
+describe.skipIf(missing !== undefined)(title("clients in Python", missing), () => {
   it.each([
     ["http_story", ["bad request"]],
     ["grpc_story", ["txn twice", "watch in vain", "compact again"]],
   ])("%s is the same of litecd as of etcd", { timeout: 60_000 }, async (story, failures) => {
-    const [ours, theirs] = await Promise.all([tell(story, litecd), tell(story, etcdIn(realEtcdDirectory ?? ""))]);
+    const [ours, theirs] = await Promise.all([tell(story, litecd), tell(story, etcdIn(realEtcdDirectory))]);
     expect(ours).toEqual(theirs);
     expect(ours.filter(([, result]) => String(result).startsWith("raises")).map(([step]) => step)).toEqual(failures);
     expect(ours.length).toBeGreaterThan(25);

@@ -1,15 +1,15 @@
 /**
  * Users, roles and mutual TLS together, with etcdctl and litectl, on litecd and on a real etcd. All transcripts must equal
- * that of etcdctl with the real etcd. Needs LITECD_TEST_ETCD.
+ * that of etcdctl with the real etcd.
  */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Authority, type Issued } from "../support/certificates.js";
 import { etcdIn, litectl, Member, type Program, residentLitecd } from "../support/member.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 import { holders, playSecured, securedShows } from "./secured.js";
 import { type Exchange, etcdctlIn, Session } from "./session.js";
 
-const etcdDirectory = process.env["LITECD_TEST_ETCD"];
-const [etcd, etcdctl] = [etcdIn(etcdDirectory ?? ""), etcdctlIn(etcdDirectory ?? "")];
+const [etcd, etcdctl] = [etcdIn(realEtcdDirectory), etcdctlIn(realEtcdDirectory)];
 
 const storyMsMax = 240_000;
 
@@ -19,7 +19,7 @@ function asLater({ errors, ...rest }: Exchange): Exchange {
   return { ...rest, errors: errors.map((line) => line.replace(untranslated, "etcdserver: permission denied")) };
 }
 
-describe.skipIf(etcdDirectory === undefined)("users, roles and certificates together", () => {
+describe("users, roles and certificates together", () => {
   let authority: Authority;
   const certificates = new Map<string, Issued>();
   let original: readonly Exchange[] = [];

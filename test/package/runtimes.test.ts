@@ -1,10 +1,8 @@
-/** The library in Bun and in Deno, which npm installs. Runs when LITECD_NIGHTLY is set: they are some 200 MB. */
+/** The library in Bun and in Deno, which npm installs. They are some 200 MB. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type Project, packedProject } from "./installed.js";
-
-const isNightly = (process.env["LITECD_NIGHTLY"] ?? "") !== "";
 
 /** A test server with TLS, a client, a watch, and of two leases the one that is renewed. */
 const program = `
@@ -29,7 +27,7 @@ await client.close();
 await server.close();
 `;
 
-describe.skipIf(!isNightly)("the library", () => {
+describe("the library", () => {
   let project: Project;
   beforeAll(async () => {
     project = await packedProject();

@@ -62,20 +62,15 @@ function remote(endpoint: string, priority: number, weight: number, deadUntilMs 
 }
 
 describe("the programs", () => {
-  it.skipIf(realEtcdDirectory === undefined).each(["gateway", "grpc-proxy"])(
-    "%s has the flags and defaults of etcd's",
-    (name) => {
-      const [ours, theirs] = [litecd, etcdIn(realEtcdDirectory ?? "")].map((program) =>
-        run(program, `${name} start --help`),
-      );
-      expect(flagsIn(ours?.stdout ?? "")).toEqual(flagsIn(theirs?.stdout ?? ""));
-      expect(flagsIn(ours?.stdout ?? "").length).toBeGreaterThan(7);
-      expect(run(litecd, name)).toMatchObject({
-        status: 0,
-        stdout: expect.stringContaining(`litecd ${name} [command]`),
-      });
-    },
-  );
+  it.each(["gateway", "grpc-proxy"])("%s has the flags and defaults of etcd's", (name) => {
+    const [ours, theirs] = [litecd, etcdIn(realEtcdDirectory)].map((program) => run(program, `${name} start --help`));
+    expect(flagsIn(ours?.stdout ?? "")).toEqual(flagsIn(theirs?.stdout ?? ""));
+    expect(flagsIn(ours?.stdout ?? "").length).toBeGreaterThan(7);
+    expect(run(litecd, name)).toMatchObject({
+      status: 0,
+      stdout: expect.stringContaining(`litecd ${name} [command]`),
+    });
+  });
 
   it.each([
     ["gateway start --nope", "Error: unknown flag: --nope\nUsage:"],

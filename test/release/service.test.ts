@@ -1,4 +1,4 @@
-/** The Debian package with the real program on a machine with systemd. Runs when LITECD_NIGHTLY is set, since both take a while. */
+/** The Debian package with the real program on a machine with systemd. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,7 +11,6 @@ import { isInPath } from "../support/programs.js";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
 function reasonToSkip(): string | undefined {
-  if ((process.env["LITECD_NIGHTLY"] ?? "") === "") return "LITECD_NIGHTLY is not set";
   if (!isInPath("systemd-nspawn")) return "systemd-nspawn is not installed";
   const mayMount = spawnSync("unshare", ["--mount", "mount", "-t", "tmpfs", "none", "/mnt"]).status === 0;
   return mayMount ? undefined : "nothing may be mounted here";

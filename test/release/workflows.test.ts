@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { beforeAll, describe, expect, it } from "vitest";
 import { parse } from "yaml";
+import { suites } from "../suites.js";
 
 interface Step {
   readonly run?: string;
@@ -55,7 +56,7 @@ async function faults(name: string, content: string): Promise<readonly string[]>
 /** Whether a line of `run` is one command of the house: a script of the repository or of package.json. */
 function isOurs(line: string): boolean {
   const [, script, path] =
-    /^(?:npm ci|npm run ([\w:-]+)|(\.ci\/\w+)(?: release)?)(?: -- \$\{\{ matrix\.\w+ \}\})?$/.exec(line) ?? [];
+    /^(?:npm ci|npm run ([\w:-]+)|(\.ci\/\w+)(?: release)?)(?:(?: --)? \$\{\{ matrix\.\w+ \}\})?$/.exec(line) ?? [];
   if (script !== undefined) return Object.hasOwn(scripts, script);
   return path === undefined ? line === "npm ci" : existsSync(join(root, path));
 }
@@ -92,7 +93,13 @@ describe.each(readdirSync(folder))("the workflow %s", (name) => {
 });
 
 describe("the workflows", () => {
-  it("run every part of the night", () => {
+  it("run the checks and every suite but the transcripts, which are not in the repository", () => {
+    const { jobs } = parse(readFileSync(join(folder, "tests.yml"), "utf8")) as Workflow;
+    const names = suites.map(({ name }) => name).filter((name) => name !== "transcripts");
+    expect(jobs["linux"]?.strategy?.matrix["suite"]).toEqual(["checks", ...names]);
+  });
+
+  it("run every part of the nightly run", () => {
     const { jobs } = parse(readFileSync(join(folder, "nightly.yml"), "utf8")) as Workflow;
     const [, parts = ""] = /^parts=\((.+)\)$/m.exec(readFileSync(join(root, ".ci/nightly"), "utf8")) ?? [];
     expect(jobs["night"]?.strategy?.matrix["part"]).toEqual(parts.split(" "));

@@ -1,12 +1,20 @@
-/** Planted bugs are found by turns, and a change of the source could leave one without its place for a while. */
-import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
-import { expect, it } from "vitest";
+/** Plants real bugs in the source, one at a time, and expects the simulator to find each. */
+import { describe, expect, it } from "vitest";
+import { buildSimulator } from "./build.js";
 import { mutations } from "./mutations.js";
+import { type Outcome, simulate } from "./simulate.js";
 
-it.each(mutations)("'$name' has its places in the source", ({ patches }) => {
-  for (const { file, find } of patches) {
-    const source = readFileSync(fileURLToPath(new URL(`../../${file}`, import.meta.url)), "utf8");
-    expect(source.split(find), `${file}: ${find}`).toHaveLength(2);
-  }
+describe("the simulator finds a planted bug:", () => {
+  it.each(mutations)(
+    "$name, within $seeds seeds",
+    { timeout: 20 * 60_000 },
+    async ({ name, seeds, finder = 1, minutes, finds, only }) => {
+      const bundle = await buildSimulator(name);
+      const faults = only === undefined ? [] : ["--only", only.join()];
+      const violationIn = async (range: string): Promise<Outcome["violation"]> =>
+        (await simulate(bundle, ["--seeds", range, "--minutes", String(minutes), ...faults])).at(-1)?.violation;
+      const violation = (await violationIn(`${finder}..${finder}`)) ?? (await violationIn(`1..${seeds}`));
+      expect(finds, violation?.message).toContain(violation?.check);
+    },
+  );
 });

@@ -1,18 +1,19 @@
 /**
  * An ordinary load on a cluster of three: no error, no election, no event lost, write-ahead logs that stay small, and memory that
- * stops growing. Half a minute in CI; `npm run soak` takes an hour and prints a line a minute.
+ * stops growing. A quarter of a minute in CI; `npm run soak` takes an hour and prints a line a minute.
  */
 import { describe, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { Cluster } from "../support/cluster.js";
 import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { isNightly, onlyServer } from "../support/settings.js";
 import { type Vitals, vitalsOf } from "./vitals.js";
 import { Workload } from "./workload.js";
 
-const minutes = Number(process.env["LITECD_SOAK_MINUTES"] ?? "0.5");
-const perSecond = Number(process.env["LITECD_SOAK_RATE"] ?? "300");
-const program = process.env["LITECD_SOAK_TARGET"] === "etcd" ? etcdIn(realEtcdDirectory ?? "") : litecd;
+const minutes = isNightly ? 60 : 0.25;
+const perSecond = 300;
+const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 /** How often the members are measured: once a minute, and a few times in a short run. */
 const lookMs = Math.min(60_000, (minutes * 60_000) / 5);
 const mebibyte = 2 ** 20;

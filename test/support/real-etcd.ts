@@ -7,17 +7,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { feed } from "./feed.js";
 import { freePort } from "./free-ports.js";
-import { etcdIn, launch, type Program } from "./member.js";
+import { etcdIn, launch, Member, type Program } from "./member.js";
 import type { ServerProcess } from "./resident-litecd.js";
+import { cacheDirectory } from "./settings.js";
 
-/** The folder with etcd, etcdctl and etcdutl; undefined if the environment names none. */
-export const realEtcdDirectory: string | undefined = process.env["LITECD_TEST_ETCD"] || undefined;
-
-/** Why tests against a real etcd are skipped; undefined if they run. In CI they run, and fail without one. */
-export const realEtcdMissing: string | undefined =
-  realEtcdDirectory === undefined && process.env["LITECD_MUST_HAVE_ETCD"] !== "1"
-    ? "no real etcd: set LITECD_TEST_ETCD to a folder with etcd, etcdctl and etcdutl"
-    : undefined;
+/** The folder with etcd 3.5, etcdctl and etcdutl. scripts/etcd.mjs fills the default one. */
+export const realEtcdDirectory: string = process.env["LITECD_TEST_ETCD"] || join(cacheDirectory, "etcd-3.5");
 
 export interface RealEtcdOptions {
   /** Another server with etcd's flags, instead of etcd itself. */
@@ -61,11 +56,6 @@ export interface RealEtcd extends AsyncDisposable {
   restart(): Promise<void>;
 }
 
-function realDirectory(): string {
-  if (realEtcdDirectory === undefined) throw new Error("LITECD_TEST_ETCD is not set");
-  return realEtcdDirectory;
-}
-
 interface MemberPlan {
   readonly name: string;
   readonly clientPort: number;
@@ -76,6 +66,13 @@ interface MemberPlan {
 export async function startRealEtcd(options: RealEtcdOptions = {}): Promise<RealEtcd> {
   const [member] = await startRealCluster(1, options);
   if (member === undefined) throw new Error("no member was started");
+  return member;
+}
+
+/** A running etcd as a {@link Member}; disposing of it ends it. */
+export async function startEtcd(flags: readonly string[] = []): Promise<Member> {
+  const member = await Member.create(etcdIn(realEtcdDirectory), ["--unsafe-no-fsync", ...flags]);
+  await member.start();
   return member;
 }
 
@@ -90,7 +87,7 @@ export async function startRealCluster(size: number, options: RealEtcdOptions = 
 }
 
 async function startMember(plan: MemberPlan, initialCluster: string, options: RealEtcdOptions): Promise<RealEtcd> {
-  const program = options.program ?? etcdIn(realDirectory());
+  const program = options.program ?? etcdIn(realEtcdDirectory);
   const dataDir = mkdtempSync(join(tmpdir(), "litecd-real-etcd-"));
   const scheme = options.tls === undefined ? "http" : "https";
   const endpoint = `${scheme}://127.0.0.1:${plan.clientPort}`;
@@ -125,7 +122,8 @@ async function startMember(plan: MemberPlan, initialCluster: string, options: Re
     endpoint,
     dataDir,
     certificateFile: join(dataDir, "fixtures", "client", "cert.pem"),
-    etcdctl: (args, { input } = {}) => run(join(realDirectory(), "etcdctl"), ["--endpoints", endpoint, ...args], input),
+    etcdctl: (args, { input } = {}) =>
+      run(join(realEtcdDirectory, "etcdctl"), ["--endpoints", endpoint, ...args], input),
     stop,
     kill,
     restart: async () => {

@@ -12,11 +12,11 @@ import { methodsOf } from "../../proto/methods.js";
 import { Code } from "../../proto/status.js";
 import { etcdIn, litecd, Member, type Program } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { isNightly } from "../support/settings.js";
 import { type Call, Caller, type End } from "./caller.js";
 import { type Language, languages } from "./languages.js";
 import { cancelledCount, numbersTo, sharers } from "./storm.js";
 
-const isNightly = (process.env["LITECD_NIGHTLY"] ?? "") !== "";
 const failingCount = 2_000;
 const hurriedCount = 1_000;
 
@@ -32,7 +32,7 @@ const textOf = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? [
 
 const servers: readonly (readonly [name: string, program: Program])[] = [
   ["litecd", litecd],
-  ...(isNightly && realEtcdDirectory !== undefined ? [["etcd", etcdIn(realEtcdDirectory)] as const] : []),
+  ["etcd", etcdIn(realEtcdDirectory)],
 ];
 
 describe.each(servers)("%s serves clients of", (server, program) => {

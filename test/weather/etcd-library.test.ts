@@ -18,7 +18,6 @@ const run = promisify(execFile);
 const goPath = "/usr/share/gocode";
 
 function missing(): string | undefined {
-  if ((process.env["LITECD_NIGHTLY"] ?? "") === "") return "LITECD_NIGHTLY is not set";
   if (!isInPath("go")) return "go is not in the PATH";
   return existsSync(`${goPath}/src/go.etcd.io/etcd/clientv3`) ? undefined : "golang-etcd-server-dev is not installed";
 }

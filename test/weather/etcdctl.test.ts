@@ -5,15 +5,14 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { clients, Links } from "../support/links.js";
 import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
-import { realEtcdDirectory, realEtcdMissing } from "../support/real-etcd.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
+import { isNightly, underTest } from "../support/settings.js";
 
-const isNightly = (process.env["LITECD_NIGHTLY"] ?? "") !== "";
 const commandCount = isNightly ? 200 : 40;
 const atATime = 4;
-const servers: readonly Program[] = isNightly ? [residentLitecd, etcdIn(realEtcdDirectory ?? "")] : [residentLitecd];
+const servers: readonly Program[] = underTest([residentLitecd, etcdIn(realEtcdDirectory)]);
 
-const title = realEtcdMissing === undefined ? "etcdctl" : `etcdctl (skipped: ${realEtcdMissing})`;
-describe.skipIf(realEtcdMissing !== undefined)(title, { timeout: 120_000 }, () => {
+describe("etcdctl", { timeout: 120_000 }, () => {
   describe.each(servers)("on a bad line to $name", (program) => {
     let member: Member;
     let links: Links;
@@ -38,7 +37,7 @@ describe.skipIf(realEtcdMissing !== undefined)(title, { timeout: 120_000 }, () =
     const put = (key: string, ...flags: readonly string[]): Promise<boolean> =>
       new Promise((resolve) => {
         const args = ["--endpoints", endpoint, ...flags, "put", key, "x"];
-        execFile(join(realEtcdDirectory ?? "", "etcdctl"), args, (error) => resolve(error === null));
+        execFile(join(realEtcdDirectory, "etcdctl"), args, (error) => resolve(error === null));
       });
 
     /** Puts keys, a few at a time. Every one that was said to be written is there, and none was written twice. */

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { isInPath } from "../support/programs.js";
+import { cacheDirectory } from "../support/settings.js";
 
 export interface Language {
   readonly library: string;
@@ -64,10 +65,10 @@ const grpcGo: Language = {
   },
 };
 
-const crates = process.env["LITECD_TEST_CRATES"];
+const crates = join(cacheDirectory, "crates");
 const tonic: Language = {
   library: "tonic",
-  missing: crates === undefined ? "LITECD_TEST_CRATES names no folder with its crates" : missingOf("cargo", crates),
+  missing: missingOf("cargo", crates),
   build: async (directory) => {
     for (const name of ["Cargo.toml", "caller.rs"]) await copyFile(sourceOf(`tonic/${name}`), join(directory, name));
     const offline = ['source.crates-io.replace-with="debian"', `source.debian.directory=${JSON.stringify(crates)}`];

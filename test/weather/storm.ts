@@ -1,8 +1,8 @@
 /** Many calls that are given up, beside many that are not, over what one client of ours has for a connection. */
 import { expect } from "vitest";
 import type { EtcdClient } from "../../src/client/index.js";
+import { isNightly } from "../support/settings.js";
 
-const isNightly = (process.env["LITECD_NIGHTLY"] ?? "") !== "";
 /** How many calls are cancelled beside others. */
 export const cancelledCount = isNightly ? 10_000 : 1_000;
 export const sharers = 50;

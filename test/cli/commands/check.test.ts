@@ -25,11 +25,7 @@ function flagsOf(change: Partial<CheckValues> = {}): CheckValues {
   return { load: "s", prefix: "/check/", "auto-compact": false, "auto-defrag": false, ...change };
 }
 
-describe.each(serverTargets)("on $name", ({ program: server, missing }) => {
-  if (missing !== undefined) {
-    it.skip(`checks a cluster (${missing})`, () => undefined);
-    return;
-  }
+describe.each(serverTargets)("on $name", ({ program: server }) => {
   let member: Member;
   let client: EtcdClient;
 

@@ -26,11 +26,7 @@ async function doctor(endpoints: readonly string[], ...flags: readonly string[])
   return { exitCode, names: findings.map(({ name, member }) => [name, member]), findings, ...rest };
 }
 
-describe.each(serverTargets)("on $name", ({ program, missing }) => {
-  if (missing !== undefined) {
-    it.skip(`looks at a cluster (${missing})`, () => undefined);
-    return;
-  }
+describe.each(serverTargets)("on $name", ({ program }) => {
   let cluster: Cluster;
 
   beforeAll(async () => {

@@ -8,7 +8,8 @@ import { bytes, createClient, type EtcdClient } from "../../../src/client/index.
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { feed } from "../../support/feed.js";
 import { litectl as program } from "../../support/member.js";
-import { type RealEtcd, realEtcdMissing, startRealEtcd } from "../../support/real-etcd.js";
+import { type RealEtcd, startRealEtcd } from "../../support/real-etcd.js";
+import { onlyServer } from "../../support/settings.js";
 import { type Captured, litectl } from "../captured.js";
 
 let directory: string;
@@ -18,7 +19,7 @@ let theirs: TestServer | RealEtcd;
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "litectl-moving-"));
   ours = await startTestServer();
-  theirs = await (realEtcdMissing === undefined ? startRealEtcd() : startTestServer());
+  theirs = await (onlyServer === "litecd" ? startTestServer() : startRealEtcd());
 }, 60_000);
 afterAll(async () => {
   await Promise.all([ours[Symbol.asyncDispose](), theirs[Symbol.asyncDispose]()]);

@@ -12,7 +12,8 @@ import { firstPageKeys } from "../../../src/cli/tasks/range-parts.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { etcdIn, Member } from "../../support/member.js";
-import { realEtcdDirectory, realEtcdMissing } from "../../support/real-etcd.js";
+import { realEtcdDirectory } from "../../support/real-etcd.js";
+import { underTest } from "../../support/settings.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { litectl } from "../captured.js";
 import { header, pair } from "../output/samples.js";
@@ -25,7 +26,7 @@ interface Running extends AsyncDisposable {
 }
 
 async function startEtcd(): Promise<Running> {
-  const member = await Member.create(etcdIn(realEtcdDirectory ?? ""));
+  const member = await Member.create(etcdIn(realEtcdDirectory));
   await member.start();
   return { endpoint: member.endpoint, [Symbol.asyncDispose]: () => member.dispose() };
 }
@@ -36,10 +37,10 @@ async function startOurs(): Promise<Running> {
   return { endpoint, [Symbol.asyncDispose]: () => server.close() };
 }
 
-const targets = [
-  { name: "litecd", start: startOurs, missing: undefined, streams: true },
-  { name: "etcd", start: startEtcd, missing: realEtcdMissing, streams: false },
-];
+const targets = underTest([
+  { name: "litecd", start: startOurs, streams: true },
+  { name: "etcd", start: startEtcd, streams: false },
+]);
 
 async function printed(format: Format, parts: readonly (RangePart & { valueOnly?: boolean })[]): Promise<string> {
   const printer = new ResultPrinter(format, await printerOf(format), { hex: false });
@@ -90,11 +91,7 @@ async function fill(client: EtcdClient, prefix: string, values: readonly string[
   }
 }
 
-describe.each(targets)("on $name", ({ start, missing, streams }) => {
-  if (missing !== undefined) {
-    it.skip(`reads large ranges (${missing})`, () => undefined);
-    return;
-  }
+describe.each(targets)("on $name", ({ start, streams }) => {
   let server: Running;
   let client: EtcdClient;
   const keys = 700;

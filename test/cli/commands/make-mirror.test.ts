@@ -34,11 +34,7 @@ describe("the arguments", () => {
   });
 });
 
-describe.each(serverTargets)("between two of $name", ({ program: server, missing }) => {
-  if (missing !== undefined) {
-    it.skip(`keeps a copy (${missing})`, () => undefined);
-    return;
-  }
+describe.each(serverTargets)("between two of $name", ({ program: server }) => {
   let members: readonly [Member, Member];
   let source: EtcdClient;
   let copy: EtcdClient;

@@ -1,5 +1,5 @@
 /** Runs command lines in this process against litecd and against a real etcd, and looks at the keys that they leave. */
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { Member } from "../../support/member.js";
 import { type Captured, litectl } from "../captured.js";
@@ -19,11 +19,7 @@ export interface OnServer {
 
 /** `fill` puts keys that all tests look at. Without it, each begins with an empty store. */
 export function onServers(tests: (server: OnServer) => void, fill?: (client: EtcdClient) => Promise<void>): void {
-  describe.each(serverTargets)("with $name", ({ program, missing }) => {
-    if (missing !== undefined) {
-      it.skip(missing, () => {});
-      return;
-    }
+  describe.each(serverTargets)("with $name", ({ program }) => {
     let member: Member;
     let client: EtcdClient;
 

@@ -90,8 +90,8 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(() => bundled[Symbol.asyncDispose]());
 
-describe.each(serverTargets)("a shell on $name", ({ program, missing }) => {
-  describe.skipIf(missing !== undefined)(missing ?? "with a server", () => {
+describe.each(serverTargets)("a shell on $name", ({ program }) => {
+  describe("with a server", () => {
     let server: Member;
     let home: string;
     beforeAll(async () => {

@@ -4,7 +4,7 @@ import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "nod
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { litectl as program } from "../../support/member.js";
-import { realEtcdMissing, startRealEtcd } from "../../support/real-etcd.js";
+import { startRealEtcd } from "../../support/real-etcd.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/worlds.js";
 
@@ -135,7 +135,7 @@ describe("snapshot agent --once", () => {
     ]);
   });
 
-  it.skipIf(realEtcdMissing !== undefined)("backs up an etcd, too (LITECD_TEST_ETCD)", async () => {
+  it("backs up an etcd, too", async () => {
     await using etcd = await startRealEtcd();
     await etcd.etcdctl(["put", "k", "v"]);
     const { exitCode, stdout } = await once(source.path("of-etcd"), ...at(etcd.endpoint));

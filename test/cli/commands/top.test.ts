@@ -15,11 +15,7 @@ beforeAll(async () => {
 }, startMsMax);
 afterAll(() => bundled[Symbol.asyncDispose]());
 
-describe.each(serverTargets)("on $name", ({ program, missing }) => {
-  if (missing !== undefined) {
-    it.skip(`measures a member (${missing})`, () => undefined);
-    return;
-  }
+describe.each(serverTargets)("on $name", ({ program }) => {
   let member: Member;
 
   beforeAll(async () => {

@@ -9,7 +9,6 @@ import { createClient } from "../../../src/client/index.js";
 import { openConnection } from "../../../src/explore/connection/connection.js";
 import { feed } from "../../support/feed.js";
 import { Member } from "../../support/member.js";
-import { realEtcdMissing } from "../../support/real-etcd.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { type Captured, litectl } from "../captured.js";
 import { etcdctl, words } from "../etcdctl.js";
@@ -63,8 +62,8 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(() => bundled[Symbol.asyncDispose]());
 
-describe.each(serverTargets)("logging in to $name", ({ name, program, missing }) => {
-  describe.skipIf(missing !== undefined)(missing ?? "with users", () => {
+describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
+  describe("with users", () => {
     let server: Member;
     const everything: string[] = [];
 
@@ -94,7 +93,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program, missing })
     it.each(rows)("%s", async (_, { flags, env = {}, result }) => {
       const argv = ["get", "k", ...flags];
       expect(await run(argv, env)).toEqual(result);
-      if (realEtcdMissing !== undefined || name !== "etcd") return;
+      if (name !== "etcd") return;
       expect(words(await etcdctl([...argv, "--endpoints", server.endpoint], { env }))).toEqual(result);
     });
 
@@ -107,7 +106,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program, missing })
       ]) {
         const line = [...argv, "--user", `root:${wrong}`];
         expect(await run(line), argv.join(" ")).toEqual(refused);
-        if (realEtcdMissing !== undefined || name !== "etcd") continue;
+        if (name !== "etcd") continue;
         expect(words(await etcdctl([...line, "--endpoints", server.endpoint]))).toEqual(refused);
       }
     });
@@ -125,7 +124,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program, missing })
       ];
       const expected = { exitCode: 2, stdout: "", stderr: "Error: context deadline exceeded\n" };
       expect(words(await litectl(argv))).toEqual(expected);
-      if (realEtcdMissing === undefined && name === "etcd") expect(words(await etcdctl(argv))).toEqual(expected);
+      if (name === "etcd") expect(words(await etcdctl(argv))).toEqual(expected);
     });
 
     it("sends a token as it is, and asks for no other", async () => {
@@ -144,7 +143,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program, missing })
       for (const input of [`${secrets.alice}\n`, `${secrets.alice}\r\n`, secrets.alice]) {
         const asked = await piped(bundled.litectl, argv, input);
         expect(asked).toEqual({ ...found, stdout: `Password: \n${found.stdout}` });
-        if (realEtcdMissing !== undefined || name !== "etcd") continue;
+        if (name !== "etcd") continue;
         expect(words(await etcdctl(argv, { input }))).toEqual(asked);
       }
       expect(await piped(bundled.litectl, argv, "")).toEqual({ ...anonymous, stdout: "Password: \n" });

@@ -18,11 +18,7 @@ afterAll(() => rm(directory, { recursive: true }));
 
 const litectl = (...argv: string[]) => run(argv, { XDG_CONFIG_HOME: directory });
 
-describe.each(serverTargets)("the cluster of a protected context on $name", ({ program, missing }) => {
-  if (missing !== undefined) {
-    it.skip(missing, () => {});
-    return;
-  }
+describe.each(serverTargets)("the cluster of a protected context on $name", ({ program }) => {
   let prod: Member;
   let other: Member;
 
@@ -150,11 +146,7 @@ describe("whose cluster it is", () => {
   });
 });
 
-describe.each(serverTargets)("one member of $name", ({ program, missing }) => {
-  if (missing !== undefined) {
-    it.skip(missing, () => {});
-    return;
-  }
+describe.each(serverTargets)("one member of $name", ({ program }) => {
   let cluster: Cluster;
   beforeAll(async () => {
     cluster = await Cluster.start({ program, size: 3, flags: [...quickTicks, "--unsafe-no-fsync"] });

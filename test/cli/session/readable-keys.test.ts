@@ -5,11 +5,7 @@ import { Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
-describe.each(serverTargets)("who may read a part of the keys of $name", ({ program, missing }) => {
-  if (missing !== undefined) {
-    it.skip(missing, () => {});
-    return;
-  }
+describe.each(serverTargets)("who may read a part of the keys of $name", ({ program }) => {
   let member: Member;
 
   beforeAll(async () => {

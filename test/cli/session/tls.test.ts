@@ -8,7 +8,6 @@ import { startTestServer } from "../../../src/server/testing/index.js";
 import { Authority, type Issued } from "../../support/certificates.js";
 import { startGrpcStub } from "../../support/grpc-stub.js";
 import { isSingleFile, Member } from "../../support/member.js";
-import { realEtcdMissing } from "../../support/real-etcd.js";
 import { startTlsFront } from "../../support/tls-front.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { type Captured, litectl } from "../captured.js";
@@ -116,8 +115,8 @@ function isServed(mode: Mode, scheme: string, set: FlagSet): boolean {
   return trusts && (mode === "tls" || set.endsWith("cert"));
 }
 
-describe.each(serverTargets)("with $name", ({ name, program, missing }) => {
-  describe.skipIf(missing !== undefined)(missing ?? "a server of each mode", () => {
+describe.each(serverTargets)("with $name", ({ name, program }) => {
+  describe("a server of each mode", () => {
     const members = new Map<Mode, Member>();
     let revocations: string;
     const endpoint = (mode: Mode): string => members.get(mode)?.endpoint ?? "";
@@ -164,7 +163,7 @@ describe.each(serverTargets)("with $name", ({ name, program, missing }) => {
       }
     }, 60_000);
 
-    it.skipIf(realEtcdMissing !== undefined || name !== "etcd")(
+    it.skipIf(name !== "etcd")(
       "as etcdctl itself shows",
       async () => {
         const waiting = rows.filter((row) => !(row.mode === "plain" && costly(row)));
@@ -194,7 +193,7 @@ describe.each(serverTargets)("with $name", ({ name, program, missing }) => {
       const empty = house.write("empty.pem", "");
       for (const env of [{ SSL_CERT_FILE: house.caFile }, { SSL_CERT_FILE: empty, SSL_CERT_DIR: house.directory }]) {
         expect(await litectl(argv, env)).toEqual(found);
-        if (realEtcdMissing === undefined && name === "etcd") expect(await etcdctl(argv, { env })).toEqual(found);
+        if (name === "etcd") expect(await etcdctl(argv, { env })).toEqual(found);
       }
     });
 
@@ -338,7 +337,7 @@ describe("a file that is wrong ends the command before anything is sent", () => 
     const argv = placed(`${nowhere} ${flags}`);
     const expected = { exitCode: 128, stdout: "", stderr: `Error: ${placed(error).join(" ")}\n` };
     expect(await litectl(argv)).toEqual(expected);
-    if (realEtcdMissing === undefined) expect(words(await etcdctl(argv))).toEqual(expected);
+    expect(words(await etcdctl(argv))).toEqual(expected);
     atTerminal();
     expect((await litectl(argv)).stderr).toContain(placed(advice).join(" "));
   });

@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
-import { realEtcdDirectory, realEtcdMissing } from "../../support/real-etcd.js";
+import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
 
@@ -62,9 +62,9 @@ describe("a value that could steer a terminal", () => {
     expect((await litectl(args)).output).toBe(stdout.toString("latin1").replaceAll("\r\n", "\n"));
   });
 
-  it.skipIf(realEtcdMissing !== undefined)("as protobuf is on a terminal what etcdctl prints", async () => {
+  it("as protobuf is on a terminal what etcdctl prints", async () => {
     const args = ["get", "dangerous", "-w", "protobuf"];
-    const etcdctl = [join(realEtcdDirectory ?? "", "etcdctl"), ...args];
+    const etcdctl = [join(realEtcdDirectory, "etcdctl"), ...args];
     const theirs = await onTerminal(etcdctl, { env: { ETCDCTL_ENDPOINTS: server.endpoint } });
     expect(await litectl(args)).toEqual(theirs);
   });

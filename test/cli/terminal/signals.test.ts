@@ -10,11 +10,11 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { harmless } from "../../../src/cli/terminal/control-characters.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { fc } from "../../support/fast-check.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { litecd, Member } from "../../support/member.js";
-import { type RealEtcd, realEtcdDirectory, realEtcdMissing, startRealEtcd } from "../../support/real-etcd.js";
+import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../../support/real-etcd.js";
 import { litectl } from "../captured.js";
 import { etcdctl } from "../etcdctl.js";
 import { restoreFlags, run } from "./worlds.js";
@@ -96,7 +96,7 @@ async function answers(endpoint: string, leaseId: string): Promise<readonly stri
 /** All changes since the compaction, as a watcher gets them. */
 async function history(endpoint: string): Promise<string> {
   const words = [asRoot, "watch", "", "--prefix", `--rev=${compactRevision}`, "--prev-kv"];
-  const child = spawn(join(realEtcdDirectory ?? "", "etcdctl"), ["--endpoints", endpoint, ...words], { env: {} });
+  const child = spawn(join(realEtcdDirectory, "etcdctl"), ["--endpoints", endpoint, ...words], { env: {} });
   const gone = new Promise((resolve) => child.once("exit", resolve));
   let text = "";
   child.stdout.on("data", (data: Buffer) => {
@@ -111,7 +111,7 @@ async function history(endpoint: string): Promise<string> {
   }
 }
 
-describe.skipIf(realEtcdMissing !== undefined)("a backup of etcd (LITECD_TEST_ETCD)", () => {
+describe("a backup of etcd", () => {
   let etcd: RealEtcd;
   let directory: string;
   let snapshot: string;
@@ -163,7 +163,7 @@ describe.skipIf(realEtcdMissing !== undefined)("a backup of etcd (LITECD_TEST_ET
   });
 
   it("is described as etcdutl does: hash, revision and size", async () => {
-    const utl = join(realEtcdDirectory ?? "", "etcdutl");
+    const utl = join(realEtcdDirectory, "etcdutl");
     const theirs = JSON.parse(await outputOf(utl, ["snapshot", "status", snapshot, "-w", "json"])) as object;
     const ours = JSON.parse(await run("utl", "snapshot", "status", snapshot, "-w", "json")) as object;
     // etcdutl 3.5 counts all records and prints no version. litectl does as 3.6: it counts live keys, and a file of etcd 3.5 has

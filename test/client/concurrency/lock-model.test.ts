@@ -1,19 +1,19 @@
 /**
  * Many contenders for one lock, each behind a network of its own that is cut, goes silent or refuses, while leases are
  * revoked and keys deleted under them. A history of the store tells whether two ever held it at once; the one clock of
- * this process tells whether a holder believed in its lock when another one had it already. LITECD_LOCK_SEED repeats
- * the faults of a run, LITECD_LOCK_TURNS makes it longer.
+ * this process tells whether a holder believed in its lock when another one had it already.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { type Held, lock } from "../../../src/client/concurrency/index.js";
 import { createClient, isEtcdError } from "../../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../../src/server/testing/proxy.js";
+import { isNightly, seedOr } from "../../support/settings.js";
 import { Contest, seededRandom } from "./contest.js";
 import { onTargets, type Stage } from "./on-targets.js";
 
-const seed = Number(process.env["LITECD_LOCK_SEED"] ?? "7");
-const turns = Number(process.env["LITECD_LOCK_TURNS"] ?? "2");
+const seed = seedOr(7);
+const turns = isNightly ? 6 : 2;
 const contenderCount = 5;
 const faults = ["none", "none", "cut", "silent", "refused", "revoked", "robbed"] as const;
 type Fault = (typeof faults)[number];

@@ -1,9 +1,9 @@
 /** The scenario of a cluster that changes under its client, with a stranger in the list. */
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, isEtcdError, type StatusEvent } from "../../../src/client/index.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { Member } from "../../support/member.js";
-import { programs, skips } from "../targets.js";
+import { onTargets } from "../on-targets.js";
 
 /** Reads and writes that a member has been asked for, whether it did them or not. */
 async function servedCount({ endpoint }: Member): Promise<number> {
@@ -12,83 +12,81 @@ async function servedCount({ endpoint }: Member): Promise<number> {
   return [...text.matchAll(pattern)].reduce((sum, match) => sum + Number(match[1]), 0);
 }
 
-describe.each(programs)("member scenarios against $name", ({ program, target }) => {
-  describe.skipIf(target === undefined || skips(target))("with a cluster and a stranger", { timeout: 40_000 }, () => {
-    let cluster: Cluster;
-    let stranger: Member;
-    beforeAll(async () => {
-      // The check asks for members to be connected for five seconds before another may join.
-      const flags = ["--unsafe-no-fsync", "--strict-reconfig-check=false", ...quickTicks];
-      cluster = await Cluster.start({ program, size: 1, flags });
-      // Another name and token make another cluster id.
-      stranger = await Member.create(program, [...flags, "--initial-cluster-token=stranger"]);
-      await stranger.start();
-    });
-    afterAll(async () => {
-      await stranger.dispose();
-      await cluster.dispose();
-    });
-
-    it("scenario 30: traffic follows the members, learners and strangers get none", async () => {
-      await using foreign = createClient({ endpoints: stranger.endpoint });
-      const revisionBefore = (await foreign.maintenance.status()).header.revision;
-      const first = cluster.member(1);
-      await using client = createClient({ endpoints: [first.endpoint, stranger.endpoint] });
-      const events = collect(client);
-      await traffic(client, 10);
-      await expect
-        .poll(() => events.find(({ type }) => type === "unhealthy"))
-        .toMatchObject({
-          endpoint: stranger.endpoint,
-          cause: { code: "WrongCluster" },
-        });
-
-      const second = await join("second", client, "voter");
-      const learner = await join("learner", client, "learner");
-      await client.sync();
-      const urls = [first, second].map(({ endpoint }) => `http://${endpoint}`);
-      expect(client.endpoints.toSorted()).toEqual(urls.toSorted());
-      await traffic(client, 10);
-
-      client.setEndpoints([stranger, learner, first, second].map(({ endpoint }) => endpoint));
-      await client.ready();
-      const learnerBefore = await servedCount(learner);
-      const strangerBefore = await servedCount(stranger);
-      const secondBefore = await servedCount(second);
-      await traffic(client, 20);
-      expect(await servedCount(learner)).toBe(learnerBefore);
-      expect(await servedCount(second)).toBeGreaterThan(secondBefore);
-      expect(await servedCount(stranger)).toBe(strangerBefore);
-
-      await remove(client, first);
-      await first.gone();
-      await expect.poll(() => client.sync().then(() => client.endpoints), { timeout: 10_000 }).toEqual(urls.slice(1));
-      await traffic(client, 10);
-      expect(await client.count({ all: true })).toBe(1);
-
-      expect((await foreign.maintenance.status()).header.revision).toBe(revisionBefore);
-      expect(await foreign.count({ all: true })).toBe(0);
-    });
-
-    /** A new member that runs and is caught up. */
-    async function join(name: string, client: EtcdClient, kind: "voter" | "learner"): Promise<Member> {
-      const member = await cluster.prepare(name);
-      await expect
-        .poll(
-          () => client.cluster[kind === "voter" ? "add" : "addLearner"]([member.peerUrl]).then(() => "added", reasonOf),
-          { timeout: 15_000, interval: 200 },
-        )
-        .toBe("added");
-      await member.start();
-      const here = { target: { endpoint: member.endpoint } };
-      const behind = async (): Promise<boolean> => {
-        const { raftAppliedIndex, raftIndex } = await client.maintenance.status(here);
-        return raftAppliedIndex < raftIndex || raftIndex === 0n;
-      };
-      await expect.poll(behind, { timeout: 10_000 }).toBe(false);
-      return member;
-    }
+onTargets({ name: "member scenarios with a cluster and a stranger", timeout: 40_000 }, ({ program }) => {
+  let cluster: Cluster;
+  let stranger: Member;
+  beforeAll(async () => {
+    // The check asks for members to be connected for five seconds before another may join.
+    const flags = ["--unsafe-no-fsync", "--strict-reconfig-check=false", ...quickTicks];
+    cluster = await Cluster.start({ program, size: 1, flags });
+    // Another name and token make another cluster id.
+    stranger = await Member.create(program, [...flags, "--initial-cluster-token=stranger"]);
+    await stranger.start();
   });
+  afterAll(async () => {
+    await stranger.dispose();
+    await cluster.dispose();
+  });
+
+  it("scenario 30: traffic follows the members, learners and strangers get none", async () => {
+    await using foreign = createClient({ endpoints: stranger.endpoint });
+    const revisionBefore = (await foreign.maintenance.status()).header.revision;
+    const first = cluster.member(1);
+    await using client = createClient({ endpoints: [first.endpoint, stranger.endpoint] });
+    const events = collect(client);
+    await traffic(client, 10);
+    await expect
+      .poll(() => events.find(({ type }) => type === "unhealthy"))
+      .toMatchObject({
+        endpoint: stranger.endpoint,
+        cause: { code: "WrongCluster" },
+      });
+
+    const second = await join("second", client, "voter");
+    const learner = await join("learner", client, "learner");
+    await client.sync();
+    const urls = [first, second].map(({ endpoint }) => `http://${endpoint}`);
+    expect(client.endpoints.toSorted()).toEqual(urls.toSorted());
+    await traffic(client, 10);
+
+    client.setEndpoints([stranger, learner, first, second].map(({ endpoint }) => endpoint));
+    await client.ready();
+    const learnerBefore = await servedCount(learner);
+    const strangerBefore = await servedCount(stranger);
+    const secondBefore = await servedCount(second);
+    await traffic(client, 20);
+    expect(await servedCount(learner)).toBe(learnerBefore);
+    expect(await servedCount(second)).toBeGreaterThan(secondBefore);
+    expect(await servedCount(stranger)).toBe(strangerBefore);
+
+    await remove(client, first);
+    await first.gone();
+    await expect.poll(() => client.sync().then(() => client.endpoints), { timeout: 10_000 }).toEqual(urls.slice(1));
+    await traffic(client, 10);
+    expect(await client.count({ all: true })).toBe(1);
+
+    expect((await foreign.maintenance.status()).header.revision).toBe(revisionBefore);
+    expect(await foreign.count({ all: true })).toBe(0);
+  });
+
+  /** A new member that runs and is caught up. */
+  async function join(name: string, client: EtcdClient, kind: "voter" | "learner"): Promise<Member> {
+    const member = await cluster.prepare(name);
+    await expect
+      .poll(
+        () => client.cluster[kind === "voter" ? "add" : "addLearner"]([member.peerUrl]).then(() => "added", reasonOf),
+        { timeout: 15_000, interval: 200 },
+      )
+      .toBe("added");
+    await member.start();
+    const here = { target: { endpoint: member.endpoint } };
+    const behind = async (): Promise<boolean> => {
+      const { raftAppliedIndex, raftIndex } = await client.maintenance.status(here);
+      return raftAppliedIndex < raftIndex || raftIndex === 0n;
+    };
+    await expect.poll(behind, { timeout: 10_000 }).toBe(false);
+    return member;
+  }
 });
 
 async function traffic(client: EtcdClient, count: number): Promise<void> {

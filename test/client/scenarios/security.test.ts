@@ -13,7 +13,7 @@ import {
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { Authority } from "../../support/certificates.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
-import { blockName, skips, targets } from "../targets.js";
+import { onTargets } from "../on-targets.js";
 
 const root = { username: "root", password: "root's own password" };
 const guest = { username: "guest", password: "guest's own password" };
@@ -31,8 +31,8 @@ async function put(file: string, text: string): Promise<void> {
   await rename(`${file}.new`, file);
 }
 
-describe.each(targets)("security scenarios", (target) => {
-  describe.skipIf(skips(target, "authentication"))(blockName("authentication", target), () => {
+onTargets("security scenarios", (target) => {
+  describe("authentication", () => {
     let server: RealEtcd;
     let admin: EtcdClient;
     beforeAll(async () => {
@@ -109,7 +109,7 @@ describe.each(targets)("security scenarios", (target) => {
     });
   });
 
-  describe.skipIf(skips(target, "TLS"))(blockName("TLS", target), () => {
+  describe("TLS", () => {
     let authority: Authority;
     let server: RealEtcd;
     beforeAll(async () => {

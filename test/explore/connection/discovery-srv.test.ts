@@ -19,8 +19,8 @@ function get(flags: readonly string[], env: Readonly<Record<string, string>> = {
   return litectl(["get", "k", "--command-timeout", "5s", ...flags], env);
 }
 
-describe.each(serverTargets)("DNS discovery of $name", ({ program, missing }) => {
-  describe.skipIf(missing !== undefined)(missing ?? "with and without TLS", () => {
+describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
+  describe("with and without TLS", () => {
     let authority: Authority;
     let names: DnsStub;
     let plain: Member;

@@ -1,8 +1,9 @@
 /** The lines of an export: their form, that they keep every byte, and which lines are refused. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { type ExportRecord, type KeyRecord, lineOf, recordOf } from "../../../src/explore/transfer/export-file.js";
 import { contentOf, type ReadOptions } from "../../../src/explore/transfer/import-reader.js";
+import { fc } from "../../support/fast-check.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 const key: KeyRecord = {

@@ -1,8 +1,8 @@
 /** Keys in what etcdctl and the gateway print, read as an import reads them. */
 import { Readable } from "node:stream";
-import fc from "fast-check";
 import { describe, expect, it, vi } from "vitest";
 import { contentOf } from "../../../src/explore/transfer/import-reader.js";
+import { fc } from "../../support/fast-check.js";
 
 interface Pair {
   readonly key: string;

@@ -1,7 +1,9 @@
 /** Two changes of one text brought together. */
-import fc from "fast-check";
+
 import { expect, it } from "vitest";
 import { merged } from "../../../src/explore/values/merge.js";
+import { fc } from "../../support/fast-check.js";
+import { seedOr } from "../../support/settings.js";
 
 const names = { ours: "yours", theirs: "theirs" };
 const base = "a\nb\nc\nd";
@@ -37,6 +39,6 @@ it("loses no line that only one side has", () => {
       if (one.conflicts === 0) expect(one.text).toBe(other.text);
     }),
     // No line at all is not the same as an empty one.
-    { seed: 1, numRuns: 500, examples: [[["\na", "", "\n"]]] },
+    { seed: seedOr(1), numRuns: 500, examples: [[["\na", "", "\n"]]] },
   );
 });

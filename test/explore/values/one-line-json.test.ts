@@ -1,7 +1,8 @@
 /** JSON in one line, as it is edited and as it is stored. */
-import fc from "fast-check";
+
 import { expect, it } from "vitest";
 import { editedForm } from "../../../src/explore/values/one-line-json.js";
+import { fc } from "../../support/fast-check.js";
 
 it.each([
   '{"log":"info","limits":{"rps":100,"list":[1,2],"none":{},"empty":[]}}',

@@ -1,7 +1,9 @@
 /** The Huffman code of RFC 7541: symbols that node:http2 refuses, the padding, and EOS. */
-import * as fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { huffmanBytes, readHuffman, writeHuffman } from "../../../src/http2/hpack/huffman.js";
+import { fc } from "../../support/fast-check.js";
+import { seedOr } from "../../support/settings.js";
 
 function written(text: string): Buffer {
   const bytes = Buffer.alloc(huffmanBytes(text));
@@ -51,7 +53,7 @@ describe("the Huffman code", () => {
       fc.property(text, (any) => {
         expect(read(written(any))).toBe(any);
       }),
-      { seed: 7541 },
+      { seed: seedOr(7541) },
     );
   });
 

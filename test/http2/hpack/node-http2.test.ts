@@ -1,9 +1,10 @@
 /** Both directions against node:http2, with enough requests on a connection for the tables to fill up and drop fields. */
 import type { OutgoingHttpHeaders } from "node:http2";
-import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { writeHuffman } from "../../../src/http2/hpack/huffman.js";
 import { staticNames, staticValues } from "../../../src/http2/hpack/tables.js";
+import { fc } from "../../support/fast-check.js";
+import { seedOr } from "../../support/settings.js";
 import { NodeServer } from "./node-server.js";
 
 const head = [":method", "GET", ":scheme", "http", ":path", "/", ":authority", "a"];
@@ -78,7 +79,7 @@ describe("node:http2", () => {
           }
         }
       }),
-      { seed: 7541, numRuns: 20 },
+      { seed: seedOr(7541), numRuns: 20 },
     );
   });
 

@@ -7,7 +7,7 @@ import { litecdVersion } from "../../../src/base/versions.js";
 import { bootstrapProblem, clusterIdOf, memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
 import { hostOf, parseDurationMs } from "../../../src/server/config/flag-types.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
-import { describeWithEtcd, startEtcd } from "../http/real-etcd.js";
+import { realEtcdDirectory, startEtcd } from "../../support/real-etcd.js";
 import { configOf, errorOf, parse } from "./parse.js";
 
 describe("the config", () => {
@@ -237,7 +237,7 @@ describe("our version", () => {
   });
 });
 
-describeWithEtcd("against a real etcd", () => {
+describe("against a real etcd", () => {
   it("computes the same ids", async () => {
     await using member = await startEtcd();
     const body = { method: "POST", body: "{}" };
@@ -254,7 +254,7 @@ describeWithEtcd("against a real etcd", () => {
   });
 
   it("takes every flag that etcd's help lists, except those that 3.7 removed", () => {
-    const help = execFileSync(join(process.env["LITECD_TEST_ETCD"] ?? "", "etcd"), ["--help"], {
+    const help = execFileSync(join(realEtcdDirectory, "etcd"), ["--help"], {
       encoding: "utf8",
       stdio: "pipe",
     });

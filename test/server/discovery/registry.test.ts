@@ -8,7 +8,7 @@ import { systemClock } from "../../../src/server/runtime/clock.js";
 import { createLogger } from "../../../src/server/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { freePort } from "../../support/free-ports.js";
-import { realEtcdMissing, startRealEtcd } from "../../support/real-etcd.js";
+import { startRealEtcd } from "../../support/real-etcd.js";
 import { configOf } from "../config/parse.js";
 
 interface Service extends AsyncDisposable {
@@ -36,14 +36,13 @@ const summary = ({ initialCluster }: ServerConfig): string[] =>
   initialCluster.map(({ name, peerUrls }) => `${name}=${peerUrls.join("+")}`);
 
 describe.each([
-  ["litecd", undefined, () => startTestServer()],
-  ["a real etcd", realEtcdMissing, () => startRealEtcd()],
-] as const)("a discovery service that is %s", (_name, missing, start: () => Promise<Service>) => {
+  ["litecd", () => startTestServer()],
+  ["a real etcd", () => startRealEtcd()],
+] as const)("a discovery service that is %s", (_name, start: () => Promise<Service>) => {
   let service: Service;
   let client: EtcdClient;
 
   beforeAll(async () => {
-    if (missing !== undefined) return;
     service = await start();
     client = createClient({ endpoints: service.endpoint });
   });
@@ -58,7 +57,7 @@ describe.each([
     return at(service.endpoint, token);
   }
 
-  it.skipIf(missing)("lets founders wait for each other, and tells all of them the same", async () => {
+  it("lets founders wait for each other, and tells all of them the same", async () => {
     const flags = await cluster("three", "3");
     const waiting = ["a", "b"].map((name, index) => found({ name, url: `http://h:${index + 1}` }, flags));
     await expect.poll(() => waiting.every(({ log }) => log.join("").includes("waiting for peers"))).toBe(true);
@@ -75,7 +74,7 @@ describe.each([
     expect(own?.value).toBe("a=http://h:1");
   });
 
-  it.skipIf(missing)("turns away who comes when the cluster is full, and knows who was there", async () => {
+  it("turns away who comes when the cluster is full, and knows who was there", async () => {
     const flags = await cluster("one", "1");
     expect(summary(await found({ name: "a", url: "http://h:1" }, flags).config)).toEqual(["a=http://h:1"]);
     await expect(found({ name: "b", url: "http://h:2" }, flags).config).rejects.toThrow(/^discovery: cluster is full/);
@@ -83,7 +82,7 @@ describe.each([
     expect(await client.count({ prefix: "/_etcd/registry/one/members/" })).toBe(1);
   });
 
-  it.skipIf(missing)("needs to know how many are wanted", async () => {
+  it("needs to know how many are wanted", async () => {
     const founder = { name: "a", url: "http://h:1" };
     await expect(found(founder, await cluster("none", undefined)).config).rejects.toThrow(
       /^discovery: size key not found: .*\/_etcd\/registry\/none\/_config\/size/,
@@ -93,7 +92,7 @@ describe.each([
     }
   });
 
-  it.skipIf(missing)("does not take two members of one name for one", async () => {
+  it("does not take two members of one name for one", async () => {
     const flags = await cluster("twins", "2");
     const calledOff = new AbortController();
     const first = found({ name: "same", url: "http://h:1" }, flags, calledOff.signal);

@@ -2,11 +2,11 @@
 import { execFileSync } from "node:child_process";
 import { createFileRegistry, equals, fromBinary, fromJsonString, toBinary, toJsonString } from "@bufbuild/protobuf";
 import { FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
-import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { enums, type JsonField, messages } from "../../../proto/gen/etcd/json-fields.js";
 import { JsonSplitter, jsonDepthMax, parseJson } from "../../../src/server/gateway/json-text.js";
 import { decodeToJson, encodeJson } from "../../../src/server/gateway/messages.js";
+import { fc } from "../../support/fast-check.js";
 
 const build = [
   "build",

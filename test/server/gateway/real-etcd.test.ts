@@ -1,8 +1,8 @@
 /** The same requests to the gateway of a real etcd: the parsed answers are equal. */
 
-import { expect, it } from "vitest";
+import { describe, expect, it } from "vitest";
 import { startTestServer } from "../../../src/server/testing/index.js";
-import { describeWithEtcd, startEtcd } from "../http/real-etcd.js";
+import { startEtcd } from "../../support/real-etcd.js";
 import { b64, post } from "./requests.js";
 
 const [a, b, door] = ["a", "b", "door"].map(b64);
@@ -128,7 +128,7 @@ async function ask(url: string, [path, message]: readonly [string, unknown]): Pr
   return { path, message, status, type: headers["content-type"], called: headers["grpc-metadata-content-type"], told };
 }
 
-describeWithEtcd("beside a real etcd", () => {
+describe("beside a real etcd", () => {
   it("gives the same answers", { timeout: 60_000 }, async () => {
     await using etcd = await startEtcd();
     await using server = await startTestServer();

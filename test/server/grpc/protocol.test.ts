@@ -4,8 +4,8 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { PutResponse, SnapshotResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
+import { startEtcd } from "../../support/real-etcd.js";
 import { flag, grpcFields, headers, frame as http2Frame, RawConnection, type } from "../attacks/frames.js";
-import { describeWithEtcd, startEtcd } from "../http/real-etcd.js";
 import {
   ask,
   frame,
@@ -197,7 +197,7 @@ describe("bad requests", () => {
   });
 });
 
-describeWithEtcd("a real etcd", () => {
+describe("a real etcd", () => {
   it("answers bad requests with the same statuses and texts", async () => {
     await using etcd = await startEtcd();
     for (const [what, request, httpStatus, answer] of refusals) {

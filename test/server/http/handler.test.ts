@@ -9,7 +9,7 @@ import type { HttpHealth } from "../../../src/server/http/health-checks.js";
 import { createHttpServer, type HttpServer, type HttpServerOptions } from "../../../src/server/http/server.js";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
-import { describeWithEtcd, startEtcd } from "./real-etcd.js";
+import { startEtcd } from "../../support/real-etcd.js";
 
 const well: HttpHealth = {
   alarms: () => [],
@@ -417,7 +417,7 @@ async function versionKeys(port: number): Promise<string[]> {
   return Object.keys(JSON.parse((await ask(port, "/version")).body) as object);
 }
 
-describeWithEtcd("next to a real etcd", () => {
+describe("next to a real etcd", () => {
   it("gives the same statuses, bodies and headers", async () => {
     await using etcd = await startEtcd();
     const theirPort = Number(etcd.endpoint.split(":").at(-1));

@@ -5,7 +5,7 @@ import { AlarmRequest_AlarmAction as Action, AlarmType, Compare_CompareResult } 
 import { litecd, Member } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
 import { type RawClient, rawClient } from "../../support/raw-client.js";
-import { describeWithEtcd, startEtcd } from "../http/real-etcd.js";
+import { startEtcd } from "../../support/real-etcd.js";
 import { scrape } from "./scrape.js";
 
 let member: Member;
@@ -139,7 +139,7 @@ const foreign: readonly RegExp[] = [
   /^etcd_debugging_disk_backend_commit_|^etcd_debugging_mvcc_index_compaction_/,
 ];
 
-describeWithEtcd("metrics beside a real etcd", () => {
+describe("metrics beside a real etcd", () => {
   it("have the same names, types, labels and buckets, except those that are listed as foreign", async () => {
     await using etcd = await startEtcd(["--metrics=extensive"]);
     const theirClient = rawClient(etcd.endpoint);

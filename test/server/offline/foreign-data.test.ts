@@ -12,7 +12,7 @@ import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { type RunningServer, startServerWith } from "../../../src/server/server.js";
 import { BboltPages } from "../../support/bbolt-file.js";
 import { etcdIn, inShell, litecd, litectl, Member } from "../../support/member.js";
-import { realEtcdDirectory, realEtcdMissing } from "../../support/real-etcd.js";
+import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { configOf } from "../config/parse.js";
 
 let directory: string;
@@ -83,8 +83,8 @@ describe("the data directory of an etcd", () => {
     expect(await refusal(`--data-dir=${at("d")} --wal-dir=${at("e/member/wal")}`)).toMatch(/holds the log of an etcd/);
   });
 
-  it.skipIf(realEtcdMissing)("is brought over by the command that is told, typed as it is", async () => {
-    await using member = await Member.create(etcdIn(realEtcdDirectory ?? ""));
+  it("is brought over by the command that is told, typed as it is", async () => {
+    await using member = await Member.create(etcdIn(realEtcdDirectory));
     await member.start();
     {
       await using client = createClient({ endpoints: member.endpoint });

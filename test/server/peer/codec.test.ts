@@ -1,9 +1,10 @@
 /** Raft messages as bytes, and bytes as Raft messages. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { EntryKind, Frame, ProposeRejectReason, type RaftMessage } from "../../../proto/gen/internal/raft.js";
 import { dataBytes, decodeFrame, encodeFrame, FrameError } from "../../../src/server/peer/frames.js";
 import type { Message, RejectReason } from "../../../src/server/raft/types.js";
+import { fc } from "../../support/fast-check.js";
 
 const number = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat());
 const id = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });

@@ -1,8 +1,9 @@
 /** The log in memory against a naive model of a log and a disk that lags behind. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { RaftLog } from "../../../src/server/raft/log.js";
 import type { Entry } from "../../../src/server/raft/types.js";
+import { fc } from "../../support/fast-check.js";
 import { entry, limits, restored, terms } from "./support.js";
 
 function openLog(changes: Parameters<typeof restored>[1] = {}): RaftLog {

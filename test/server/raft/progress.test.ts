@@ -1,7 +1,8 @@
 /** What a leader remembers of one peer, against any order of answers. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { Progress } from "../../../src/server/raft/progress.js";
+import { fc } from "../../support/fast-check.js";
 import { limits } from "./support.js";
 
 const window = { ...limits, inflightMessagesMax: 4, inflightBytesMax: 100 };

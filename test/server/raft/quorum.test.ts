@@ -1,7 +1,8 @@
 /** Majorities against the plainest possible counting. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { majority, quorumReached, tally } from "../../../src/server/raft/membership.js";
+import { fc } from "../../support/fast-check.js";
 
 const voterCount = fc.integer({ min: 1, max: 9 });
 

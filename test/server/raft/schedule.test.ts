@@ -1,14 +1,11 @@
 /** Small clusters under random schedules keep the properties of Raft, and agree again when the trouble ends. */
 import { describe, expect, it } from "vitest";
 import { Prng } from "../../../src/server/raft/state.js";
+import { isNightly, seeds } from "../../support/settings.js";
 import { type Outcome, runScenario, type Scenario } from "./schedule.js";
 
-/**
- * Schedules per test, from a first seed. A longer hunt by hand sets LITECD_TEST_RAFT_RUNS and LITECD_TEST_RAFT_SEED; a
- * failure says how to see it again.
- */
-const runs = Number(process.env["LITECD_TEST_RAFT_RUNS"] ?? 150);
-const firstSeed = Number(process.env["LITECD_TEST_RAFT_SEED"] ?? 1);
+/** Schedules per test. */
+const runs = isNightly ? 3000 : 150;
 
 /** What else the seed decides, apart from what happens. */
 function scenario(seed: number, churn: boolean): Scenario {
@@ -19,14 +16,14 @@ function scenario(seed: number, churn: boolean): Scenario {
 }
 
 function run(churn: boolean): Outcome[] {
-  return Array.from({ length: runs }, (_none, offset) => {
-    const chosen = scenario(firstSeed + offset, churn);
+  return seeds(runs).map((seed) => {
+    const chosen = scenario(seed, churn);
     try {
       const world = runScenario(chosen);
       world.heal();
       return world.outcome;
     } catch (cause) {
-      const command = `LITECD_TEST_RAFT_SEED=${chosen.seed} LITECD_TEST_RAFT_RUNS=1 npx vitest run schedule.test -t "${name(churn)}"`;
+      const command = `LITECD_TEST_SEED=${chosen.seed} npm test -- raft/schedule -t "${name(churn)}"`;
       const message = cause instanceof Error ? cause.message : String(cause);
       throw new Error(`seed ${chosen.seed}: ${message}\nagain: ${command}`, { cause });
     }

@@ -6,9 +6,9 @@
 import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { fc } from "../../support/fast-check.js";
 import { type OpenedMember as Member, openOneMember } from "./one-member.js";
 
 const text = new TextEncoder();

@@ -1,5 +1,5 @@
 /** Random commands over a few keys, so that they meet each other. */
-import fc from "fast-check";
+
 import {
   type Compare,
   PutRequest,
@@ -8,6 +8,7 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
+import { fc } from "../../support/fast-check.js";
 
 const none = new Uint8Array(0);
 export const keys = ["a", "ab", "abc", "b", "b\0", "c", "\xff", "\xff\xff"].map((key) => Buffer.from(key, "latin1"));

@@ -1,5 +1,5 @@
 /** The handwritten encoding of a pair is the one that the generated code writes. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import {
@@ -9,6 +9,7 @@ import {
   toKeyValue,
   tombstonePair,
 } from "../../../src/server/state/key-value.js";
+import { fc } from "../../support/fast-check.js";
 
 const revision = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat());
 const pair = fc.record({

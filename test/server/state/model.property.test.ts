@@ -1,11 +1,12 @@
 /** Random histories: the machine and a naive model must agree on every answer. */
 import { join } from "node:path";
-import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
 import type { MembershipChange } from "../../../src/server/raft/types.js";
 import { checkStateFile } from "../../../src/server/state/inspect.js";
 import type { Applied, Change, CommandBody, RevisionChanges } from "../../../src/server/state/types.js";
+import { fc } from "../../support/fast-check.js";
+import { isNightly } from "../../support/settings.js";
 import { checkpoint, command, leaseIds, rangeRequest } from "./commands.js";
 import { latin1, Model, type ModelOutcome, show, showAnswer, showRange } from "./model.js";
 import { failure, memberId, World } from "./world.js";
@@ -158,7 +159,7 @@ function checkWhole(world: World, model: Model): void {
   for (const id of leaseIds) expect(world.reader.leaseKeys(id).map(latin1)).toEqual(model.leaseKeys(id));
 }
 
-const runs = Number(process.env["LITECD_TEST_RUNS"] ?? 150);
+const runs = isNightly ? 3000 : 150;
 
 describe("a random history", () => {
   it.each([

@@ -1,7 +1,8 @@
 /** Merged intervals against a model that looks at every key of a small universe. */
-import fc from "fast-check";
+
 import { expect, it } from "vitest";
 import { type KeyRange, KeySet } from "../../../src/server/state/permissions.js";
+import { fc } from "../../support/fast-check.js";
 
 /** Few bytes and short keys, so that intervals meet, touch, nest and miss each other by one key. 0 is the awkward one. */
 const alphabet = [0, 1, 2];

@@ -2,12 +2,13 @@
 import { cpSync, mkdtempSync, rmSync, statSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogBatch, LogStore } from "../../../src/server/raft-log/types.js";
 import { openState } from "../../../src/server/state/state.js";
+import { fc } from "../../support/fast-check.js";
+import { seedOr } from "../../support/settings.js";
 import { command } from "./commands.js";
 import { clusterId, memberId, World } from "./world.js";
 
@@ -87,7 +88,7 @@ function hashAfterPowerCut(member: Member, lost: number): [hash: number, replaye
 describe("a power cut", () => {
   it("loses nothing that the log holds, wherever it cuts the state's last writes", { timeout: 60_000 }, () => {
     const member = new Member();
-    const commands = fc.sample(command, { seed: 4711, numRuns: 240 });
+    const commands = fc.sample(command, { seed: seedOr(4711), numRuns: 240 });
     let replayed = 0;
     for (let at = 0; at < commands.length; at += 12) {
       const bodies = commands.slice(at, at + 12);

@@ -1,9 +1,9 @@
 /** The rolling hash: the same on every member that applied the same log, another one for any other history. */
 import { join } from "node:path";
-import fc from "fast-check";
 import { afterEach, describe, expect, it } from "vitest";
 import type { Entry } from "../../../src/server/raft/types.js";
 import type { CommandBody, StateMark } from "../../../src/server/state/types.js";
+import { fc } from "../../support/fast-check.js";
 import { checkpoint, command } from "./commands.js";
 import { memberId, put, World } from "./world.js";
 

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
-import { realEtcdMissing, startRealEtcd } from "../../support/real-etcd.js";
+import { startRealEtcd } from "../../support/real-etcd.js";
 
 /** The code of the error that a call ends with. */
 async function codeOf(call: Promise<unknown>): Promise<string> {
@@ -182,7 +182,7 @@ describe("reset", () => {
   });
 });
 
-describe.skipIf(realEtcdMissing !== undefined)("an etcd that runs already", () => {
+describe("an etcd that runs already", () => {
   it("is used under a prefix of its own, which goes away", async () => {
     const etcd = await startRealEtcd();
     try {

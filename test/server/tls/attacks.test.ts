@@ -14,7 +14,7 @@ import { Authority, type Issued, loopbackNames } from "../../support/certificate
 import { onClusterTargets } from "../../support/cluster-targets.js";
 import { feed } from "../../support/feed.js";
 import { litectl, Member } from "../../support/member.js";
-import { realEtcdDirectory, realEtcdMissing } from "../../support/real-etcd.js";
+import { realEtcdDirectory } from "../../support/real-etcd.js";
 
 /** The common name of clients that are let in. */
 const friend = { commonName: "friend", names: [...loopbackNames, "DNS:friend.example"] };
@@ -94,7 +94,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     expect(await ask(await certificate(), options)).toMatch(/^out: (ERR_SSL|ECONNRESET|EPIPE|EPROTO)/);
   });
 
-  it.runIf(target === "process")(
+  it.runIf(target === "litecd")(
     "keeps out, unlike etcd 3.5, who comes with a cipher without forward secrecy",
     async () => {
       const options = { maxVersion: "TLSv1.2", ciphers: "AES128-GCM-SHA256" } as const;
@@ -123,24 +123,21 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     }
   });
 
-  it.skipIf(realEtcdMissing !== undefined)(
-    "serves etcdctl and litectl with certificates, and tells them from those without",
-    async () => {
-      const certificates = ["--cacert", ours.caFile, "--cert", good.certFile, "--key", good.keyFile];
-      const endpoint = ["--endpoints", `https://${member.endpoint}`];
-      const programs: [string, string[]][] = [
-        [join(realEtcdDirectory ?? "", "etcdctl"), []],
-        [litectl.command, [...litectl.args]],
-      ];
-      for (const [command, words] of programs) {
-        const run = (...args: string[]): Promise<string> => execute(command, [...words, ...endpoint, ...args]);
-        expect(await run(...certificates, "put", "tls", "1")).toBe("OK\n");
-        expect(await run(...certificates, "get", "tls")).toBe("tls\n1\n");
-        const stranger = await run("--cacert", ours.caFile, "--command-timeout", "500ms", "get", "tls");
-        expect(stranger).toMatch(/^1 [^]*Error: context deadline exceeded/);
-      }
-    },
-  );
+  it("serves etcdctl and litectl with certificates, and tells them from those without", async () => {
+    const certificates = ["--cacert", ours.caFile, "--cert", good.certFile, "--key", good.keyFile];
+    const endpoint = ["--endpoints", `https://${member.endpoint}`];
+    const programs: [string, string[]][] = [
+      [join(realEtcdDirectory, "etcdctl"), []],
+      [litectl.command, [...litectl.args]],
+    ];
+    for (const [command, words] of programs) {
+      const run = (...args: string[]): Promise<string> => execute(command, [...words, ...endpoint, ...args]);
+      expect(await run(...certificates, "put", "tls", "1")).toBe("OK\n");
+      expect(await run(...certificates, "get", "tls")).toBe("tls\n1\n");
+      const stranger = await run("--cacert", ours.caFile, "--command-timeout", "500ms", "get", "tls");
+      expect(stranger).toMatch(/^1 [^]*Error: context deadline exceeded/);
+    }
+  });
 
   it("talks with openssl as others do", async () => {
     const words = ["s_client", "-connect", member.endpoint, "-CAfile", ours.caFile, "-verify_return_error", "-brief"];
@@ -181,7 +178,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     await new Promise<void>((resolve) => before.close(resolve));
   });
 
-  it.runIf(target === "process")("tells in its log who was kept out, and why", () => {
+  it.runIf(target === "litecd")("tells in its log who was kept out, and why", () => {
     for (const reason of ["signed by unknown authority", "it has expired", "it is not for clients"]) {
       expect(member.log).toContain(reason);
     }

@@ -4,7 +4,6 @@ import { etcdctl } from "../../cluster/etcdctl.js";
 import { Authority, type Issued } from "../../support/certificates.js";
 import { onClusterTargets } from "../../support/cluster-targets.js";
 import { Member } from "../../support/member.js";
-import { realEtcdDirectory } from "../../support/real-etcd.js";
 
 onClusterTargets("Users by certificate", ({ program, flags }) => {
   let authority: Authority;
@@ -51,31 +50,25 @@ onClusterTargets("Users by certificate", ({ program, flags }) => {
     for (const step of steps) expect(await as(member, "root", ...step)).not.toContain("Error");
   }
 
-  it.skipIf(realEtcdDirectory === undefined)(
-    "are who their certificates say, unless they log in as somebody else",
-    async () => {
-      await using member = await start(["--client-cert-auth"]);
-      await setUp(member);
-      expect(await as(member, "alice", "put", "a1", "1")).toBe("OK\n");
-      expect(await as(member, "alice", "put", "c1", "1")).toContain("etcdserver: permission denied");
-      expect(await as(member, "root", "put", "c1", "1")).toBe("OK\n");
-      expect(await as(member, "root", "user", "list")).toBe("alice\nbob\nroot\n");
-      expect(await as(member, "alice", "user", "list")).toContain("etcdserver: permission denied");
-      expect(await as(member, "nobody", "put", "a1", "1")).toContain("etcdserver: permission denied");
-      // In litecd this is no user; in etcd one without a name, which may do as little.
-      expect(await as(member, "", "put", "a1", "1")).toMatch(/user name is empty|permission denied/);
-      expect(await as(member, "root", "--user", "bob:secret", "put", "c1", "1")).toContain("permission denied");
-    },
-  );
+  it("are who their certificates say, unless they log in as somebody else", async () => {
+    await using member = await start(["--client-cert-auth"]);
+    await setUp(member);
+    expect(await as(member, "alice", "put", "a1", "1")).toBe("OK\n");
+    expect(await as(member, "alice", "put", "c1", "1")).toContain("etcdserver: permission denied");
+    expect(await as(member, "root", "put", "c1", "1")).toBe("OK\n");
+    expect(await as(member, "root", "user", "list")).toBe("alice\nbob\nroot\n");
+    expect(await as(member, "alice", "user", "list")).toContain("etcdserver: permission denied");
+    expect(await as(member, "nobody", "put", "a1", "1")).toContain("etcdserver: permission denied");
+    // In litecd this is no user; in etcd one without a name, which may do as little.
+    expect(await as(member, "", "put", "a1", "1")).toMatch(/user name is empty|permission denied/);
+    expect(await as(member, "root", "--user", "bob:secret", "put", "c1", "1")).toContain("permission denied");
+  });
 
-  it.skipIf(realEtcdDirectory === undefined)(
-    "are nobody where certificates are demanded, but not as names",
-    async () => {
-      await using member = await start([]);
-      await setUp(member);
-      for (const name of ["alice", "root"]) {
-        expect(await as(member, name, "put", "a1", "1")).toContain("etcdserver: user name is empty");
-      }
-    },
-  );
+  it("are nobody where certificates are demanded, but not as names", async () => {
+    await using member = await start([]);
+    await setUp(member);
+    for (const name of ["alice", "root"]) {
+      expect(await as(member, name, "put", "a1", "1")).toContain("etcdserver: user name is empty");
+    }
+  });
 });

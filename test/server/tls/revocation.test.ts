@@ -3,11 +3,11 @@ import { execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { DerError, integerOf, valuesIn } from "../../../src/certificates/certificate.js";
 import { RevocationList, revokedSerials } from "../../../src/server/tls/revocation.js";
 import { Authority, type Issued } from "../../support/certificates.js";
+import { fc } from "../../support/fast-check.js";
 import { logTo } from "./material.js";
 
 let authority: Authority;

@@ -2,13 +2,14 @@
  * Random histories, watchers with every option that come and go, slow consumers, compactions, replaced states and a
  * hub that hears late: what each watcher was sent is held against the plain history.
  */
-import * as fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { contains, isEmpty } from "../../../src/base/keys.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchOptions } from "../../../src/server/watch/watcher.js";
+import { fc } from "../../support/fast-check.js";
 import { HubWorld, text, watching } from "./hub-world.js";
 import type { History, NaiveStore, Write } from "./naive-store.js";
 

@@ -1,8 +1,9 @@
 /** The interval tree against a plain list. */
-import * as fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { contains, type Interval } from "../../../src/base/keys.js";
 import { IntervalTree } from "../../../src/server/watch/hub.js";
+import { fc } from "../../support/fast-check.js";
 
 const shortKey = fc.string({ unit: fc.constantFrom("a", "b", "c"), maxLength: 2 });
 const interval: fc.Arbitrary<Interval> = fc.record({ start: shortKey, end: fc.option(shortKey, { nil: undefined }) });

@@ -1,5 +1,5 @@
 /** Runners inline, delayed by a scheduler as the simulator delays them: order holds whatever the delays are. */
-import fc from "fast-check";
+
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogStore } from "../../../src/server/raft-log/types.js";
@@ -9,6 +9,7 @@ import { openState, stateBootstrapOf } from "../../../src/server/state/state.js"
 import type { State } from "../../../src/server/state/types.js";
 import { atOnce, inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
 import type { LogRunner, StateRunner } from "../../../src/server/workers/types.js";
+import { fc } from "../../support/fast-check.js";
 import { batch, clusterId, founding, newDirectory, puts } from "./threads-world.js";
 
 let directory: ReturnType<typeof newDirectory>;

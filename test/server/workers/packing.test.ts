@@ -3,11 +3,12 @@
  */
 import { join } from "node:path";
 import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
-import fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import { type PackedApplied, packApplied, unpackApplied } from "../../../src/server/workers/packing.js";
+import { fc } from "../../support/fast-check.js";
+import { seedOr } from "../../support/settings.js";
 import { command } from "../state/commands.js";
 import { del, memberId, op, put, World } from "../state/world.js";
 
@@ -59,7 +60,7 @@ function trip(applied: readonly Applied[], own?: Parameters<typeof packApplied>[
 
 describe("applied entries", () => {
   it("come out of another thread as they went in, whatever they hold", { timeout: 60_000 }, () => {
-    const bodies = fc.sample(command, { seed: 99, numRuns: 400 });
+    const bodies = fc.sample(command, { seed: seedOr(99), numRuns: 400 });
     let changes = 0;
     for (let at = 0; at < bodies.length; at += 10) {
       const applied = world.applyBatch(bodies.slice(at, at + 10));

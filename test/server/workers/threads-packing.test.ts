@@ -1,11 +1,12 @@
 /** What travels between threads arrives as it was: entries in one buffer, failures with their class. */
-import fc from "fast-check";
+
 import { describe, expect, it } from "vitest";
 import { InvariantError } from "../../../src/base/invariant.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { StorageFailure, StorageRefused } from "../../../src/server/sqlite/failure.js";
 import { packEntries, unpackEntries, unpackOwnEntries } from "../../../src/server/workers/packing.js";
 import { packError, unpackError } from "../../../src/server/workers/thread-link.js";
+import { fc } from "../../support/fast-check.js";
 
 const entry: fc.Arbitrary<Entry> = fc.record({
   index: fc.maxSafeNat(),

@@ -2,7 +2,6 @@
 import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -15,6 +14,7 @@ import { StateStore } from "../../../src/server/state/store.js";
 import type { Applied, PieceAside, RangeTurn, WholeRange } from "../../../src/server/state/types.js";
 import type { Durable } from "../../../src/server/workers/threaded.js";
 import type { AppliedBatch, HashOutcome, StateFacts } from "../../../src/server/workers/types.js";
+import { fc } from "../../support/fast-check.js";
 import { command as anyCommand } from "../state/commands.js";
 import { op, range, text, txn } from "../state/world.js";
 import {

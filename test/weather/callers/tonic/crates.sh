@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Puts the sources of tonic, and of all that it is made of, into a folder, for LITECD_TEST_CRATES. They are Debian's packages,
+# Puts the sources of tonic, and of all that it is made of, into a folder. They are Debian's packages,
 # unpacked and not installed: releases older than 13 have none of their own, and nothing but cargo reads them.
 #   crates.sh DIR        does nothing if they are there
 set -euo pipefail

@@ -1,0 +1,75 @@
+# Shared by .ci/run and .ci/nightly: runs steps, goes on after one that fails, and ends with the failures and "N passed, N failed".
+set -euo pipefail
+cd "$(dirname "$0")/.."
+export CI=true
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/litecd
+export PATH=$PATH:$cache/powershell/bin
+scratch=$(mktemp -d)
+mkdir "$scratch/reports"
+touch "$scratch/times" "$scratch/failures"
+memory=
+steps_passed=0
+steps_failed=0
+
+finish() {
+  local code=$? passed failed
+  trap - EXIT
+  node .ci/summary.mjs "$scratch/reports" >"$scratch/summary"
+  read -r passed failed <"$scratch/summary"
+  cat "$scratch/times"
+  sed 1d "$scratch/summary"
+  cat "$scratch/failures"
+  failed=$((failed + steps_failed))
+  [ "$code" -eq 0 ] || [ "$failed" -gt 0 ] || failed=1
+  rm -rf "$scratch" "$memory"
+  echo "This took $SECONDS s."
+  echo "$((passed + steps_passed)) passed, $failed failed"
+  exit $((failed > 0))
+}
+trap finish EXIT
+trap 'exit 130' INT TERM
+
+# step NAME COMMAND...
+step() {
+  local name=$1 began=$SECONDS
+  shift
+  echo "---- $name"
+  if "$@" 2>&1 </dev/null | tee "$scratch/log"; then
+    steps_passed=$((steps_passed + 1))
+  else
+    steps_failed=$((steps_failed + 1))
+    { echo "FAILED $name"; tail -n 30 "$scratch/log"; } >>"$scratch/failures"
+  fi
+  echo "$((SECONDS - began)) s for $name" >>"$scratch/times"
+}
+
+# required NAME COMMAND...: a step that later ones depend on.
+required() {
+  step "$@"
+  [ "$steps_failed" -eq 0 ] || exit 1
+}
+
+# tests NAME COMMAND...: a vitest run. Its tests are counted one by one, so the step itself fails only if no test explains the exit code.
+tests() {
+  step "$1" reported "$scratch/reports/$1" "${@:2}"
+}
+
+reported() {
+  local report=$1
+  shift
+  { CI_REPORT=$report "$@" --reporter=default --reporter=./.ci/vitest-report.mjs && [ -s "$report" ]; } || grep -qs '"why"' "$report"
+}
+
+# Call after everything is installed.
+prepare_for_tests() {
+  local free
+  # Node 20 takes longer to read these certificates than for the rest of its start, and no test needs them.
+  unset NODE_EXTRA_CA_CERTS SSL_CERT_FILE SSL_CERT_DIR
+  # Temporary files stay in memory if there is room and programs may run from there. Power loss is simulated, so no test needs a disk.
+  free=$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1) || return 0
+  [ "$free" -gt 8000000 ] || return 0
+  memory=$(mktemp -d -p /dev/shm)
+  printf '#!/bin/sh\n' >"$memory/program"
+  chmod +x "$memory/program"
+  if "$memory/program"; then export TMPDIR=$memory; fi
+}

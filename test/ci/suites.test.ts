@@ -1,0 +1,20 @@
+/** The assignment of test files to suites leaves no comparison with etcd out. */
+import { readFileSync } from "node:fs";
+import { posix } from "node:path";
+import { expect, it } from "vitest";
+import { suites } from "../suites.js";
+
+const filesOf = (suite: string) => suites.find(({ name }) => name === suite)?.files ?? [];
+
+/** Whether the file, or a test module that it imports, depends on the server under test. */
+function choosesServer(file: string, seen = new Set(["test/support/settings.ts"])): boolean {
+  if (seen.has(file) || !file.startsWith("test/")) return false;
+  seen.add(file);
+  const text = readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");
+  const imported = [...text.matchAll(/ from "(\.[^"]*)\.js"/g)].map(([, path]) => posix.join(file, "..", `${path}.ts`));
+  return /\b(?:underTest|onlyServer)\b/.test(text) || imported.some((next) => choosesServer(next, seen));
+}
+
+it("runs the quick tests that are written for both servers against etcd too", () => {
+  expect(filesOf("quick").filter((file) => choosesServer(file))).toEqual(filesOf("quick-on-etcd"));
+});

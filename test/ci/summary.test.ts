@@ -1,0 +1,79 @@
+/** CI's reporter and summary, on made-up test files that the real vitest runs. */
+import { execFile } from "node:child_process";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+
+const root = fileURLToPath(new URL("../..", import.meta.url));
+const madeUp: Readonly<Record<string, string>> = {
+  "test/good.test.ts": `it("passes", () => {}); it.skip("is left out", () => {});`,
+  "test/bad.test.ts": `it("is wrong", () => expect(1).toBe(2)); it("is right", () => {});`,
+  "test/moody.test.ts": `let attempts = 0; it("fails once", { ["retry"]: 1 }, () => expect((attempts += 1)).toBe(2));`,
+  "test/broken.test.ts": `throw new Error("it cannot be loaded");`,
+  "test/hook.test.ts": `describe("a group", () => { beforeAll(() => { throw new Error("no ground"); }); it("waits", () => {}); });`,
+  "test/hangs.test.ts": `it("never ends", () => new Promise(() => {}), 300);`,
+  "test/rejects.test.ts": `it("leaves a promise", async () => {
+    void Promise.reject(new Error("nobody waits")); await new Promise((resolve) => setTimeout(resolve, 20)); });`,
+  "vitest.config.mjs": `export default { test: { name: process.env.SUITE } };`,
+};
+
+interface Ended {
+  readonly code: number;
+  readonly lines: readonly string[];
+}
+
+function run(cwd: string, args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Ended> {
+  return new Promise((resolve) => {
+    const child = execFile(process.execPath, args, { cwd, env: { ...process.env, ...env } }, (_, stdout) =>
+      resolve({ code: child.exitCode ?? -1, lines: stdout.trimEnd().split("\n") }),
+    );
+  });
+}
+
+describe("the summary of a test run", { timeout: 60_000 }, () => {
+  let folder = "";
+  const summaryOf = async (suite: string, ...files: readonly string[]): Promise<readonly string[]> => {
+    await mkdir(join(folder, suite));
+    const args = ["run", "--globals", `--reporter=${join(root, ".ci/vitest-report.mjs")}`, ...files];
+    const env = { CI_REPORT: join(suite, "report"), SUITE: suite };
+    await run(folder, [join(root, "node_modules/vitest/vitest.mjs"), ...args], env);
+    return (await run(folder, [join(root, ".ci/summary.mjs"), suite])).lines;
+  };
+
+  beforeAll(async () => {
+    folder = await mkdtemp(join(tmpdir(), "litecd-summary-"));
+    for (const [file, text] of Object.entries(madeUp)) {
+      await mkdir(dirname(join(folder, file)), { recursive: true });
+      await writeFile(join(folder, file), text);
+    }
+  });
+
+  afterAll(() => rm(folder, { recursive: true }));
+
+  it("counts every kind of failure, with its reason, and names retried tests", async () => {
+    const [counts, ...lines] = await summaryOf("server");
+    expect(counts).toBe("4 5");
+    expect(lines.filter((line) => line.startsWith("FLAKY"))).toEqual(["FLAKY test/moody.test.ts > fails once"]);
+    expect(
+      lines
+        .join("\n")
+        .split(/^FAILED /m)
+        .slice(1)
+        .toSorted(),
+    ).toEqual([
+      expect.stringMatching(/^test\/bad.test.ts > is wrong\nexpected 1 to be 2/),
+      expect.stringMatching(/^test\/broken.test.ts > the file itself\nit cannot be loaded/),
+      expect.stringMatching(/^test\/hangs.test.ts > never ends\nTest timed out in 300ms/),
+      expect.stringMatching(/^test\/hook.test.ts > a group\nno ground/),
+      expect.stringMatching(/^vitest > outside of the tests, near leaves a promise\nnobody waits/),
+    ]);
+  });
+
+  it("counts a skipped test of the quick suite as failed", async () => {
+    const lines = await summaryOf("quick", "test/good.test.ts");
+    expect(lines[0]).toBe("1 1");
+    expect(lines.slice(-2)).toEqual(["FAILED test/good.test.ts > is left out", "the quick suite may skip nothing"]);
+  });
+});

@@ -1,0 +1,102 @@
+/** The test suites. Each is a vitest project: `npm run test:all -- --project clusters` runs one. */
+import { readdirSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+
+export interface Suite {
+  readonly name: string;
+  /** Relative to the repository. */
+  readonly files: readonly string[];
+  /** Stages run one after the other; the suites of a stage share its workers. */
+  readonly stage: keyof typeof stages;
+  readonly env?: Readonly<Record<string, string>>;
+}
+
+/** Workers per stage, for two cores. Tests that mostly wait get more, tests of clusters with real timeouts fewer. */
+export const stages = { quick: 3, busy: 3, waiting: 5, clusters: 3, alone: 1, simulator: 2 } as const;
+
+const unassigned = new Set(
+  readdirSync(fileURLToPath(new URL(".", import.meta.url)), { recursive: true, encoding: "utf8" })
+    .map((path) => `test/${path.replaceAll("\\", "/")}`)
+    .filter((path) => path.endsWith(".test.ts") && !path.includes("/node_modules/")),
+);
+
+/** Assigns the files in these folders, or with these names, so that no later suite gets them. Throws if an entry matches nothing. */
+function take(entries: string, parent = "test"): string[] {
+  return entries.split(" ").flatMap((entry) => {
+    const prefix = `${parent}/${entry}`;
+    const found = [...unassigned].filter((path) => path.startsWith(`${prefix}/`) || path === `${prefix}.test.ts`);
+    if (found.length === 0) throw new Error(`test/suites.ts: no test file is left for ${prefix}`);
+    for (const path of found) unassigned.delete(path);
+    return found;
+  });
+}
+
+/** Quick tests that can run against a real etcd too. */
+const quickOnBoth = [
+  take(
+    "kv-put kv-delete kv-range-interval kv-range-options kv-range-sort txn-compare txn-execute txn-validate",
+    "test/conformance",
+  ),
+  take(
+    "watch-create watch-events watch-progress lease compaction lock election auth-traps cluster hash",
+    "test/conformance",
+  ),
+  take("kv txn watch history auth cache mirror concurrency/election", "test/client"),
+  take("put find tree history revert", "test/cli/commands"),
+].flat();
+
+const quickOnLitecd = [
+  take("end-to-end sim/smoke http2 tidy"),
+  take(
+    "raft raft-log sqlite watch grpc/calls grpc/parts grpc/slow-readers peer/codec peer/host peer/send-queue",
+    "test/server",
+  ),
+  take(
+    "auth compact consistency durability hash key-value lease machine members power-loss range restore txn write",
+    "test/server/state",
+  ),
+  take("cluster linear-reads membership power-loss proposals replica snapshots", "test/server/replica"),
+  take("codec values namespace retry routing lease-renewals watch-order", "test/client"),
+  take(
+    "commands/txn commands/watch command-line/parse command-line/environment output/formats output/table output/help",
+    "test/cli",
+  ),
+].flat();
+
+/** They need large downloads, or root and systemd, so only the nightly run has them. */
+export const nightlyOnly: Suite = {
+  name: "toolchains",
+  stage: "busy",
+  files: take("package/runtimes release/service weather/etcd-library"),
+};
+
+export const suites: readonly Suite[] = [
+  // Without a PATH and an etcd, a test that needs another program fails here as it would on a bare machine.
+  {
+    name: "quick",
+    stage: "quick",
+    files: [...quickOnBoth, ...quickOnLitecd],
+    env: { LITECD_TEST_SERVER: "litecd", LITECD_TEST_ETCD: "none", PATH: "none" },
+  },
+  {
+    name: "quick-on-etcd",
+    stage: "busy",
+    files: quickOnBoth,
+    env: { LITECD_TEST_SERVER: "etcd" },
+  },
+  { name: "server", stage: "busy", files: take("server base certificates check") },
+  { name: "cli", stage: "busy", files: take("cli explore") },
+  { name: "interop", stage: "busy", files: take("conformance interop weather") },
+  { name: "browser", stage: "busy", files: take("console") },
+  { name: "sdk", stage: "waiting", files: take("client") },
+  { name: "proxy", stage: "waiting", files: take("proxy") },
+  { name: "docs", stage: "waiting", files: take("docs examples") },
+  { name: "packaging", stage: "waiting", files: take("package release deploy ci bench") },
+  { name: "crashes", stage: "waiting", files: take("crash") },
+  { name: "clusters", stage: "clusters", files: take("cluster") },
+  { name: "chaos", stage: "alone", files: take("chaos soak") },
+  { name: "transcripts", stage: "alone", files: take("golden") },
+  { name: "simulator", stage: "simulator", files: take("sim fuzz") },
+];
+
+if (unassigned.size > 0) throw new Error(`test/suites.ts: no suite has ${[...unassigned].join(", ")}`);
