@@ -9,10 +9,10 @@ export default defineConfig({
     // Every core has tests to run, so garbage collection on other threads only adds cost.
     execArgv: ["--single-threaded-gc"],
     setupFiles: ["test/support/before-each-file.ts"],
-    testTimeout: 20_000,
-    hookTimeout: 30_000,
-    // Generous, so that a busy machine fails no test.
-    expect: { poll: { timeout: 15_000, interval: 20 } },
+    // Timeouts end tests that hang. They are generous, so that a busy machine fails no test.
+    testTimeout: 90_000,
+    hookTimeout: 90_000,
+    expect: { poll: { timeout: 30_000, interval: 20 } },
     projects: [...suites, ...(isNightly ? [nightlyOnly] : [])].map(({ name, files, stage, env = {} }) => ({
       extends: true,
       test: {

@@ -11,7 +11,9 @@ function choosesServer(file: string, seen = new Set(["test/support/settings.ts"]
   if (seen.has(file) || !file.startsWith("test/")) return false;
   seen.add(file);
   const text = readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");
-  const imported = [...text.matchAll(/ from "(\.[^"]*)\.js"/g)].map(([, path]) => posix.join(file, "..", `${path}.ts`));
+  const imported = [...text.matchAll(/^(?:import .*|\}) from "(\.[^"]*)\.js"/gm)].map(([, path]) =>
+    posix.join(file, "..", `${path}.ts`),
+  );
   return /\b(?:underTest|onlyServer)\b/.test(text) || imported.some((next) => choosesServer(next, seen));
 }
 

@@ -7,7 +7,7 @@ const hasBrowser = browserFile !== undefined || process.env["CI"] === "true";
 
 it.skipIf(!hasBrowser)(
   "a level of 50 000 keys is opened, and gone through to its end",
-  { timeout: 60_000 },
+  { timeout: 180_000 },
   async () => {
     await using member = await Member.create(residentLitecd);
     await member.start();

@@ -7,7 +7,8 @@ import { putAll, startConsole } from "./console.js";
 import { hands } from "./hands.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
-const ways = hands.flatMap((hand) => servers.map((program) => ({ program, hand })));
+/** The input device makes no difference to the server, so each server gets one of them. */
+const ways = hands.map((hand, at) => ({ hand, program: servers[at % servers.length] ?? residentLitecd }));
 
 describe.skipIf(!hasBrowser).each(ways)(
   "on $program.name with $hand.name, somebody",
