@@ -130,11 +130,18 @@ const kinds = new Map([
   ["EdDSA", "ed25519"],
 ]);
 
+/** jose neither signs nor verifies with a shorter key (RFC 7518, section 3.3). */
+const rsaBitsMin = 2048;
+
 function assertFits(method: string, { asymmetricKeyType, asymmetricKeyDetails }: KeyObject): void {
   const kind = [asymmetricKeyType, asymmetricKeyDetails?.namedCurve].filter((part) => part !== undefined).join(" ");
   const needed = kinds.get(method) ?? "rsa";
   if (kind !== needed)
     throw new JwtKeyError(`auth-token: the key (${kind}) does not fit sign-method=${method} (${needed})`);
+  const bits = asymmetricKeyDetails?.modulusLength;
+  if (bits !== undefined && bits < rsaBitsMin) {
+    throw new JwtKeyError(`auth-token: the RSA key has ${bits} bits: use a key with at least ${rsaBitsMin} bits`);
+  }
 }
 
 async function loadJose(): Promise<typeof Jose> {
