@@ -32,7 +32,7 @@ export const diskMutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/state/store.ts",
-        find: "this.read(() => syncDirectory(dirname(path)));",
+        find: "this.#database.writeCopy(() => syncDirectory(dirname(path)));",
         replace: "dirname(path);",
       },
       noFinalSync,
@@ -47,7 +47,7 @@ export const diskMutations: readonly Mutation[] = [
     bug: "the pointer names a file whose bytes were never synced",
     only: ["defrag", "power", "cutWrite"],
     patches: [
-      { file: "src/server/state/store.ts", find: "this.read(() => syncFile(path));", replace: "" },
+      { file: "src/server/state/store.ts", find: "this.#database.writeCopy(() => syncFile(path));", replace: "" },
       noFinalSync,
     ],
   },

@@ -225,9 +225,20 @@ export class Database {
     return this.#failure(asFailure(error, `${this.path}-wal`));
   }
 
-  /** Runs statements that can not be part of a transaction (VACUUM INTO). */
-  run(sql: string, ...parameters: unknown[]): void {
-    this.read(() => this.#connection.prepare(sql).run(...parameters));
+  /** Writes a compact copy to an empty file, outside any transaction. Fails like {@link Database.writeCopy}. */
+  vacuumInto(path: string): void {
+    this.writeCopy(() => this.#connection.prepare("VACUUM INTO ?").run(path));
+  }
+
+  /** Like {@link Database.read}, for work that writes only to a copy: a full disk is thrown, but not reported to `onFailure`. */
+  writeCopy(work: () => void): void {
+    this.#assertUsable();
+    try {
+      work();
+    } catch (error) {
+      const failure = asFailure(error, this.path);
+      throw isDiskFull(failure) ? failure : this.#failure(failure);
+    }
   }
 
   /** Gives the file the tables that members of a minor version (x.y) read. After that it can only be closed. */

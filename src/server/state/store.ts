@@ -230,11 +230,11 @@ export class StateStore implements StateSource {
       throw new ExportFailed(`cannot create ${path}: ${String(error)}`, { cause: error });
     }
     try {
-      this.#database.run("VACUUM INTO ?", path);
+      this.#database.vacuumInto(path);
       const release = this.read(() => this.#tables.meta.text("cluster_version"));
       if (release !== undefined) leaveFileTo(release, path, stateSchema);
-      this.read(() => syncFile(path));
-      this.read(() => syncDirectory(dirname(path)));
+      this.#database.writeCopy(() => syncFile(path));
+      this.#database.writeCopy(() => syncDirectory(dirname(path)));
     } catch (error) {
       removeDatabase(path);
       if (isDiskFull(error)) {

@@ -1,0 +1,57 @@
+/** A failed export leaves no partial copy, and a full disk does not stop the member. The errors are injected. */
+import * as fs from "node:fs";
+import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
+import { afterEach, beforeEach, expect, it, vi } from "vitest";
+import { ExportFailed, StorageFailure } from "../../../src/server/sqlite/failure.js";
+import { systemError, throwing } from "../../support/system-error.js";
+import { World } from "./world.js";
+
+vi.mock("node:fs", { spy: true });
+
+const onFailure = vi.fn();
+let world: World;
+let copy: string;
+
+beforeEach(() => {
+  world = new World({ onFailure });
+  world.put("a", "1");
+  copy = join(world.dir, "copy.db");
+});
+
+afterEach(() => {
+  vi.restoreAllMocks();
+  vi.resetAllMocks();
+  world.close();
+});
+
+function failVacuum(code: string): void {
+  const error = new BetterSqlite3.SqliteError("injected", code);
+  vi.spyOn(BetterSqlite3.prototype, "prepare").mockImplementationOnce(throwing(error));
+}
+
+function failSync(code: "ENOSPC" | "EIO"): void {
+  vi.mocked(fs.fsyncSync).mockImplementationOnce(throwing(systemError(code)));
+}
+
+it.each([
+  ["written", () => failVacuum("SQLITE_FULL")],
+  ["synced", () => failSync("ENOSPC")],
+])("keeps the state usable if the disk is full when the copy is %s", (_step, inject) => {
+  inject();
+  expect(() => world.state.exportTo(copy)).toThrow(ExportFailed);
+  expect(fs.existsSync(copy)).toBe(false);
+  expect(onFailure).not.toHaveBeenCalled();
+  world.put("a", "2");
+  expect(world.list("a")).toEqual(["a=2"]);
+});
+
+it.each([
+  ["written", () => failVacuum("SQLITE_IOERR_READ")],
+  ["synced", () => failSync("EIO")],
+])("reports a storage failure after an I/O error when the copy is %s", (_step, inject) => {
+  inject();
+  expect(() => world.state.exportTo(copy)).toThrow(StorageFailure);
+  expect(fs.existsSync(copy)).toBe(false);
+  expect(onFailure).toHaveBeenCalledOnce();
+});
