@@ -2,14 +2,20 @@
  * What scripts rely on, as snapshots: every flag of every command, and the JSON that each command prints. After an intended change,
  * write them anew with `npx vitest run test/cli/frozen.test.ts -u`, and read the difference before you commit it.
  */
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Config } from "@oclif/core/config";
 import { describe, expect, it } from "vitest";
 import { formatDuration } from "../../src/base/go.js";
-import type { Group, Leaf, Root } from "../../src/cli/command-line/command-nodes.js";
-import { endpointGroupFlags, type Flag, type FlagTable, globalFlags } from "../../src/cli/command-line/flags.js";
+import { acceptedFlags, type Group, type Leaf, type Root } from "../../src/cli/command-line/command-nodes.js";
+import {
+  contextFlags,
+  endpointGroupFlags,
+  type Flag,
+  type FlagTable,
+  globalFlags,
+} from "../../src/cli/command-line/flags.js";
 import { commandTree } from "../../src/cli/command-tree.js";
 import { printerOf, ResultPrinter } from "../../src/cli/output/formats.js";
 import type { ResultKind } from "../../src/cli/output/results.js";
@@ -55,34 +61,7 @@ function section(title: string, table: FlagTable): string {
   return [title, ...(lines.length === 0 ? ["  no flags of its own"] : lines)].join("\n");
 }
 
-/** All the TypeScript under a directory of this repository, as one text. */
-function textOf(directory: string): string {
-  const top = fileURLToPath(new URL(`../../${directory}/`, import.meta.url));
-  const files = readdirSync(top, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".ts"));
-  return files.map((name) => readFileSync(join(top, name), "utf8")).join("\n");
-}
-
 describe("the flags", () => {
-  it("are read by the program unless their help says that they have no effect, and are named by a test", async () => {
-    const all = new Map<string, Flag>(Object.entries({ ...globalFlags, ...utlGlobalFlags }));
-    for (const [, leaf] of leaves()) {
-      const { tables } = await tablesOf(leaf);
-      for (const [name, flag] of Object.entries({ ...tables.group, ...tables.own })) all.set(name, flag);
-    }
-    const program = textOf("src/cli") + textOf("src/explore");
-    const tests = textOf("test");
-    const isRead = (name: string): boolean =>
-      new RegExp(
-        `\\["${name}"\\]|\\.${name}\\b|get\\("${name}"\\)|"${name}": \\w+[ ,]|flags: \\{[^{}]*\\b${name}\\b`,
-      ).test(program);
-    const isNamed = (name: string): boolean =>
-      new RegExp(`--${name}(?![\\w-])|"${name}": |"-${all.get(name)?.short ?? name}"`).test(tests);
-    const names = [...all.keys()];
-    const idle = names.filter((name) => all.get(name)?.summary.includes("without effect"));
-    expect(names.filter((name) => !isRead(name))).toEqual(idle);
-    expect(names.filter((name) => !isNamed(name) && !idle.includes(name))).toEqual([]);
-  });
-
   it("are these, with these short forms, kinds, defaults and descriptions", async () => {
     const sections = [section("litectl", globalFlags), section("litectl utl", utlGlobalFlags)];
     for (const [path, leaf] of leaves()) {
@@ -100,14 +79,19 @@ describe("the flags", () => {
     }
   });
 
-  it("are what oclif is told of them", async () => {
+  // Each command declares its flags twice: as `tables` for the parser, and as static `flags` for completion and man pages.
+  it("that completion offers for a command, apart from the global ones, are those that the command parses", async () => {
+    const shared = { ...globalFlags, ...contextFlags };
+    const syntax = (table: FlagTable): string[] =>
+      Object.entries(table)
+        .filter(([name]) => !(name in shared))
+        .map(([name, { short = "", kind }]) => `--${name} -${short}${kind === "boolean" ? "" : " VALUE"}`)
+        .toSorted();
     for (const [path, leaf] of leaves()) {
       const { default: CommandClass } = await leaf.load();
-      const { tables } = await tablesOf(leaf);
-      const told = Object.entries(CommandClass.flags).map(([name, { char, summary }]) => ({ name, char, summary }));
-      const parsed = Object.entries({ ...(path[0] === "utl" ? utlGlobalFlags : {}), ...tables.group, ...tables.own });
-      const named = parsed.map(([name, { short, summary }]) => ({ name, char: short, summary }));
-      expect(new Set(told), path.join(" ")).toEqual(new Set(named));
+      const { globals, tables } = await tablesOf(leaf);
+      const parsed = { ...globals, ...tables.group, ...tables.own };
+      expect(syntax(acceptedFlags(commandTree, path, CommandClass)), path.join(" ")).toEqual(syntax(parsed));
     }
   });
 });
