@@ -1,4 +1,4 @@
-/** Leases against servers: ids, scopes, attaching, closing. How long they live is in the scenarios. */
+/** Leases against servers: ids, scopes, attaching, closing. scenarios/lease.test.ts covers renewal and expiry. */
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient, formatId } from "../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";

@@ -1,12 +1,6 @@
 /** The servers the SDK is tested against. */
 import { etcdIn, litecd, type Program, residentLitecd } from "../support/member.js";
-import {
-  type RealEtcd,
-  type RealEtcdOptions,
-  realEtcdDirectory,
-  startRealCluster,
-  startRealEtcd,
-} from "../support/real-etcd.js";
+import { type RealEtcd, type RealEtcdOptions, realEtcdDirectory, startRealEtcd } from "../support/real-etcd.js";
 import { underTest } from "../support/settings.js";
 
 export interface TargetOptions extends RealEtcdOptions {
@@ -19,16 +13,13 @@ export interface SdkTarget {
   /** For clusters whose members are killed and cut off. */
   readonly program: Program;
   start(options?: TargetOptions): Promise<RealEtcd>;
-  /** A cluster of so many members. */
-  startCluster(size: number): Promise<RealEtcd[]>;
 }
 
 export const targets: readonly SdkTarget[] = underTest<SdkTarget>([
-  { name: "etcd", program: etcdIn(realEtcdDirectory), start: startRealEtcd, startCluster: startRealCluster },
+  { name: "etcd", program: etcdIn(realEtcdDirectory), start: startRealEtcd },
   {
     name: "litecd",
     program: litecd,
     start: (options) => startRealEtcd({ ...options, program: options?.mortal ? litecd : residentLitecd }),
-    startCluster: (size) => startRealCluster(size, { program: litecd }),
   },
 ]);

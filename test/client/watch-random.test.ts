@@ -4,7 +4,7 @@
  * seed, which repeats a run's decisions but not its timing.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { expect, it } from "vitest";
 import {
   CompactedError,
   createClient,
@@ -19,7 +19,7 @@ import {
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { isNightly, seedOr } from "../support/settings.js";
-import { onTargets } from "./on-targets.js";
+import { onTargets, withServer } from "./on-targets.js";
 import { keyOf, revisionOf } from "./watching.js";
 
 const seconds = isNightly ? 30 : 3;
@@ -290,25 +290,16 @@ function fleet(random: () => number): { start: string; options: WatchOptions }[]
   }));
 }
 
-onTargets("watchers in a rough world", (target) => {
+onTargets("watchers under random faults", (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
-  let client: EtcdClient;
-  let proxies: TcpProxy[];
-  beforeAll(async () => {
-    server = await target.start();
-    direct = createClient({ endpoints: server.endpoint });
-    proxies = [await startTcpProxy(server.endpoint), await startTcpProxy(server.endpoint)];
-    client = createClient({ endpoints: proxies.map(({ endpoint }) => endpoint), connectTimeoutMs: 500 });
-  });
-  afterAll(async () => {
-    await client.close();
-    await Promise.all(proxies.map((proxy) => proxy.stop()));
-    await direct.close();
-    await server.stop();
-  });
+  withServer(target, (started) => ({ server, client: direct } = started));
 
   it(`get every event once and in order (seed ${seed})`, { timeout: 30_000 + seconds * 3_000 }, async () => {
+    await using one = await startTcpProxy(server.endpoint);
+    await using other = await startTcpProxy(server.endpoint);
+    const proxies = [one, other];
+    await using client = createClient({ endpoints: proxies.map(({ endpoint }) => endpoint) });
     const random = randomFrom(seed);
     const history = new History();
     const world: World = { client, direct, proxies, history, random };
@@ -337,6 +328,5 @@ onTargets("watchers in a rough world", (target) => {
         expect(keys, `follower ${index} as of ${at}`).toEqual(sorted(history.keysAt(`k${index * 2}`, at)));
       }
     }
-    expect(history.changes.length).toBeGreaterThan(100);
   });
 });

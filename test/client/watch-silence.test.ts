@@ -1,5 +1,5 @@
-/** A stream that has fallen silent: when it is dead, and when it only has nothing to say. */
-import { afterEach, describe, expect, it } from "vitest";
+/** How a watch stream distinguishes a dead server from an idle one, with the default timings on a fake clock. */
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { ResponseHeader, WatchCreateRequest } from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
 import type { Calls } from "../../src/client/calls/call.js";
@@ -9,7 +9,7 @@ import { WatchStream, watchTimings } from "../../src/client/watch/stream.js";
 import type { Watcher } from "../../src/client/watch/watcher.js";
 import { WatchTransport } from "../support/watch-transport.js";
 
-const quick = { ...watchTimings, tickMs: 10, confirmMs: 200, mutedAskMs: 20, idleProgressMs: 20, staleMs: 150 };
+const { tickMs, confirmMs, idleProgressMs, staleMs } = watchTimings;
 const clients: EtcdClient[] = [];
 
 /** A watcher that only takes notes. */
@@ -68,7 +68,7 @@ class Notes implements Watcher {
   }
 }
 
-function watched(timings = quick): { service: WatchTransport; watchStream: WatchStream; notes: Notes } {
+function watched(): { service: WatchTransport; watchStream: WatchStream; notes: Notes } {
   const service = new WatchTransport();
   const client = createClient({ endpoints: ["one:1", "two:2"], transport: service });
   clients.push(client);
@@ -79,7 +79,7 @@ function watched(timings = quick): { service: WatchTransport; watchStream: Watch
     calls,
     options: {},
     kind: "shared",
-    timings,
+    timings: watchTimings,
     now,
     contradicts: async () => false,
   });
@@ -88,8 +88,13 @@ function watched(timings = quick): { service: WatchTransport; watchStream: Watch
   return { service, watchStream, notes };
 }
 
+beforeEach(() => {
+  vi.useFakeTimers();
+});
+
 afterEach(async () => {
   await Promise.all(clients.splice(0).map((client) => client.close()));
+  vi.useRealTimers();
 });
 
 const learnerFacts = { code: "NotSupportedForLearner", grpcStatus: Code.UNAVAILABLE, retryable: true } as const;
@@ -108,14 +113,16 @@ describe("a stream that is opened again", () => {
     clients.push(client);
     const { calls } = client as unknown as { calls: Calls };
     const reads = { now: read, contradicts: read };
-    const watchStream = new WatchStream({ calls, options, kind: "shared", timings: quick, ...reads });
+    const watchStream = new WatchStream({ calls, options, kind: "shared", timings: watchTimings, ...reads });
     const notes = new Notes();
     watchStream.add(notes);
-    await expect.poll(() => notes.said).toEqual(["confirmed"]);
+    await vi.advanceTimersByTimeAsync(tickMs);
+    expect(notes.said).toEqual(["confirmed"]);
     notes.isReturning = true;
     service.streams[0]?.break();
-    await expect.poll(() => service.streams.length).toBe(2);
-    if (goesOn) await expect.poll(() => notes.said).toEqual(["confirmed", "detached", "confirmed"]);
+    await vi.advanceTimersByTimeAsync(2 * confirmMs);
+    expect(service.streams).toHaveLength(2);
+    if (goesOn) expect(notes.said).toEqual(["confirmed", "detached", "confirmed"]);
     else expect(service.streams[1]?.creates).toEqual([]);
     watchStream.remove(notes);
   });
@@ -125,12 +132,14 @@ describe("a silent stream", () => {
   it("is opened elsewhere if the server answers neither progress requests nor anything else", async () => {
     const { service, watchStream, notes } = watched();
     service.onCreate = (stream, _, index) => stream.confirm(index);
-    await expect.poll(() => service.streams.length, { timeout: 5_000 }).toBeGreaterThan(1);
+    await vi.advanceTimersByTimeAsync(staleMs - tickMs);
+    expect(service.streams).toHaveLength(1);
+    await vi.advanceTimersByTimeAsync(3 * tickMs);
     const [dead, next] = service.streams;
     expect(dead?.progressRequests).toBeGreaterThan(1);
     expect(dead?.cancelled).toBe(true);
     expect(next?.endpoint).not.toBe(dead?.endpoint);
-    await expect.poll(() => notes.said.slice(0, 4)).toEqual(["confirmed", "stale", "detached", "confirmed"]);
+    expect(notes.said).toEqual(["confirmed", "stale", "detached", "confirmed"]);
     watchStream.remove(notes);
   });
 
@@ -138,7 +147,8 @@ describe("a silent stream", () => {
     const { service, watchStream, notes } = watched();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     service.onProgress = (stream) => stream.send({ watchId: -1n });
-    await expect.poll(() => service.streams[0]?.progressRequests, { timeout: 5_000 }).toBeGreaterThan(20);
+    await vi.advanceTimersByTimeAsync(22 * idleProgressMs);
+    expect(service.streams[0]?.progressRequests).toBeGreaterThan(20);
     expect(service.streams).toHaveLength(1);
     expect(notes.said).not.toContain("stale");
     watchStream.remove(notes);
@@ -148,11 +158,13 @@ describe("a silent stream", () => {
     const { service, watchStream, notes } = watched();
     notes.start = 50n;
     service.onCreate = (stream, _, index) => stream.confirm(index);
-    await expect.poll(() => notes.newest, { timeout: 5_000 }).toBe(10n);
+    await vi.advanceTimersByTimeAsync(2 * staleMs);
+    expect(notes.newest).toBe(10n);
     expect(service.streams[0]?.progressRequests).toBe(0);
     expect(notes.said).toEqual(["confirmed"]);
     service.revision = 60n;
-    await expect.poll(() => service.streams[0]?.progressRequests, { timeout: 5_000 }).toBeGreaterThan(0);
+    await vi.advanceTimersByTimeAsync(idleProgressMs + tickMs);
+    expect(service.streams[0]?.progressRequests).toBeGreaterThan(0);
     watchStream.remove(notes);
   });
 
@@ -161,9 +173,13 @@ describe("a silent stream", () => {
     service.onCreate = (stream, _, index) => {
       if (stream !== service.streams[0]) stream.confirm(index);
     };
-    await expect.poll(() => notes.said, { timeout: 5_000 }).toEqual(["detached", "confirmed"]);
+    await vi.advanceTimersByTimeAsync(confirmMs - tickMs);
+    expect(notes.said).toEqual([]);
+    await vi.advanceTimersByTimeAsync(3 * tickMs);
+    expect(notes.said).toEqual(["detached", "confirmed"]);
     expect(service.streams[1]?.endpoint).not.toBe(service.streams[0]?.endpoint);
     watchStream.remove(notes);
-    await expect.poll(() => service.open).toEqual([]);
+    await vi.advanceTimersByTimeAsync(0);
+    expect(service.open).toEqual([]);
   });
 });

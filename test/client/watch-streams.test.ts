@@ -252,7 +252,7 @@ describe("an answer about progress", () => {
     await early.started;
     const [stream] = service.streams;
     // The client asks by itself while it catches up; the answers are under way when the next watcher joins.
-    await expect.poll(() => stream?.progressRequests, { timeout: 5_000 }).toBeGreaterThan(1);
+    await expect.poll(() => stream?.progressRequests).toBeGreaterThan(1);
     const late = client.watch("b", { from: 4 });
     await late.started;
     stream?.send({ watchId: -1n });

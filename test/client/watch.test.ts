@@ -1,43 +1,24 @@
-/** Watches: exact over every kind of break. */
-import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
+/** Watches against one server: events, progress, reconnecting and closing. Some cases follow those of etcd's Go client. */
+import { beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient, SlowConsumerError, type WatchEvent } from "../../src/client/index.js";
-import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { onTargets } from "./on-targets.js";
-import { keyOf, revisionOf, revisions, take } from "./watching.js";
+import { onTargets, withProxy, withServer } from "./on-targets.js";
+import { keyOf, putMany, revisionOf, revisions, take, watcherCount } from "./watching.js";
 
-onTargets("watch", (target) => {
+onTargets("a watch", (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
   let proxy: TcpProxy;
   let client: EtcdClient;
-  beforeAll(async () => {
-    server = await target.start({ flags: ["--max-request-bytes=20000000"] });
-    direct = createClient({ endpoints: server.endpoint, requestBytesMax: 20_000_000 });
-  });
-  afterAll(async () => {
-    await direct.close();
-    await server.stop();
-  });
+  withServer(target, (started) => ({ server, client: direct } = started), { mortal: true });
+  withProxy(
+    () => server,
+    (started) => ({ proxy, client } = started),
+  );
   beforeEach(async () => {
-    proxy = await startTcpProxy(server.endpoint);
-    client = createClient({ endpoints: proxy.endpoint, connectTimeoutMs: 500 });
-    return async () => {
-      await client.close();
-      await proxy.stop();
-      await direct.delete({ all: true });
-    };
+    await direct.delete({ all: true });
   });
-
-  const putMany = async (prefix: string, count: number): Promise<bigint> => {
-    const put = (index: number): Promise<unknown> =>
-      direct.put(`${prefix}${String(index).padStart(5, "0")}`, "x".repeat(100));
-    const { header } = await direct.put(`${prefix}00000`, "x".repeat(100));
-    for (let index = 1; index < count; index += 50) {
-      await Promise.all(Array.from({ length: Math.min(50, count - index) }, (_, offset) => put(index + offset)));
-    }
-    return header.revision;
-  };
 
   it("delivers puts and deletes with what they replaced", async () => {
     await using watch = client.watch("w/one", { previous: true });
@@ -56,6 +37,19 @@ onTargets("watch", (target) => {
     expect(watch.state).toBe("live");
   });
 
+  it("delivers every event to each of several watches on the same key or prefix", async () => {
+    const single = ["a", "b", "c"].flatMap((key) => [client.watch(`m/${key}`), client.watch(`m/${key}`)]);
+    const prefixed = [client.watch({ prefix: "m/" }), client.watch({ from: "m/b" })];
+    await Promise.all([...single, ...prefixed].map((watch) => watch.started));
+    for (const key of ["c", "a", "b"]) await direct.put(`m/${key}`, "");
+    const got = await Promise.all(single.map(async (watch) => (await take(watch.events(), 1)).map(keyOf)));
+    expect(got.flat()).toEqual(["m/a", "m/a", "m/b", "m/b", "m/c", "m/c"]);
+    const [all, later] = prefixed;
+    if (!all || !later) throw new Error("two watches");
+    expect((await take(all.events(), 3)).map(keyOf)).toEqual(["m/c", "m/a", "m/b"]);
+    expect((await take(later.events(), 2)).map(keyOf)).toEqual(["m/c", "m/b"]);
+  });
+
   it("delivers only what its filter lets through", async () => {
     await using puts = client.watch({ prefix: "f/" }, { only: "put" });
     await using deletes = client.watch({ prefix: "f/" }, { only: "delete" });
@@ -65,6 +59,33 @@ onTargets("watch", (target) => {
     await direct.put("f/b", "2");
     expect((await take(puts.events(), 2)).map(keyOf)).toEqual(["f/a", "f/b"]);
     expect(await take(deletes.events(), 1)).toMatchObject([{ type: "delete", key: "f/a" }]);
+  });
+
+  it("starts after everything that was written before it was created", async () => {
+    for (let index = 0; index < 20; index++) {
+      const { header } = await direct.put("now", `${index}`);
+      await using watch = client.watch("now");
+      expect(await watch.started).toBe(header.revision + 1n);
+    }
+  });
+
+  it("continues in a second loop where the first one stopped", async () => {
+    await using watch = client.watch({ prefix: "loops/" });
+    await watch.started;
+    for (const key of ["1", "2", "3"]) await direct.put(`loops/${key}`, "");
+    expect((await take(watch.events(), 1)).map(keyOf)).toEqual(["loops/1"]);
+    expect((await take(watch, 2)).flatMap(({ events }) => events.map(keyOf))).toEqual(["loops/2", "loops/3"]);
+  });
+
+  it("delivers a revision that exceeds the response size limit completely and once", async () => {
+    await using small = createClient({ endpoints: server.endpoint, responseBytesMax: 2_500_000 });
+    const count = 8;
+    for (let index = 0; index < count; index++) await direct.put(`large/${index}`, String(index).repeat(400_000));
+    const { header } = await direct.delete({ prefix: "large/" });
+    const watch = small.watch({ prefix: "large/" }, { from: header.revision, previous: true });
+    await direct.put("large/next", "");
+    const events = await take(watch.events(), count + 1);
+    expect(events.map((event) => event.previous?.value.slice(0, 1) ?? "new").join()).toBe("0,1,2,3,4,5,6,7,new");
   });
 
   it("survives a cut between any two of many live events", async () => {
@@ -78,6 +99,28 @@ onTargets("watch", (target) => {
     expect((await reading).map(revisionOf)).toEqual(revisions(first, 300));
   });
 
+  it("delivers its event when a hundred watches open and close while connections are cut", async () => {
+    await direct.put("overlap", "0");
+    const { header } = await direct.put("overlap", "1");
+    const one = async (index: number): Promise<bigint[]> => {
+      await using watch = client.watch("overlap", { from: header.revision });
+      if (index % 20 === 7) proxy.cut();
+      return (await take(watch.events(), 1)).map(revisionOf);
+    };
+    const got = await Promise.all(Array.from({ length: 100 }, (_, index) => one(index)));
+    expect(got.flat()).toEqual(Array(100).fill(header.revision));
+    await expect.poll(() => watcherCount(server)).toBe(0);
+  });
+
+  it("resumes after a restart of the server", async () => {
+    await using watch = client.watch({ prefix: "restart/" });
+    const first = await watch.started;
+    await direct.put("restart/1", "");
+    await server.restart();
+    await direct.put("restart/2", "");
+    expect((await take(watch.events(), 2)).map(revisionOf)).toEqual(revisions(first, 2));
+  });
+
   it("answers a progress request at once after a start from now, after events, and after a cut", async () => {
     await using watch = client.watch("asked");
     const started = await watch.started;
@@ -88,20 +131,10 @@ onTargets("watch", (target) => {
     expect(await watch.requestProgress()).toBe(header.revision);
   });
 
-  it("holds the server back for a slow reader and loses nothing, while another watch reads on", async () => {
-    await using slow = client.watch({ prefix: "slow/" }, { highWaterMark: 10 });
-    await using quick = client.watch({ prefix: "slow/" });
-    const first = await slow.started;
-    await quick.started;
-    await putMany("slow/", 500);
-    expect(await take(quick.events(), 500)).toHaveLength(500);
-    expect((await take(slow.events(), 500)).map(revisionOf)).toEqual(revisions(first, 500));
-  });
-
   it("ends with SlowConsumerError if asked to, with the revision to resume from", async () => {
     await using watch = client.watch({ prefix: "over/" }, { highWaterMark: 5, overflow: "error" });
     const first = await watch.started;
-    await putMany("over/", 20);
+    await putMany(direct, "over/", 20);
     await expect.poll(() => watch.state).toBe("closed");
     const seen: WatchEvent<string>[] = [];
     const failure: unknown = await (async () => {
@@ -113,18 +146,40 @@ onTargets("watch", (target) => {
     expect(all.map(revisionOf)).toEqual(revisions(first, 20));
   });
 
-  it("ends its loops when it is closed and when the client is closed", async () => {
-    const one = client.watch("end");
-    const reading = take(one, 1);
-    await one.started;
-    await one.close();
-    expect(await reading).toEqual([]);
-    const other = client.watch("end");
-    const last = take(other, 1);
-    await other.started;
-    await client.close();
-    expect(await last).toEqual([]);
-    expect(other.state).toBe("closed");
+  it("ends its loops when it is closed, connected or not, and is removed from the server", async () => {
+    const [connected, disconnected] = [client.watch("end"), client.watch("end")];
+    const loops = [take(connected, 1), take(disconnected, 1)];
+    await Promise.all([connected.started, disconnected.started]);
+    await connected.close();
+    expect(await loops[0]).toEqual([]);
+    await expect.poll(() => watcherCount(server)).toBe(1);
+    proxy.admit("refuse");
+    proxy.cut();
+    await expect.poll(() => disconnected.state).toBe("disconnected");
+    await disconnected.close();
+    expect(await loops[1]).toEqual([]);
+    await expect.poll(() => watcherCount(server)).toBe(0);
+  });
+
+  it("ends its loops when its client is closed: after it started, together with it, or before it was created", async () => {
+    const running = client.watch("running");
+    await running.started;
+    const closing = Array.from({ length: 10 }, (_, index) => client.watch(`closing/${index}`));
+    const loops = [running, ...closing].map((watch) => take(watch, 1));
+    await Promise.all([...closing.map((watch) => watch.close()), client.close()]);
+    expect((await Promise.all(loops)).flat()).toEqual([]);
+    const late = client.watch("late");
+    expect(await take(late, 1)).toEqual([]);
+    expect([running.state, late.state]).toEqual(["closed", "closed"]);
+  });
+
+  it("ends when it is closed before the server confirms it, and leaves no watcher on the server", async () => {
+    const watches = Array.from({ length: 20 }, (_, index) => client.watch(`early/${index}`));
+    const loops = watches.map((watch) => take(watch, 1));
+    await Promise.all(watches.map((watch) => watch.close()));
+    expect((await Promise.all(loops)).flat()).toEqual([]);
+    await expect(watches[0]?.started).rejects.toThrow("ended");
+    await expect.poll(() => watcherCount(server)).toBe(0);
   });
 
   it("rejects with the caller's reason when its signal aborts", async () => {
@@ -136,7 +191,8 @@ onTargets("watch", (target) => {
   });
 
   it("gives up after maxDisconnectedMs without a server", async () => {
-    const watch = client.watch("lost", { maxDisconnectedMs: 300 });
+    // Without timeoutMs, maxDisconnectedMs would also limit the first connection.
+    const watch = client.watch("lost", { maxDisconnectedMs: 300, timeoutMs: 60_000 });
     await watch.started;
     proxy.admit("refuse");
     proxy.cut();

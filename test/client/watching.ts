@@ -1,4 +1,4 @@
-/** What tests of watches share. */
+/** Helpers for tests of watches. */
 import type { Delta, EtcdClient, FollowOptions, KeyRange, Snapshot, WatchEvent } from "../../src/client/index.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 
@@ -21,6 +21,16 @@ export function revisionOf(event: WatchEvent<unknown>): bigint {
 /** So many revisions in a row. */
 export function revisions(first: bigint, count: number): bigint[] {
   return Array.from({ length: count }, (_, index) => first + BigInt(index));
+}
+
+/** Puts `count` keys of 100 bytes, one revision each. Returns the first revision. */
+export async function putMany(client: EtcdClient, prefix: string, count: number): Promise<bigint> {
+  const put = (index: number) => client.put(`${prefix}${String(index).padStart(5, "0")}`, "x".repeat(100));
+  const { header } = await put(0);
+  for (let index = 1; index < count; index += 250) {
+    await Promise.all(Array.from({ length: Math.min(250, count - index) }, (_, offset) => put(index + offset)));
+  }
+  return header.revision;
 }
 
 /** Watchers that the server holds. */

@@ -77,7 +77,7 @@ export async function startEtcd(flags: readonly string[] = []): Promise<Member> 
 }
 
 /** Members `m1` to `m<size>` of one cluster, ready to serve when it resolves. The caller stops each. */
-export async function startRealCluster(size: number, options: RealEtcdOptions = {}): Promise<RealEtcd[]> {
+async function startRealCluster(size: number, options: RealEtcdOptions = {}): Promise<RealEtcd[]> {
   const plans: MemberPlan[] = [];
   for (let number = 1; number <= size; number++) {
     plans.push({ name: `m${number}`, clientPort: await freePort(), peerPort: await freePort() });

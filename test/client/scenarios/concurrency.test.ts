@@ -1,13 +1,13 @@
 /** The SDK's locks and elections beside etcdctl's, in one wait queue. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { expect, it } from "vitest";
 import { campaign, type Held, lock, session } from "../../../src/client/concurrency/index.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { type RealEtcd, realEtcdDirectory } from "../../support/real-etcd.js";
 import { isNightly, seedOr } from "../../support/settings.js";
 import { Contest, seededRandom } from "../concurrency/contest.js";
-import { onTargets } from "../on-targets.js";
+import { onTargets, withServer } from "../on-targets.js";
 
 const rounds = isNightly ? 30 : 6;
 const seed = seedOr(29);
@@ -51,17 +51,10 @@ class Etcdctl {
   }
 }
 
-onTargets({ name: "contest", timeout: 30_000 + rounds * 5_000 }, (target) => {
+onTargets({ name: "the SDK and etcdctl", timeout: 30_000 + rounds * 5_000 }, (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
-  beforeAll(async () => {
-    server = await target.start();
-    direct = createClient({ endpoints: server.endpoint });
-  });
-  afterAll(async () => {
-    await direct.close();
-    await server.stop();
-  });
+  withServer(target, (started) => ({ server, client: direct } = started));
 
   type Fate = (typeof fates)[number];
 
@@ -84,7 +77,7 @@ onTargets({ name: "contest", timeout: 30_000 + rounds * 5_000 }, (target) => {
           await direct.delete(held.key);
           break;
       }
-      await expect.poll(() => held.signal.aborted, { timeout: 10_000, interval: 5 }).toBe(true);
+      await expect.poll(() => held.signal.aborted, { interval: 5 }).toBe(true);
       await held.release();
     } finally {
       await client.close();
@@ -146,15 +139,15 @@ onTargets({ name: "contest", timeout: 30_000 + rounds * 5_000 }, (target) => {
     await blocked.release();
   }
 
-  it("scenario 29: ours and etcdctl lock contend for one name, holders die, and there are never two", async () => {
+  it("never hold one lock at the same time while holders fail", async () => {
     await play("lock");
   });
 
-  it("scenario 29: ours and etcdctl elect contend for one name, leaders die, and there are never two", async () => {
+  it("never lead one election at the same time while leaders fail", async () => {
     await play("election");
   });
 
-  it("scenario 29: a holder that was killed without a word is followed when its lease has run out", async () => {
+  it("pass on the lock of a killed holder when its lease expires", async () => {
     const etcdctl = new Etcdctl(server.endpoint, ["lock", "killed", "--ttl", "2"]);
     const { createRevision } = await etcdctl.held;
     const waiting = lock(direct, "killed");

@@ -1,9 +1,9 @@
-/** Scenarios 1 to 8 of the SDK: keys, values, scans, transactions, namespaces and ids. */
+/** Keys, values, scans, transactions, namespaces and lease ids, end to end. */
 /* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { InterceptingCall, type Interceptor } from "@grpc/grpc-js";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { expect, it } from "vitest";
 import {
   bytes,
   type ClientOptions,
@@ -17,22 +17,15 @@ import {
   op,
 } from "../../../src/client/index.js";
 import { type RealEtcd } from "../../support/real-etcd.js";
-import { onTargets } from "../on-targets.js";
+import { onTargets, withServer } from "../on-targets.js";
 
 onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
   let server: RealEtcd;
   let client: EtcdClient;
   const another = (options: Partial<ClientOptions> = {}) => createClient({ endpoints: server.endpoint, ...options });
-  beforeAll(async () => {
-    server = await target.start();
-    client = another();
-  });
-  afterAll(async () => {
-    await client.close();
-    await server.stop();
-  });
+  withServer(target, (started) => ({ server, client } = started));
 
-  it("scenario 1: text, binary and empty values come back byte for byte, and each write raises the revision by one", async () => {
+  it("text, binary and empty values come back byte for byte, and each write raises the revision by one", async () => {
     const view = client.as(bytes);
     const values = [
       new TextEncoder().encode("grüße 🌍\0"),
@@ -55,7 +48,7 @@ onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
     expect(removed.previous.filter((kv) => kv.keyBytes.length === 4).map((kv) => kv.value)).toEqual(values);
   });
 
-  it("scenario 2: a scan of 20 000 keys of 1 KiB is one revision in flat memory while another client writes", async () => {
+  it("a scan of 20 000 keys of 1 KiB is one revision in flat memory while another client writes", async () => {
     await fill(client, 20_000);
     const before = (await client.get(keyOf(0)))?.createRevision ?? 0n;
     await using writer = another();
@@ -92,7 +85,7 @@ onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
     expect(Math.max(...pages)).toBeLessThan(8 * 1024 * 1024);
   });
 
-  it("scenario 3: a scan is the same with and without RangeStream, which is asked for once where it is not offered", async () => {
+  it("a scan is the same with and without RangeStream, which is asked for once where it is not offered", async () => {
     await fill(client, 1_500, "3/k/");
     const paths: string[] = [];
     await using counting = another({ interceptors: [recorder(paths)] });
@@ -108,7 +101,7 @@ onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
     else expect([streams, pages > 10]).toEqual([1, true]);
   });
 
-  it("scenario 4: compacted and future revisions are typed, and a scan says so in its middle", async () => {
+  it("reads of compacted and future revisions throw typed errors, also in the middle of a scan", async () => {
     const revisions: bigint[] = [];
     for (const value of ["one", "two", "three"]) revisions.push((await client.put("4", value)).header.revision);
     const [first = 0n, second = 0n] = revisions;
@@ -134,7 +127,7 @@ onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
     expect(await rest).toMatchObject({ code: "Compacted", resumeRevision: pinned + 6n });
   });
 
-  it("scenario 5: of fifty clients that put a key if it is absent, one succeeds and 49 get a ConflictError", async () => {
+  it("of fifty clients that put a key if it is absent, one succeeds and 49 get a ConflictError", async () => {
     const clients = Array.from({ length: 50 }, () => another());
     const results = await Promise.allSettled(
       clients.map((each, index) => each.put("5/once", `${index}`, { ifAbsent: true })),
@@ -150,7 +143,7 @@ onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
     }
   });
 
-  it("scenario 6: a transaction runs one branch, gives results of its own types, and applies nothing of the other", async () => {
+  it("a transaction runs one branch, gives results of its own types, and applies nothing of the other", async () => {
     await client.put("6/a", "1");
     const transaction = {
       if: [cmp.value("6/a").equal("1")],
@@ -180,7 +173,7 @@ onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
     expect((await client.list({ prefix: "6/" })).kvs.map((kv) => kv.key)).toEqual(["6/else", "6/then"]);
   });
 
-  it("scenario 7: no reply of a namespace shows its prefix, and its neighbours are untouched", async () => {
+  it("no reply of a namespace shows its prefix, and its neighbours are untouched", async () => {
     const prefix = "7/secret-prefix/";
     const neighbours = ["7/secret-prefix", "7/secret-prefix.", prefix, "7/secret-prefix0", "7/sibling/a"];
     for (const key of neighbours) await client.put(key, "neighbour");
@@ -228,7 +221,7 @@ onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
     await lease.revoke();
   });
 
-  it("scenario 8: a lease id above 2^53 is that lease everywhere, and is printed as etcdctl prints it", async () => {
+  it("a lease id above 2^53 keeps every digit, and is formatted as etcdctl formats it", async () => {
     const id = 2n ** 62n + 2n ** 53n + 1n;
     const lease = await client.leases.grant(120, { id, keepAlive: false });
     await client.put("8/leased", "x", { lease });

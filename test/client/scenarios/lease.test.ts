@@ -1,26 +1,32 @@
-/** Scenarios 18 to 22 of the SDK: leases that live as long as they are said to, and are lost in time. */
+/**
+ * Leases against a server: renewal, expiry, outages and revocation. Expiry needs the server's real clock, so these tests compare
+ * the order of events. ../lease-renewals.test.ts checks the client's exact timing on a fake clock.
+ */
 import { setTimeout as delay } from "node:timers/promises";
-import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
-import { createClient, type EtcdClient, LeaseLostError } from "../../../src/client/index.js";
+import { describe, it, vi } from "vitest";
+import { createClient, type EtcdClient, type Lease, LeaseLostError } from "../../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
-import { onTargets } from "../on-targets.js";
+import { onTargets, withServer } from "../on-targets.js";
 
 const hourMs = 3_600_000;
 const pollMs = 20;
 
-onTargets({ name: "lease scenarios", timeout: 30_000 }, (target) => {
+/** Resolves when a renewal has extended the lease. Throws if the lease is lost first. */
+async function nextRenewal(lease: Lease): Promise<void> {
+  const deadlineMs = (): number => lease.remainingMs + performance.now();
+  const before = deadlineMs();
+  while (lease.remainingMs === 0 || deadlineMs() < before + 1_000) {
+    lease.signal.throwIfAborted();
+    await delay(pollMs);
+  }
+}
+
+onTargets({ name: "a lease", timeout: 60_000 }, (target) => {
   let server: RealEtcd;
   /** Reaches the server without a fault. */
   let direct: EtcdClient;
-  beforeAll(async () => {
-    server = await target.start();
-    direct = createClient({ endpoints: server.endpoint });
-  });
-  afterAll(async () => {
-    await direct.close();
-    await server.stop();
-  });
+  withServer(target, (started) => ({ server, client: direct } = started));
 
   async function faulty(): Promise<{ proxy: TcpProxy; client: EtcdClient } & AsyncDisposable> {
     const proxy = await startTcpProxy(server.endpoint);
@@ -32,126 +38,112 @@ onTargets({ name: "lease scenarios", timeout: 30_000 }, (target) => {
     return { proxy, client, [Symbol.asyncDispose]: dispose };
   }
 
-  /** When the key was seen to be gone. */
-  async function goneAtMs(key: string): Promise<number> {
+  async function deletion(key: string): Promise<void> {
     while ((await direct.get(key)) !== undefined) await delay(pollMs);
-    return performance.now();
   }
 
-  /** Looks at the key again and again for so long; throws when it is gone. */
-  async function staysFor(key: string, ms: number): Promise<void> {
-    const untilMs = performance.now() + ms;
-    while (performance.now() < untilMs) {
-      if ((await direct.get(key)) === undefined) throw new Error(`${key} is gone`);
-      await delay(pollMs);
-    }
-  }
-
-  describe.concurrent("side by side", () => {
-    it("scenario 18: a lease of three seconds is kept alive until it is released, and then runs out", async ({
-      expect: the,
-    }) => {
+  describe.concurrent("in real time", () => {
+    it("is kept alive beyond its TTL, and expires once it is released", async ({ expect }) => {
       await using place = await faulty();
-      const lease = await place.client.leases.grant(3);
-      await direct.put("18", "1", { lease: lease.id });
-      await staysFor("18", 4_500);
-      the(lease.state).toBe("held");
-      const releasedAtMs = performance.now();
-      lease.release();
-      the((await goneAtMs("18")) - releasedAtMs).toBeLessThan(4_500);
-      the((await lease.lost).reason).toBe("expired");
+      const kept = await place.client.leases.grant(8);
+      const released = await place.client.leases.grant(8);
+      await direct.put("kept", "1", { lease: kept.id });
+      await direct.put("released", "1", { lease: released.id });
+      released.release();
+      await deletion("released");
+      expect((await released.lost).reason).toBe("expired");
+      // Without renewals, the older lease would have expired first.
+      expect(await direct.get("kept")).toBeDefined();
+      expect(kept.state).toBe("held");
     });
 
-    it("scenario 19: a lease whose renewals vanish is given up no later than the server does", async ({
-      expect: the,
-    }) => {
+    it("is reported lost no later than the server expires it when its renewals are dropped", async ({ expect }) => {
       await using place = await faulty();
-      const lease = await place.client.leases.grant(3);
-      await place.client.put("19", "1", { lease });
+      const lease = await place.client.leases.grant(8);
+      await place.client.put("dropped", "1", { lease });
       place.proxy.flow({ requests: "swallow", replies: "swallow" });
-      const gone = goneAtMs("19");
+      await deletion("dropped");
+      expect(lease).toMatchObject({ state: "lost", remainingMs: 0 });
       const error = await lease.lost;
-      const lostAtMs = performance.now();
-      the(lease.signal.reason).toBe(error);
-      the(error).toBeInstanceOf(LeaseLostError);
-      the(error).toMatchObject({ code: "LeaseLost", reason: "unreachable", leaseId: lease.id });
-      the(lease).toMatchObject({ state: "lost", remainingMs: 0 });
-      the(lostAtMs).toBeLessThanOrEqual(await gone);
+      expect(lease.signal.reason).toBe(error);
+      expect(error).toBeInstanceOf(LeaseLostError);
+      expect(error).toMatchObject({ code: "LeaseLost", reason: "unreachable", leaseId: lease.id });
       place.proxy.flow({ requests: "pass", replies: "pass" });
       place.proxy.cut();
-      await the(place.client.put("19", "2", { lease })).rejects.toBe(error);
-      await the(lease.refresh()).rejects.toBe(error);
-      the(await direct.get("19")).toBeUndefined();
+      await expect(place.client.put("dropped", "2", { lease })).rejects.toBe(error);
+      await expect(lease.refresh()).rejects.toBe(error);
+      expect(await direct.get("dropped")).toBeUndefined();
     });
 
-    it("scenario 20: a lease outlives an outage that is shorter than its TTL", async ({ expect: the }) => {
+    it("survives an outage that is shorter than its TTL", async ({ expect }) => {
       await using place = await faulty();
-      const lease = await place.client.leases.grant(5);
-      await place.client.put("20", "1", { lease });
-      const staying = staysFor("20", 6_000);
-      await the.poll(() => lease.remainingMs, { timeout: 10_000, interval: 10 }).toBeLessThan(4_500);
+      const lease = await place.client.leases.grant(15);
+      const unrenewed = await direct.leases.grant(15, { keepAlive: false });
+      await place.client.put("outage", "1", { lease });
       place.proxy.flow({ requests: "swallow", replies: "swallow" });
-      await the.poll(() => lease.remainingMs, { timeout: 10_000, interval: 10 }).toBeLessThan(2_500);
+      // The renewal that is due with 10 s left is dropped.
+      await expect.poll(() => lease.remainingMs).toBeLessThan(9_500);
+      const renewal = nextRenewal(lease);
       place.proxy.flow({ requests: "pass", replies: "pass" });
       place.proxy.cut();
-      await the.poll(() => lease.remainingMs, { timeout: 10_000, interval: 10 }).toBeGreaterThan(4_000);
-      await staying;
-      the(lease.state).toBe("held");
+      await renewal;
+      const unrenewedTtl = (await direct.leases.timeToLive(unrenewed.id))?.ttl ?? 0;
+      expect((await direct.leases.timeToLive(lease.id))?.ttl).toBeGreaterThan(unrenewedTtl);
+      expect(await direct.get("outage")).toBeDefined();
+      expect(lease.state).toBe("held");
     });
 
-    it("scenario 21: a lease that another client revokes is lost by the next renewal, and a pending put under it is not applied", async ({
-      expect: the,
+    it("is lost when another client revokes it, and a pending put with a lost lease is not applied", async ({
+      expect,
     }) => {
       await using place = await faulty();
-      const lease = await place.client.leases.grant(6);
-      const startMs = performance.now();
+      const lease = await place.client.leases.grant(12);
       await direct.leases.revoke(lease.id);
-      the((await lease.lost).reason).toBe("revoked");
-      the(performance.now() - startMs).toBeLessThan(3_000);
+      // Only the response to a renewal gives this reason. At the end of the TTL it would be "unreachable".
+      expect((await lease.lost).reason).toBe("revoked");
 
-      // A put that is on its way when the lease is revoked; what the server says of it is news of the lease, too.
+      // The server's response to a put in flight also reveals the revocation.
       const second = await place.client.leases.grant(60);
-      await place.client.get("21");
+      await place.client.get("pending");
       place.proxy.flow({ requests: "hold" });
-      const pending = place.client.put("21", "1", { lease: second });
+      const pending = place.client.put("pending", "1", { lease: second });
       await direct.leases.revoke(second.id);
       place.proxy.flow({ requests: "pass" });
-      await the(pending).rejects.toMatchObject({ code: "LeaseNotFound", outcome: "not-applied" });
-      the((await second.lost).reason).toBe("revoked");
+      await expect(pending).rejects.toMatchObject({ code: "LeaseNotFound", outcome: "not-applied" });
+      expect((await second.lost).reason).toBe("revoked");
 
       // A put that waits for a connection when the lease is lost is not sent at all.
       const third = await place.client.leases.grant(2);
       place.proxy.admit("refuse");
       place.proxy.cut();
-      // By then the client knows that there is no connection.
-      await the(place.client.get("21", { timeoutMs: 100 })).rejects.toMatchObject({ outcome: "not-applied" });
-      const waiting = place.client.put("21", "2", { lease: third });
-      await the(waiting).rejects.toMatchObject({ code: "LeaseLost", outcome: "not-applied", reason: "unreachable" });
-      the(await direct.get("21")).toBeUndefined();
+      // This read fails when the client notices that the connection is gone.
+      await expect(place.client.get("pending", { retry: "none" })).rejects.toMatchObject({ outcome: "not-applied" });
+      const waiting = place.client.put("pending", "2", { lease: third });
+      await expect(waiting).rejects.toMatchObject({ code: "LeaseLost", outcome: "not-applied", reason: "unreachable" });
+      expect(await direct.get("pending")).toBeUndefined();
     });
-  });
 
-  it("scenario 22: the wall clock may jump by hours, and no lease is lost or outlives its TTL for it", async () => {
-    await using place = await faulty();
-    vi.useFakeTimers({ toFake: ["Date"], now: Date.now() });
-    try {
-      const kept = await place.client.leases.grant(3);
-      await place.client.put("22/kept", "1", { lease: kept });
-      vi.setSystemTime(Date.now() + hourMs);
-      await staysFor("22/kept", 1_700);
-      vi.setSystemTime(Date.now() - 2 * hourMs);
-      await staysFor("22/kept", 1_700);
-      expect(kept.state).toBe("held");
-      const short = await place.client.leases.grant(2);
-      await place.client.put("22/short", "1", { lease: short });
-      place.proxy.flow({ requests: "swallow", replies: "swallow" });
-      vi.setSystemTime(Date.now() - hourMs);
-      const gone = goneAtMs("22/short");
-      const lost = await short.lost;
-      expect(performance.now()).toBeLessThanOrEqual(await gone);
-      expect(lost.reason).toBe("unreachable");
-    } finally {
-      vi.useRealTimers();
-    }
+    // The tests that run concurrently see these jumps too, and must not be affected either.
+    it("is neither lost nor extended when the wall clock jumps by hours", async ({ expect }) => {
+      await using place = await faulty();
+      vi.useFakeTimers({ toFake: ["Date"], now: Date.now() });
+      try {
+        const lease = await place.client.leases.grant(6);
+        await place.client.put("clock", "1", { lease });
+        for (const jumpMs of [hourMs, -2 * hourMs]) {
+          vi.setSystemTime(Date.now() + jumpMs);
+          await nextRenewal(lease);
+        }
+        expect(lease.state).toBe("held");
+        expect(await direct.get("clock")).toBeDefined();
+        place.proxy.flow({ requests: "swallow", replies: "swallow" });
+        vi.setSystemTime(Date.now() - hourMs);
+        await deletion("clock");
+        expect(lease.state).toBe("lost");
+        expect((await lease.lost).reason).toBe("unreachable");
+      } finally {
+        vi.useRealTimers();
+      }
+    });
   });
 });

@@ -1,7 +1,8 @@
-/** The scenario of a cluster that changes under its client, with a stranger in the list. */
+/** The client while cluster membership changes, with an endpoint of another cluster in its list. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, isEtcdError, type StatusEvent } from "../../../src/client/index.js";
-import { Cluster, quickTicks } from "../../support/cluster.js";
+import { Cluster } from "../../support/cluster.js";
+import { settled } from "../../support/leader.js";
 import { Member } from "../../support/member.js";
 import { onTargets } from "../on-targets.js";
 
@@ -12,12 +13,12 @@ async function servedCount({ endpoint }: Member): Promise<number> {
   return [...text.matchAll(pattern)].reduce((sum, match) => sum + Number(match[1]), 0);
 }
 
-onTargets({ name: "member scenarios with a cluster and a stranger", timeout: 40_000 }, ({ program }) => {
+onTargets({ name: "membership changes", timeout: 60_000 }, ({ program }) => {
   let cluster: Cluster;
   let stranger: Member;
   beforeAll(async () => {
     // The check asks for members to be connected for five seconds before another may join.
-    const flags = ["--unsafe-no-fsync", "--strict-reconfig-check=false", ...quickTicks];
+    const flags = ["--unsafe-no-fsync", "--strict-reconfig-check=false"];
     cluster = await Cluster.start({ program, size: 1, flags });
     // Another name and token make another cluster id.
     stranger = await Member.create(program, [...flags, "--initial-cluster-token=stranger"]);
@@ -28,7 +29,7 @@ onTargets({ name: "member scenarios with a cluster and a stranger", timeout: 40_
     await cluster.dispose();
   });
 
-  it("scenario 30: traffic follows the members, learners and strangers get none", async () => {
+  it("traffic follows the voting members, and none goes to a learner or to another cluster", async () => {
     await using foreign = createClient({ endpoints: stranger.endpoint });
     const revisionBefore = (await foreign.maintenance.status()).header.revision;
     const first = cluster.member(1);
@@ -61,7 +62,8 @@ onTargets({ name: "member scenarios with a cluster and a stranger", timeout: 40_
 
     await remove(client, first);
     await first.gone();
-    await expect.poll(() => client.sync().then(() => client.endpoints), { timeout: 10_000 }).toEqual(urls.slice(1));
+    await settled({ members: [second] });
+    await expect.poll(() => client.sync().then(() => client.endpoints)).toEqual(urls.slice(1));
     await traffic(client, 10);
     expect(await client.count({ all: true })).toBe(1);
 
@@ -75,7 +77,7 @@ onTargets({ name: "member scenarios with a cluster and a stranger", timeout: 40_
     await expect
       .poll(
         () => client.cluster[kind === "voter" ? "add" : "addLearner"]([member.peerUrl]).then(() => "added", reasonOf),
-        { timeout: 15_000, interval: 200 },
+        { interval: 200 },
       )
       .toBe("added");
     await member.start();
@@ -84,7 +86,7 @@ onTargets({ name: "member scenarios with a cluster and a stranger", timeout: 40_
       const { raftAppliedIndex, raftIndex } = await client.maintenance.status(here);
       return raftAppliedIndex < raftIndex || raftIndex === 0n;
     };
-    await expect.poll(behind, { timeout: 10_000 }).toBe(false);
+    await expect.poll(behind).toBe(false);
     return member;
   }
 });
@@ -99,7 +101,7 @@ async function traffic(client: EtcdClient, count: number): Promise<void> {
 async function remove(client: EtcdClient, member: Member): Promise<void> {
   const { header } = await client.maintenance.status({ target: { endpoint: member.endpoint } });
   await expect
-    .poll(() => client.cluster.remove(header.memberId).then(() => "removed", reasonOf), { timeout: 15_000 })
+    .poll(() => client.cluster.remove(header.memberId).then(() => "removed", reasonOf))
     .toMatch(/^(?:removed|MemberNotFound)$/);
 }
 

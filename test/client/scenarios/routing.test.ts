@@ -1,17 +1,12 @@
-/** The scenarios of leaders that die, move and are cut off, and what Go's suite asks of a client in a partition. */
-import { afterAll, afterEach, beforeAll, expect, it } from "vitest";
-import {
-  createClient,
-  type EtcdClient,
-  type EtcdError,
-  isEtcdError,
-  type StatusEvent,
-} from "../../../src/client/index.js";
+/** The client against three members, while members are killed, shut down or partitioned and while leadership moves. */
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from "vitest";
+import { createClient, type EtcdClient, type EtcdError, isEtcdError } from "../../../src/client/index.js";
 import { Cluster } from "../../support/cluster.js";
 import { settled } from "../../support/leader.js";
 import { Links } from "../../support/links.js";
 import type { Member } from "../../support/member.js";
 import { onTargets } from "../on-targets.js";
+import { keyOf, revisionOf, revisions, take } from "../watching.js";
 
 /** Puts that a member has served. */
 async function putCount({ endpoint }: Member): Promise<number> {
@@ -24,10 +19,13 @@ async function putCount({ endpoint }: Member): Promise<number> {
 const leaderless = async (member: Member): Promise<void> => {
   await using lone = createClient({ endpoints: member.endpoint });
   const leader = async (): Promise<bigint | undefined> => (await lone.maintenance.status()).leader;
-  await expect.poll(leader, { timeout: 10_000 }).toBeUndefined();
+  await expect.poll(leader).toBeUndefined();
 };
 
-onTargets({ name: "routing scenarios with three members", timeout: 40_000 }, ({ program }) => {
+/** A client that has only this member at first. Whatever it opens before `addOthers` is certain to be on that member. */
+const pinnedTo = (member: Member): EtcdClient => createClient({ endpoints: member.endpoint, routing: "pinned" });
+
+onTargets({ name: "a client of three members", timeout: 60_000 }, ({ program }) => {
   let cluster: Cluster;
   let links: Links;
   beforeAll(async () => {
@@ -47,8 +45,17 @@ onTargets({ name: "routing scenarios with three members", timeout: 40_000 }, ({ 
     await links.dispose();
   });
 
-  /** Undoes what a failed test may have left, so that the next one does not fail for it. */
-  afterEach(() => links.heal());
+  const ended: Member[] = [];
+  /** Ends a member until the test is over. */
+  const end = async (member: Member, signal: NodeJS.Signals): Promise<void> => {
+    await member.end(signal);
+    ended.push(member);
+  };
+  // A test that fails must not leave a partition or a dead member to the next one.
+  afterEach(async () => {
+    links.heal();
+    await Promise.all(ended.splice(0).map((member) => member.start()));
+  });
 
   /** The leader first. */
   const leaderFirst = async (): Promise<[Member, Member, Member]> => {
@@ -63,63 +70,73 @@ onTargets({ name: "routing scenarios with three members", timeout: 40_000 }, ({ 
     }
   };
 
-  it("scenario 25: with leader routing 99 of 100 puts land on the leader, also soon after it moved", async () => {
+  const addOthers = (client: EtcdClient, member: Member): void =>
+    client.setEndpoints([member.endpoint, ...cluster.endpoints.filter((endpoint) => endpoint !== member.endpoint)]);
+
+  it("sends 99 of 100 puts to the leader, and follows a leadership transfer", async () => {
     await using client = createClient({ endpoints: cluster.endpoints });
-    // On a busy machine a leader may be late for its followers; puts that meet an election say nothing of routing.
-    let measured: { landed: number; sameTerm: boolean; next: Member } | undefined;
-    while (measured?.sameTerm !== true) {
+    const statusOf = ({ endpoint }: Member) => client.maintenance.status({ target: { endpoint } });
+    const reachesLeader = async (): Promise<boolean> => {
+      const { header, leader } = await client.maintenance.status({ target: "leader" });
+      return header.memberId === leader;
+    };
+    // A busy machine can cause an election. Puts that overlap one prove nothing about routing, so they are repeated.
+    let measured: { landed: number; sameLeader: boolean; next: Member } | undefined;
+    while (measured?.sameLeader !== true) {
       const [leader, next] = await leaderFirst();
+      const { header, leader: leaderId, raftTerm } = await statusOf(leader);
+      await expect.poll(reachesLeader).toBe(true);
       const before = await putCount(leader);
-      const { raftTerm } = await client.maintenance.status();
       for (let index = 0; index < 1_000; index += 20) {
         await Promise.all(Array.from({ length: 20 }, () => client.put("routed", "")));
       }
       const landed = (await putCount(leader)) - before;
-      measured = { landed, sameTerm: (await client.maintenance.status()).raftTerm === raftTerm, next };
+      const sameLeader = leaderId === header.memberId && (await statusOf(leader)).raftTerm === raftTerm;
+      measured = { landed, sameLeader, next };
     }
     expect(measured.landed).toBeGreaterThanOrEqual(990);
+
+    // ../routing.test.ts checks on a controlled clock how often the client looks for the leader.
     const { next } = measured;
-    const { header } = await client.maintenance.status({ target: { endpoint: next.endpoint } });
-    await client.maintenance.moveLeader(header.memberId);
-    const movedMs = performance.now();
-    for (;;) {
-      const count = await putCount(next);
-      for (let index = 0; index < 5; index++) await client.put("routed", "");
-      if ((await putCount(next)) - count === 5) break;
-    }
-    // It asks every half second; asking for metrics in between, on a busy machine, takes its time too.
-    expect(performance.now() - movedMs).toBeLessThan(3_000);
+    await client.maintenance.moveLeader((await statusOf(next)).header.memberId);
+    const landedOfTen = async (): Promise<number> => {
+      const before = await putCount(next);
+      for (let index = 0; index < 10; index++) await client.put("routed", "");
+      return (await putCount(next)) - before;
+    };
+    await expect.poll(landedOfTen).toBe(10);
   });
 
-  it("scenario 24: the leader is killed under load: a short gap, nothing acknowledged lost, nothing applied twice", async () => {
+  it("loses and repeats no write and no watch event when the leader is killed under load", async () => {
     const [leader] = await leaderFirst();
     await using client = createClient({ endpoints: cluster.endpoints });
     await client.ready();
+    await using watcher = createClient({ endpoints: leader.endpoint });
+    await using watch = watcher.watch({ prefix: "load/" });
+    const first = await watch.started;
+    addOthers(watcher, leader);
     const acknowledged: string[] = [];
     const unknown: string[] = [];
-    let lastMs = 0;
-    let gapMs = 0;
-    let killedAt: number | undefined;
-    const writer = async (name: number): Promise<void> => {
+    let killing: Promise<unknown> | undefined;
+    const writer = async (name: number): Promise<EtcdError[]> => {
+      const failures: EtcdError[] = [];
       for (let index = 0; acknowledged.length < 600; index++) {
         const key = `load/${name}/${index}`;
         try {
           await client.put(key, "1");
-          const nowMs = performance.now();
-          if (killedAt !== undefined) gapMs = Math.max(gapMs, nowMs - Math.max(lastMs, killedAt));
-          lastMs = nowMs;
           acknowledged.push(key);
         } catch (error) {
           if (!isEtcdError(error)) throw error;
+          failures.push(error);
           if (error.outcome !== "not-applied") unknown.push(key);
         }
-        if (acknowledged.length > 200 && killedAt === undefined) {
-          killedAt = performance.now();
-          await leader.end("SIGKILL");
-        }
+        if (acknowledged.length > 200) killing ??= end(leader, "SIGKILL");
       }
+      return failures;
     };
-    await Promise.all(Array.from({ length: 8 }, (_, name) => writer(name)));
+    const failures = await Promise.all(Array.from({ length: 8 }, (_, name) => writer(name)));
+    await killing;
+
     const { kvs } = await client.list({ prefix: "load/" });
     const stored = new Set(kvs.map((kv) => kv.key));
     expect(acknowledged.filter((key) => !stored.has(key))).toEqual([]);
@@ -128,62 +145,99 @@ onTargets({ name: "routing scenarios with three members", timeout: 40_000 }, ({ 
     expect(kvs.filter((kv) => !known.has(kv.key))).toEqual([]);
     // At most what was in flight when the leader died.
     expect(unknown.length).toBeLessThanOrEqual(8);
-    expect(gapMs).toBeLessThan(3_000);
-    await leader.start();
-    await settled(cluster);
+    for (const ofWriter of failures) expect(ofWriter.length).toBeLessThan(10);
+    // A write that went to a follower before the election would be forwarded to the dead leader and time out.
+    expect(failures.flat().filter(({ code }) => code.startsWith("Time"))).toEqual([]);
+
+    const events = await take(watch.events(), kvs.length);
+    expect(events.map(revisionOf)).toEqual(revisions(first, kvs.length));
+    expect(new Set(events.map(keyOf))).toEqual(stored);
   });
 
-  it("scenario 17: a write to a member in a minority fails at once as not applied, and status says why", async () => {
-    const [, follower] = await leaderFirst();
+  it("moves a watch and a lease to another member when their follower is killed", async () => {
+    const [leader, follower] = await leaderFirst();
+    await using client = pinnedTo(follower);
+    await using writer = createClient({ endpoints: leader.endpoint });
+    const lease = await client.leases.grant(60);
+    await lease.refresh();
+    await using watch = client.watch({ prefix: "kill/" });
+    const first = await watch.started;
+    addOthers(client, follower);
+    const reading = take(watch.events(), 100);
+    for (let index = 0; index < 100; index++) {
+      if (index === 50) await end(follower, "SIGKILL");
+      await writer.put(`kill/${index}`, "");
+    }
+    expect((await reading).map(revisionOf)).toEqual(revisions(first, 100));
+    await expect.poll(() => lease.refresh().catch(() => 0)).toBe(60);
+    expect(lease.signal.aborted).toBe(false);
+  });
+
+  it("fails a write to a minority as not applied, reports the endpoint, and moves a watch to the majority", async () => {
+    const [leader, follower] = await leaderFirst();
     await using lone = createClient({ endpoints: follower.endpoint });
-    await using all = createClient({ endpoints: cluster.endpoints, routing: "pinned" });
+    await using majority = createClient({ endpoints: leader.endpoint });
+    await using watcher = pinnedTo(follower);
+    await using watch = watcher.watch("minority");
+    const first = await watch.started;
+    addOthers(watcher, follower);
     await lone.put("minority", "1");
     isolate(follower);
     await leaderless(follower);
+
+    // A member that accepted the write would respond with a timeout. ../retry.test.ts checks how long the client retries.
     const events = lone.status();
-    // The quickest of three, because what holds one of them up may be the machine.
-    const tookMs: number[] = [];
-    for (let attempt = 0; attempt < 3 && Math.min(...tookMs) >= 1_000; attempt++) {
-      const startMs = performance.now();
-      await expect(lone.put("minority", "2")).rejects.toMatchObject({
-        code: "NoLeader",
-        outcome: "not-applied",
-        serverMessage: "etcdserver: no leader",
-      });
-      tookMs.push(performance.now() - startMs);
-    }
-    expect(Math.min(...tookMs)).toBeLessThan(1_000);
-    const { value } = await events.next();
-    expect(value).toMatchObject({ type: "unhealthy", endpoint: follower.endpoint } satisfies Partial<StatusEvent>);
+    await expect(lone.put("minority", "2")).rejects.toMatchObject({
+      code: "NoLeader",
+      outcome: "not-applied",
+      retryable: true,
+      serverMessage: "etcdserver: no leader",
+    });
+    expect((await events.next()).value).toMatchObject({ type: "unhealthy", endpoint: follower.endpoint });
     expect((await lone.get("minority", { consistency: "serializable" }))?.value).toBe("1");
-    // With the others in reach, the same write goes there.
-    await all.put("minority", "3");
+
+    await majority.put("minority", "3");
+    expect((await take(watch.events(), 2)).map(revisionOf)).toEqual(revisions(first, 2));
+    await majority.put("minority", "4");
+    expect((await take(watch.events(), 1)).map(revisionOf)).toEqual([first + 2n]);
     links.heal();
     await settled(cluster);
-    expect((await lone.get("minority"))?.value).toBe("3");
+    expect((await lone.get("minority"))?.value).toBe("4");
   });
 
-  it.each<[string, (client: EtcdClient) => Promise<unknown>]>([
-    ["a put", (client) => client.put("partition", "1")],
-    ["a delete", (client) => client.delete("partition")],
-    ["a transaction", (client) => client.raw.kv.txn({ success: [put("partition")] })],
-    ["a linearizable get", (client) => client.get("partition")],
-    ["a lease", async (client) => (await client.leases.grant(5)).revoke()],
-  ])("%s leaves a member that has lost its cluster for one that has not", async (_what, call) => {
-    const [, follower, other] = await leaderFirst();
-    const endpoints = [follower, other].map(({ endpoint }) => endpoint);
-    await using client = createClient({ endpoints, routing: "pinned" });
-    await client.get("partition");
+  it("retries each kind of call on another member when a member in a minority refuses it", async () => {
+    const calls: Record<string, (client: EtcdClient) => Promise<unknown>> = {
+      put: (client) => client.put("partition", "1"),
+      delete: (client) => client.delete("partition"),
+      transaction: (client) => client.raw.kv.txn({ success: [put("partition")] }),
+      "linearizable get": (client) => client.get("partition"),
+      "lease grant": async (client) => (await client.leases.grant(60)).revoke(),
+    };
+    const [, follower] = await leaderFirst();
+    // One client for each call, because a client avoids a member after its first refusal.
+    const cases = Object.entries(calls).map(([name, call]) => ({ name, call, client: pinnedTo(follower) }));
+    onTestFinished(async () => {
+      await Promise.all(cases.map(({ client }) => client.close()));
+    });
+    for (const { client } of cases) {
+      await client.put("partition", "0");
+      addOthers(client, follower);
+    }
     isolate(follower);
     await leaderless(follower);
-    const startMs = performance.now();
-    await call(client);
-    // The member would hold each for seven seconds, was it not told to refuse without a leader.
-    expect(performance.now() - startMs).toBeLessThan(3_000);
-    links.heal();
+    for (const { name, call, client } of cases) {
+      const events = client.status();
+      await call(client);
+      // The member refused the call, instead of holding it until the request timeout.
+      expect((await events.next()).value, name).toMatchObject({
+        type: "unhealthy",
+        endpoint: follower.endpoint,
+        cause: { message: expect.stringContaining("no leader") },
+      });
+    }
   });
 
-  it("a linearizable get goes on when the leader is cut off from its cluster", async () => {
+  it("keeps reading and writing when the leader is partitioned from its cluster", async () => {
     const [leader] = await leaderFirst();
     await using client = createClient({ endpoints: cluster.endpoints });
     await client.put("cut-off", "1");
@@ -191,24 +245,9 @@ onTargets({ name: "routing scenarios with three members", timeout: 40_000 }, ({ 
     await leaderless(leader);
     for (let index = 0; index < 6; index++) expect((await client.get("cut-off"))?.value).toBe("1");
     await client.put("cut-off", "2");
-    links.heal();
-    await settled(cluster);
   });
 
-  it("a lease lives on when the member that renews it is killed", async () => {
-    const [, follower, other] = await leaderFirst();
-    const endpoints = [follower, other].map(({ endpoint }) => endpoint);
-    await using client = createClient({ endpoints, routing: "pinned" });
-    const lease = await client.leases.grant(10);
-    await lease.refresh();
-    await follower.end("SIGKILL");
-    await expect.poll(() => lease.refresh().catch(() => 0), { timeout: 15_000 }).toBe(10);
-    expect(lease.signal.aborted).toBe(false);
-    await follower.start();
-    await settled(cluster);
-  });
-
-  it("a member that shuts down fails no read, and writes only as what they are", async () => {
+  it("fails no read, and only the writes in flight, when a member shuts down", async () => {
     const [, follower] = await leaderFirst();
     const others = cluster.endpoints.filter((endpoint) => endpoint !== follower.endpoint);
     await using client = createClient({ endpoints: [follower.endpoint, ...others], routing: "pinned" });
@@ -220,7 +259,7 @@ onTargets({ name: "routing scenarios with three members", timeout: 40_000 }, ({ 
     };
     const writer = async (name: number): Promise<void> => {
       for (let index = 0; index < 150; index++) {
-        if (index === 50) stopping ??= follower.end("SIGTERM");
+        if (index === 50) stopping ??= end(follower, "SIGTERM");
         await client.put(`shutdown/${name}/${index}`, "").catch((error: unknown) => {
           if (!isEtcdError(error)) throw error;
           failures.push(error);
@@ -234,8 +273,6 @@ onTargets({ name: "routing scenarios with three members", timeout: 40_000 }, ({ 
     const { kvs } = await client.list({ prefix: "shutdown/" });
     expect(kvs.filter((kv) => kv.version !== 1)).toEqual([]);
     expect(kvs.length).toBeGreaterThanOrEqual(301 - failures.length);
-    await follower.start();
-    await settled(cluster);
   });
 });
 

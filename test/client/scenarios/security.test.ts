@@ -1,4 +1,4 @@
-/** Scenarios 26 to 28: tokens that run out, refusals that are final, certificates that rotate and ports that swallow. */
+/** Token expiry, final authentication errors, certificate rotation and unresponsive ports. */
 import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { inspect } from "node:util";
@@ -59,7 +59,7 @@ onTargets("security scenarios", (target) => {
       await expect(stale.get("x")).rejects.toMatchObject({ code: "InvalidAuthToken", grpcStatus: 16 });
     };
 
-    it("scenario 26: one login for each time the token ran out, for fifty calls, one call, and a watch that reconnects", async () => {
+    it("logs in once per token expiry: for fifty calls, for one call, and for a watch that reconnects", async () => {
       await using proxy = await startTcpProxy(server.endpoint);
       await using client = createClient({ endpoints: proxy.endpoint, auth: root });
       await using watch = client.watch("renewed");
@@ -80,7 +80,7 @@ onTargets("security scenarios", (target) => {
       expect(await served(server, "Authenticate")).toBe(before + 1);
     });
 
-    it("scenario 27: a wrong password and a missing permission are final, typed, asked for once and kept secret", async () => {
+    it("a wrong password and a missing permission throw typed errors, are not retried and reveal no secret", async () => {
       const wrong = { username: root.username, password: "nobody's password" };
       const entries: LogEntry[] = [];
       const log = (entry: LogEntry): void => void entries.push(entry);
@@ -123,7 +123,7 @@ onTargets("security scenarios", (target) => {
       authority.remove();
     });
 
-    it("scenario 28: a client certificate that is about to run out is replaced on disk, and used by the next connection", async () => {
+    it("a client certificate that is about to run out is replaced on disk, and used by the next connection", async () => {
       const files = {
         certFile: join(authority.directory, "client.crt"),
         keyFile: join(authority.directory, "client.key"),
@@ -153,7 +153,7 @@ onTargets("security scenarios", (target) => {
       expect(await client.get("rotated")).toMatchObject({ value: "1" });
     });
 
-    it("scenario 28: a server that wants a client certificate says so", async () => {
+    it("reports that the server requires a client certificate", async () => {
       await using client = createClient({ endpoints: server.endpoint, tls: { ca: authority.ca } });
       await expect(client.get("x")).rejects.toMatchObject({
         code: "ConnectFailed",
@@ -162,7 +162,7 @@ onTargets("security scenarios", (target) => {
       });
     });
 
-    it("scenario 28: connecting to a port that answers nothing fails at connectTimeoutMs", async () => {
+    it("connecting to a port that answers nothing fails at connectTimeoutMs", async () => {
       const connectTimeoutMs = 1_500;
       await using proxy = await startTcpProxy(server.endpoint);
       proxy.admit("silent");

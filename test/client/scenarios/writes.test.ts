@@ -1,33 +1,24 @@
-/** The scenarios of answers that get lost: a write is applied once, and the client says truly what became of it. */
+/** Writes whose responses are lost: each is applied at most once, and the client reports its outcome correctly. */
 /* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { beforeEach, describe, expect, it } from "vitest";
 import { cmp, createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
-import { onTargets } from "../on-targets.js";
+import { onTargets, withProxy, withServer } from "../on-targets.js";
 
-onTargets("write scenarios", (target) => {
+onTargets("lost responses", (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
   let proxy: TcpProxy;
   let client: EtcdClient;
-  beforeAll(async () => {
-    server = await target.start();
-    direct = createClient({ endpoints: server.endpoint });
-  });
-  afterAll(async () => {
-    await direct.close();
-    await server.stop();
-  });
+  withServer(target, (started) => ({ server, client: direct } = started));
+  withProxy(
+    () => server,
+    (started) => ({ proxy, client } = started),
+  );
   beforeEach(async () => {
-    proxy = await startTcpProxy(server.endpoint);
-    client = createClient({ endpoints: proxy.endpoint, connectTimeoutMs: 500 });
+    await direct.delete({ all: true });
     await client.get("warm");
-    return async () => {
-      await client.close();
-      await proxy.stop();
-      await direct.delete({ all: true });
-    };
   });
 
   /**
@@ -43,20 +34,20 @@ onTargets("write scenarios", (target) => {
     return settled;
   };
 
-  it("scenario 23: a put whose reply is dropped is applied once, and its outcome is unknown", async () => {
+  it("a put whose reply is dropped is applied once, and its outcome is unknown", async () => {
     const error = await withoutAnswer("lost", () => client.put("lost", "1"));
     expect(error).toMatchObject({ name: "EtcdError", outcome: "unknown", attempts: 1, endpoint: proxy.endpoint });
     await client.get("warm");
     expect((await direct.get("lost"))?.version).toBe(1);
   });
 
-  it("scenario 23: with retry idempotent it resolves", async () => {
+  it("a put whose reply is dropped is repeated and resolves with retry idempotent", async () => {
     const result = await withoutAnswer("vouched", () => client.put("vouched", "1", { retry: "idempotent" }));
     expect(result).toHaveProperty("header.revision");
     expect(await direct.get("vouched")).toMatchObject({ value: "1", version: 2 });
   });
 
-  it("scenario 23: a hundred puts in flight are applied at most once each", async () => {
+  it("a hundred puts in flight are applied at most once each", async () => {
     proxy.flow({ replies: "swallow" });
     const puts = Array.from({ length: 100 }, (_, index) =>
       client.put(`many/${index}`, "1").catch((error: unknown) => error),
@@ -145,17 +136,17 @@ onTargets("write scenarios", (target) => {
 
   it("a put into a black hole is unknown at its deadline, and the next call goes elsewhere", async () => {
     await using second = await startTcpProxy(server.endpoint);
-    const endpoints = [proxy.endpoint, second.endpoint];
-    await using both = createClient({ endpoints, routing: "pinned" });
+    // With a single attempt, the last put fails if the client tries the black hole first.
+    await using both = createClient({ endpoints: proxy.endpoint, routing: "pinned", retry: { maxAttempts: 1 } });
+    await both.put("hole", "0");
+    both.setEndpoints([proxy.endpoint, second.endpoint]);
     await both.put("hole", "0");
     proxy.flow({ requests: "swallow", replies: "swallow" });
     await expect(both.put("hole", "1", { timeoutMs: 1_100 })).rejects.toMatchObject({
       code: "TimedOut",
       outcome: "unknown",
     });
-    const startMs = performance.now();
     await both.put("hole", "2");
-    expect(performance.now() - startMs).toBeLessThan(1_000);
     expect((await direct.get("hole"))?.value).toBe("2");
   });
 });

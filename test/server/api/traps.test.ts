@@ -12,7 +12,7 @@ import { memberId, worlds } from "./world.js";
 const world = worlds(afterEach);
 const unknown = 9 as never;
 
-it("1: an unknown sort target is refused, alone and inside a write transaction, and never enters the log", async () => {
+it("an unknown sort target is refused, alone and inside a write transaction, and never enters the log", async () => {
   const { services, context, replica } = world();
   const odd = { sortTarget: unknown };
   for (const call of [
@@ -25,7 +25,7 @@ it("1: an unknown sort target is refused, alone and inside a write transaction, 
   expect(replica.proposed).toEqual([]);
 });
 
-it("2: a delete with an open end covers every higher key, at every level, and nothing of it enters the log", async () => {
+it("a delete with an open end covers every higher key, at every level, and nothing of it enters the log", async () => {
   const { services, context, replica } = world();
   const keep = { ignoreValue: true };
   for (const success of [
@@ -39,7 +39,7 @@ it("2: a delete with an open end covers every higher key, at every level, and no
   expect(replica.proposed).toEqual([]);
 });
 
-it("2: a write of a key that the same transaction deleted before fails whole, or not at all", async () => {
+it("a write of a key that the same transaction deleted before fails whole, or not at all", async () => {
   const { services, context, replica } = world();
   await services.kv.put(put("z"), context());
   // Siblings in this order pass the overlap check, as in etcd.
@@ -52,21 +52,21 @@ it("2: a write of a key that the same transaction deleted before fails whole, or
   expect(replica.state.revision()).toBe(3);
 });
 
-it("3: a member update with garbage for URLs is refused", async () => {
+it("a member update with garbage for URLs is refused", async () => {
   const { services, context, replica } = world();
   const update = services.cluster.memberUpdate({ ID: memberId, peerURLs: ["garbage"] }, context());
   await expect(update).rejects.toMatchObject(like(status.MemberBadURLs));
   expect(replica.proposed).toEqual([]);
 });
 
-it("4: an unknown alarm action is refused", async () => {
+it("an unknown alarm action is refused", async () => {
   const { services, context, replica } = world();
   const call = services.maintenance.alarm({ action: unknown, memberID: 0n, alarm: AlarmType.NONE }, context());
   await expect(call).rejects.toMatchObject({ code: Code.INVALID_ARGUMENT });
   expect(replica.proposed).toEqual([]);
 });
 
-it("8: nested puts count, for the quota and for the alarm, in either branch", async () => {
+it("nested puts in either branch are refused over the quota and under a NOSPACE alarm", async () => {
   const nested = [op.txn({ failure: [op.txn({ success: [op.put("a")] })] })];
   const full = world({ limits: { quotaBackendBytes: 1 } });
   const alarmed = world();
@@ -79,7 +79,7 @@ it("8: nested puts count, for the quota and for the alarm, in either branch", as
   }
 });
 
-it("9: a compaction at 0 is refused and changes no hash", async () => {
+it("a compaction at 0 is refused and changes no hash", async () => {
   const { services, context } = world();
   await services.kv.put(put("a"), context());
   const before = await services.maintenance.hashKv({ revision: 0n }, context());
@@ -88,14 +88,14 @@ it("9: a compaction at 0 is refused and changes no hash", async () => {
   expect(await services.maintenance.hashKv({ revision: 0n }, context())).toEqual(before);
 });
 
-it("10: enabling and canceling a downgrade are answered", async () => {
+it("enabling and canceling a downgrade both return a response", async () => {
   const { services, context, replica } = world();
   await replica.propose({ $case: "clusterVersionSet", value: { version: memberVersionAt(0) } });
   expect((await services.maintenance.downgrade({ action: 1, version: "3.6" }, context())).version).toBe("3.7");
   expect((await services.maintenance.downgrade({ action: 2, version: "" }, context())).version).toBe("3.7");
 });
 
-it("11: a transaction that only compares waits for the barrier", async () => {
+it("a transaction that only compares waits for the barrier", async () => {
   const { services, context, replica } = world();
   await services.kv.txn(txn({}), context());
   await services.kv.txn(txn({ compare: [compare("a")] }), context());
