@@ -80,11 +80,10 @@ describe("the flags", () => {
   });
 
   // Each command declares its flags twice: as `tables` for the parser, and as static `flags` for completion and man pages.
-  it("that completion offers for a command, apart from the global ones, are those that the command parses", async () => {
-    const shared = { ...globalFlags, ...contextFlags };
+  it("that completion offers for a command, apart from those of contexts, are those that the command parses", async () => {
     const syntax = (table: FlagTable): string[] =>
       Object.entries(table)
-        .filter(([name]) => !(name in shared))
+        .filter(([name]) => !(name in contextFlags))
         .map(([name, { short = "", kind }]) => `--${name} -${short}${kind === "boolean" ? "" : " VALUE"}`)
         .toSorted();
     for (const [path, leaf] of leaves()) {

@@ -82,7 +82,8 @@ function inheritedFlags(tree: Root, path: readonly string[]): FlagTable {
   let node: TreeNode | undefined = tree;
   for (const name of path) {
     node = childrenOf(node)[name];
-    table = { ...table, ...node?.flags };
+    // Another program, such as etcdutl, has none of the global flags.
+    table = { ...(node?.program === undefined ? table : {}), ...node?.flags };
   }
   return table;
 }
