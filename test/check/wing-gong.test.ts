@@ -212,13 +212,10 @@ describe("holding operations against the history", () => {
 });
 
 describe("the search", () => {
-  it("takes less than a second for 10 000 operations on 10 keys", () => {
+  it("takes at most 100 000 steps for 10 000 operations on 10 keys", () => {
     const { operations } = randomHistory({ seed: 5, operations: 10_000, keys: 10, clients: 8, unknownPercent: 0 });
     expect(operations).toHaveLength(10_000);
-    const startedMs = performance.now();
-    expect(checkLinearizable(operations)).toEqual({ kind: "linearizable" });
-    // The bound of the machine that it was written on, several times over.
-    expect(performance.now() - startedMs).toBeLessThan(5_000);
+    expect(checkLinearizable(operations, { stepsMax: 100_000 })).toEqual({ kind: "linearizable" });
   });
 
   it("takes 3 000 operations on one key with unknown outcomes once the history has settled them", () => {

@@ -10,6 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../support/real-etcd.js";
+import { withShortTimeout } from "../support/timing.js";
 import { type Captured, litectl } from "./captured.js";
 
 const testMsMax = 120_000;
@@ -78,7 +79,7 @@ describe("litectl and etcdctl agree on", () => {
   afterAll(() => Promise.all(etcds.map((etcd) => etcd.stop())));
 
   /** Runs the lines one after another, since each depends on the changes of those before it. */
-  async function agreeOn(lines: readonly string[]): Promise<void> {
+  async function agreeOn(lines: readonly string[], check = expect.soft): Promise<void> {
     const [theirs, ours] = etcds;
     for (const line of lines) {
       const at = (etcd: RealEtcd): string[] => wordsOf(line.replaceAll("ID", id).replace("EP", etcd.endpoint));
@@ -86,7 +87,7 @@ describe("litectl and etcdctl agree on", () => {
       // Both tools write to the same temporary file beside the target.
       if (line.includes("DIR")) await expected;
       const got = await litectl(at(ours), at(ours).some(isEndpoints) ? {} : { ETCDCTL_ENDPOINTS: ours.endpoint });
-      expect.soft(said(got, ours.endpoint), line).toEqual(said(await expected, theirs.endpoint));
+      check(said(got, ours.endpoint), line).toEqual(said(await expected, theirs.endpoint));
     }
   }
 
@@ -135,6 +136,12 @@ describe("litectl and etcdctl agree on", () => {
     ]),
   );
 
+  it.each(["status", "hashkv"])("endpoint %s with one dead and one live endpoint", { timeout: testMsMax }, (command) =>
+    withShortTimeout(200, (timeoutMs) =>
+      agreeOn([`endpoint ${command} --endpoints=${dead},EP --command-timeout=${timeoutMs}ms -w json`], expect),
+    ),
+  );
+
   it("endpoints, alarms and snapshots", { timeout: testMsMax }, () =>
     agreeOn([
       ...["simple", "fields", "json", "table", "yaml"].map(
@@ -142,8 +149,6 @@ describe("litectl and etcdctl agree on", () => {
       ),
       `endpoint status --endpoints=${dead} --command-timeout=200ms`,
       `endpoint status --endpoints=${dead} --command-timeout=200ms -w fields`,
-      `endpoint status --endpoints=${dead},EP --command-timeout=200ms -w json`,
-      `endpoint hashkv --endpoints=${dead},EP --command-timeout=200ms -w json`,
       "endpoint health x",
       "endpoint health --cluster -w json",
       "endpoint status --cluster -w json",

@@ -164,7 +164,7 @@ onTargets({ name: "cache", timeout: 20_000 }, (target) => {
 
   it("does not answer from content older than maxStaleMs", async () => {
     await direct.put("stale/0", "old");
-    await using cache = await createCache(client, { prefix: "stale/" }, { maxStaleMs: 0, timeoutMs: 2_000 });
+    await using cache = await createCache(client, { prefix: "stale/" }, { maxStaleMs: 0, timeoutMs: 15_000 });
     proxy.flow({ replies: "hold" });
     await direct.put("stale/0", "new");
     const read = cache.get("stale/0", { consistency: "serializable" });
@@ -243,9 +243,9 @@ onTargets({ name: "cache", timeout: 20_000 }, (target) => {
     await using cache = await createCache(client, { prefix: "early/" });
     proxy.admit("refuse");
     proxy.cut();
-    await expect.poll(() => cache.state, { timeout: 5_000 }).toBe("disconnected");
+    await expect.poll(() => cache.state).toBe("disconnected");
     proxy.admit("all");
-    await expect.poll(() => cache.state, { timeout: 5_000 }).toBe("live");
+    await expect.poll(() => cache.state).toBe("live");
   });
 
   it("is disconnected when no server is there while it reads everything again", async () => {
@@ -262,7 +262,7 @@ onTargets({ name: "cache", timeout: 20_000 }, (target) => {
     };
     const torn = Object.assign(Object.create(client) as EtcdClient, { watch });
     await using cache = await createCache(torn, { prefix: "again/" });
-    await expect.poll(() => cache.state, { timeout: 5_000 }).toBe("disconnected");
+    await expect.poll(() => cache.state).toBe("disconnected");
     proxy.admit("all");
     await expect.poll(() => cache.state, { timeout: 10_000 }).toBe("live");
   });

@@ -7,6 +7,7 @@ import { createClient, type EtcdClient, EtcdError, isEtcdError } from "../../src
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
 import { freePort } from "../support/free-ports.js";
 import type { RealEtcd } from "../support/real-etcd.js";
+import { withShortTimeout } from "../support/timing.js";
 import { onTargets, withProxy, withServer } from "./on-targets.js";
 
 /** The built client: Node cannot run the sources without help. */
@@ -120,10 +121,12 @@ onTargets("calls", (target) => {
   it("names no other endpoint when a call to a certain one gets no answer", async () => {
     await using lost = createClient({ endpoints: ["127.0.0.1:1", "127.0.0.1:2"] });
     await lost.get("x", { timeoutMs: 100 }).catch(() => undefined);
-    const options = { timeoutMs: 100, target: { endpoint: "127.0.0.1:3" } };
-    const error: EtcdError = await lost.get("x", options).catch((reason) => reason);
-    expect(error.message).toContain("127.0.0.1:3: connect ECONNREFUSED");
-    expect(error.message).not.toMatch(/127\.0\.0\.1:[12]\b/);
+    await withShortTimeout(100, async (timeoutMs) => {
+      const options = { timeoutMs, target: { endpoint: "127.0.0.1:3" } };
+      const error: EtcdError = await lost.get("x", options).catch((reason) => reason);
+      expect(error.message).toContain("127.0.0.1:3: connect ECONNREFUSED");
+      expect(error.message).not.toMatch(/127\.0\.0\.1:[12]\b/);
+    });
   });
 
   it("uses another endpoint when one refuses, and names each endpoint's cause when all do", async () => {
@@ -132,11 +135,13 @@ onTargets("calls", (target) => {
     await both.put("either", "1");
     expect((await both.get("either"))?.version).toBe(1);
     await using none = createClient({ endpoints: [dead, "127.0.0.1:1"] });
-    const error: unknown = await none.get("x", { timeoutMs: 400 }).catch((failure: unknown) => failure);
-    expect(error).toMatchObject({ code: "ConnectFailed", retryable: true });
-    expect((error as EtcdError).message).toContain(`${dead}: `);
-    expect((error as EtcdError).message).toContain("127.0.0.1:1: ");
-    expect((error as EtcdError).message).toContain("ECONNREFUSED");
+    await withShortTimeout(400, async (timeoutMs) => {
+      const error: unknown = await none.get("x", { timeoutMs }).catch((failure: unknown) => failure);
+      expect(error).toMatchObject({ code: "ConnectFailed", retryable: true });
+      expect((error as EtcdError).message).toContain(`${dead}: `);
+      expect((error as EtcdError).message).toContain("127.0.0.1:1: ");
+      expect((error as EtcdError).message).toContain("ECONNREFUSED");
+    });
   });
 
   it("moves calls and watches to another endpoint when theirs dies", async () => {

@@ -178,7 +178,7 @@ describe("a cache", () => {
           before = questions;
           return still;
         },
-        { interval: 200, timeout: 2_000 },
+        { interval: 200 },
       )
       .toBe(true);
   });

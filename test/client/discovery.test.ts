@@ -52,7 +52,7 @@ async function startGreeter(name: string): Promise<Greeter> {
 
 function ask(client: Client): Promise<string> {
   return new Promise((resolve, reject) => {
-    client.makeUnaryRequest(method.path, asBuffer, asText, "who", { deadline: Date.now() + 2_000 }, (error, text) => {
+    client.makeUnaryRequest(method.path, asBuffer, asText, "who", { deadline: Date.now() + 10_000 }, (error, text) => {
       if (error === null) resolve(text ?? "");
       else reject(error);
     });
@@ -106,7 +106,7 @@ onTargets({ name: "discovery", timeout: 20_000 }, (target) => {
     await using registration = await register(client, "lost", "10.0.0.1:80", { ttl: 2 });
     const first = registration.lease?.id ?? 0n;
     await client.leases.revoke(first);
-    await expect.poll(() => client.get(registration.key), { timeout: 8_000 }).toBeDefined();
+    await expect.poll(() => client.get(registration.key)).toBeDefined();
     expect(registration.lease?.id).not.toBe(first);
     expect(registration.signal.aborted).toBe(false);
   });
@@ -155,9 +155,9 @@ onTargets({ name: "discovery", timeout: 20_000 }, (target) => {
     try {
       expect(await answering(caller)).toEqual(["one"]);
       await using second = await register(client, "greeter", two.addr);
-      await expect.poll(() => answering(caller), { timeout: 8_000 }).toEqual(["one", "two"]);
+      await expect.poll(() => answering(caller)).toEqual(["one", "two"]);
       await first[Symbol.asyncDispose]();
-      await expect.poll(() => answering(caller), { timeout: 8_000 }).toEqual(["two"]);
+      await expect.poll(() => answering(caller)).toEqual(["two"]);
       expect(second.signal.aborted).toBe(false);
     } finally {
       caller.close();
@@ -171,7 +171,7 @@ onTargets({ name: "discovery", timeout: 20_000 }, (target) => {
       await expect(ask(caller)).rejects.toMatchObject({ code: 14 });
       await using greeter = await startGreeter("late");
       await using registration = await register(client, "nowhere", greeter.addr);
-      await expect.poll(() => ask(caller).catch(() => undefined), { timeout: 8_000 }).toBe("late");
+      await expect.poll(() => ask(caller).catch(() => undefined)).toBe("late");
       expect(registration.key).toBe(`nowhere/${greeter.addr}`);
     } finally {
       caller.close();
@@ -200,7 +200,7 @@ onTargets({ name: "discovery", timeout: 20_000 }, (target) => {
     const caller = new Client("etcd-own:///anything", credentials.createInsecure());
     await expect(ask(caller)).rejects.toMatchObject({ code: 14 });
     await own.close();
-    await expect.poll(() => ask(caller).catch(String), { timeout: 8_000 }).toContain("cannot be followed");
+    await expect.poll(() => ask(caller).catch(String)).toContain("cannot be followed");
     caller.close();
   });
 });

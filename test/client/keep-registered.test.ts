@@ -42,7 +42,7 @@ onTargets({ name: "registration", timeout: 30_000 }, (target) => {
 
   it("comes back by itself after an outage that was longer than its TTL", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
-    await using client = createClient({ endpoints: proxy.endpoint, timeoutMs: 1_000 });
+    await using client = createClient({ endpoints: proxy.endpoint });
     await using registration = await keepRegistered(client, "kept/c", "here", { ttl: 2 });
     proxy.admit("refuse");
     proxy.cut();

@@ -67,8 +67,9 @@ onTargets({ name: "lease", timeout: 30_000 }, (target) => {
     const granted = await direct.leases.grant(2, { keepAlive: false });
     const lease = await client.leases.attach(granted.id);
     expect(lease.ttl).toBe(2);
+    const refreshedMs = performance.now();
     expect(await lease.refresh()).toBe(2);
-    expect(lease.remainingMs).toBeGreaterThan(1_500);
+    expect(lease.remainingMs).toBeGreaterThan(1_500 - (performance.now() - refreshedMs));
     expect((await granted.lost).reason).toBe("expired");
     expect(await direct.leases.timeToLive(lease.id)).toBeDefined();
   });

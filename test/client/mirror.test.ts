@@ -158,18 +158,18 @@ onTargets({ name: "mirror", timeout: 20_000 }, (target) => {
       if (phase === "follow") written = puts;
       return puts === 13;
     });
-    const done = (count: number): Promise<void> => expect.poll(() => written, { timeout: 5_000 }).toBe(count);
+    const done = (count: number): Promise<void> => expect.poll(() => written).toBe(count);
     for (let index = 0; index < 12; index++) {
       await done(index + 1);
       const lost = index === 2 || index === 6;
       if (lost) proxy.flow({ replies: "swallow" });
       await from.put("lost/0", String(index));
       if (!lost) continue;
-      await expect.poll(async () => (await to.get("lost/0"))?.value, { timeout: 5_000 }).toBe(String(index));
+      await expect.poll(async () => (await to.get("lost/0"))?.value).toBe(String(index));
       // Once the connection breaks under the call, and once the call has given up.
       const startMs = performance.now();
       const waitMs = index === 2 ? 0 : timeoutMs + 100;
-      await expect.poll(() => performance.now() - startMs, { timeout: 5_000 }).toBeGreaterThan(waitMs);
+      await expect.poll(() => performance.now() - startMs).toBeGreaterThan(waitMs);
       proxy.flow({ replies: "pass" });
       proxy.cut();
     }

@@ -4,6 +4,7 @@ import { afterAll, afterEach, describe, expect, it, vi } from "vitest";
 import { candidates, configIn } from "../../src/base/srv-records.js";
 import { startDnsStub } from "../support/dns-stub.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
+import { hourMs } from "../support/timing.js";
 
 vi.mock("node:fs/promises", async (original) => ({
   ...(await original<object>()),
@@ -46,9 +47,9 @@ describe("a service under a short name", () => {
     expect(names.questions.slice(-3)).toEqual(
       ["", ".nowhere.test", ".house.test"].map((domain) => `_etcd-client-ssl._tcp.corp${domain}`),
     );
-    await using client = createClient({ endpoints: "etcd+srv://corp", timeoutMs: 1_000 });
-    await client.get("x").catch(() => undefined);
-    expect(client.endpoints).toEqual([url]);
+    await using client = createClient({ endpoints: "etcd+srv://corp", timeoutMs: hourMs });
+    client.get("x").catch(() => undefined);
+    await expect.poll(() => client.endpoints).toEqual([url]);
   });
 
   it("is told by that name when nobody has it", async () => {

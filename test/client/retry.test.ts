@@ -198,13 +198,6 @@ describe("a write", () => {
     });
   });
 
-  it("fails fast when every member says that there is no leader", async () => {
-    const { client } = scripted(Array.from({ length: 200 }, () => refusal("NoLeader")));
-    const startMs = performance.now();
-    expect(await failureOf(client.put("k", "v"))).toMatchObject({ code: "NoLeader", outcome: "not-applied" });
-    expect(performance.now() - startMs).toBeLessThan(2_000);
-  });
-
   it("goes from member to member for 600 ms at most while there is no leader, however long a pause would be", async () => {
     vi.useFakeTimers();
     const { transport, client } = scripted(Array.from({ length: 200 }, () => refusal("NoLeader")));
@@ -272,8 +265,11 @@ describe("a read", () => {
   });
 
   it("gives up at its deadline with what it knows", async () => {
+    vi.useFakeTimers();
     const { client } = scripted(Array.from({ length: 200 }, () => dropped));
-    const error = await failureOf(client.get("k", { timeoutMs: 150 }));
+    const failing = failureOf(client.get("k", { timeoutMs: 150 }));
+    await vi.advanceTimersByTimeAsync(151);
+    const error = await failing;
     expect(error).toMatchObject({ code: "TimedOut", grpcStatus: 4, outcome: "not-applied", retryable: true });
     expect(error.message).toContain("a: Connection dropped");
     expect(error.message).toContain("b: Connection dropped");

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, type LogEntry } from "../../src/client/index.js";
 import type { RealEtcd } from "../support/real-etcd.js";
+import { hourMs } from "../support/timing.js";
 import { onTargets, withServer } from "./on-targets.js";
 
 const root = { username: "root", password: "secret" };
@@ -104,10 +105,10 @@ onTargets("TLS", (target) => {
 
   it("refuses a certificate that nobody vouches for, or that is for another name", async () => {
     await using strict = createClient({ endpoints: server.endpoint });
-    await expect(strict.get("x", { timeoutMs: 2_000 })).rejects.toMatchObject({ code: "ConnectFailed" });
+    await expect(strict.get("x", { timeoutMs: hourMs })).rejects.toMatchObject({ code: "ConnectFailed" });
     const tls = { ca: { file: server.certificateFile }, serverName: "other.example" };
     await using named = createClient({ endpoints: server.endpoint, tls });
-    await expect(named.get("x", { timeoutMs: 2_000 })).rejects.toThrow("ERR_TLS_CERT_ALTNAME_INVALID");
+    await expect(named.get("x", { timeoutMs: hourMs })).rejects.toThrow("ERR_TLS_CERT_ALTNAME_INVALID");
   });
 
   it("connects without verification if told to, and says so", async () => {

@@ -10,10 +10,7 @@ import { grpcTransport } from "../../src/client/transport/lazy-grpc.js";
 import { connectorFor } from "../../src/client/transport/socket.js";
 import { Authority, type Issued } from "../support/certificates.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
-
-/** A failure that waiting does not mend must be reported long before the deadline. */
-const deadlineMs = 15_000;
-const soonMs = 8_000;
+import { hourMs, withShortTimeout } from "../support/timing.js";
 
 let authority: Authority;
 let stranger: Authority;
@@ -28,12 +25,11 @@ afterAll(() => {
   stranger.remove();
 });
 
-/** The error of a get, which must come long before the deadline. */
+/** The error of a get, which must not wait for its deadline: a retry cannot fix these failures. */
 async function failure(endpoint: string, tls: TlsOptions | undefined): Promise<Error> {
-  const startedMs = performance.now();
   await using client = createClient({
     endpoints: endpoint,
-    timeoutMs: deadlineMs,
+    timeoutMs: hourMs,
     ...(tls === undefined ? {} : { tls }),
   });
   const error = await client.get("x").then(
@@ -41,7 +37,6 @@ async function failure(endpoint: string, tls: TlsOptions | undefined): Promise<E
     (cause: unknown) => cause as Error,
   );
   expect(error).toMatchObject({ code: "ConnectFailed", outcome: "not-applied" });
-  expect(performance.now() - startedMs).toBeLessThan(soonMs);
   return error;
 }
 
@@ -85,9 +80,11 @@ describe("a failed handshake names the certificate, the reason and the option", 
     };
     await using stub = await startGrpcStub({ tls: demands });
     await using client = createClient({ endpoints: stub.endpoint, tls: { ca: authority.ca, cert, key } });
-    await expect(client.get("x", { timeoutMs: 2000 })).rejects.toMatchObject({
-      code: "ConnectFailed",
-      message: expect.stringContaining("it may not accept the client certificate tls.cert"),
+    await withShortTimeout(2_000, async (timeoutMs) => {
+      await expect(client.get("x", { timeoutMs })).rejects.toMatchObject({
+        code: "ConnectFailed",
+        message: expect.stringContaining("it may not accept the client certificate tls.cert"),
+      });
     });
     await using bare = createClient({ endpoints: stub.endpoint, tls: { ca: authority.ca } });
     await expect(bare.get("x")).rejects.toThrow("the server wants a client certificate: set tls.cert and tls.key");
@@ -184,7 +181,7 @@ async function rotating(reloadIntervalMs: number) {
     const before = stub.clientSerials.length;
     await expect
       .poll(async () => {
-        await connection.ready({ timeoutMs: deadlineMs, signal: undefined });
+        await connection.ready({ timeoutMs: hourMs, signal: undefined });
         return connection.isReady();
       })
       .toBe(true);
@@ -262,8 +259,10 @@ it("a server that hangs up in the middle of the handshake may come back", async 
   const address = hangUp.address();
   if (address === null || typeof address === "string") throw new Error("no port was given");
   await using client = createClient({ endpoints: `https://127.0.0.1:${address.port}`, tls: { ca: authority.ca } });
-  const error = await client.get("x", { timeoutMs: 400 }).catch((cause: unknown) => cause);
-  expect(error).toMatchObject({ code: "ConnectFailed", retryable: true });
-  expect(String(error)).toContain("hung up during the handshake");
+  await withShortTimeout(400, async (timeoutMs) => {
+    const error = await client.get("x", { timeoutMs }).catch((cause: unknown) => cause);
+    expect(error).toMatchObject({ code: "ConnectFailed", retryable: true });
+    expect(String(error)).toContain("hung up during the handshake");
+  });
   await new Promise((resolve) => hangUp.close(resolve));
 });

@@ -23,6 +23,7 @@ import type {
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
 import { startSlowLine } from "../support/slow-line.js";
+import { useStallFreeClock } from "../support/timing.js";
 
 const range = kvMethods.range.fromPartial({ key: new Uint8Array([1]) });
 const plainCall: WireCall = { metadata: { "client-api-version": "3.7" }, deadlineMs: 15_000, signal: undefined };
@@ -202,6 +203,7 @@ describe.each([
     });
 
     it("wait for their answers as long as data comes or goes on a slow line, and no longer", async () => {
+      using _ = useStallFreeClock();
       const value = Buffer.alloc(120_000, "v");
       const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
       await using stub = await startGrpcStub({ answer });
@@ -238,6 +240,7 @@ describe.each([
 });
 
 it("gives a patient call time as long as something moves, and no longer", async () => {
+  using _ = useStallFreeClock();
   const value = Buffer.alloc(120_000, "v");
   const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
   await using stub = await startGrpcStub({ answer });

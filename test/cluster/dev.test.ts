@@ -107,7 +107,7 @@ onOurCluster("litecd --dev", ({ program }) => {
     const endpoints = await cluster.endpoints();
     const [first = 0, ...others] = cluster.pids;
     process.kill(first, "SIGKILL");
-    await vi.waitFor(() => expect(cluster.err).toContain("m1 has ended (SIGKILL)"));
+    await expect.poll(() => cluster.err).toContain("m1 has ended (SIGKILL)");
     await vi.waitFor(() => write(endpoints[1], "after"), { timeout: 10_000 });
     const [, flags = ""] = /To start it again:\n {2}litecd (.*)\n/.exec(cluster.err) ?? [];
     dev(...flags.split(" "));

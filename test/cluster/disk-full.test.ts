@@ -15,6 +15,7 @@ import { litecd, litectl, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
+import { withShortTimeout } from "../support/timing.js";
 
 const mebibyte = 1024 * 1024;
 const diskMebibytes = 128;
@@ -239,15 +240,17 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     const { stdout } = spawnSync(litectl.command, [...litectl.args, "--endpoints", allEndpoints(), "doctor"]);
     expect(String(stdout)).toContain(`The disk of ${small.name} is nearly full`);
     expect(String(stdout)).not.toContain("network");
-    const read = spawnSync(litectl.command, [
-      ...litectl.args,
-      "--endpoints",
-      small.endpoint,
-      "--command-timeout=1s",
-      "get",
-      "k",
-    ]);
-    expect(String(read.stderr)).toContain("is paused because its disk is nearly full");
+    await withShortTimeout(1_000, async (timeoutMs) => {
+      const read = spawnSync(litectl.command, [
+        ...litectl.args,
+        "--endpoints",
+        small.endpoint,
+        `--command-timeout=${timeoutMs}ms`,
+        "get",
+        "k",
+      ]);
+      expect(String(read.stderr)).toContain("is paused because its disk is nearly full");
+    });
 
     await sdk.compact((await sdk.delete({ prefix: "big/" })).header.revision, { physical: true });
     for (const member of others) await clientOf(member).defragment();

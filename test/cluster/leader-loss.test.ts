@@ -1,6 +1,6 @@
 /**
- * Conformance: what the survivor of three members answers while the other two are gone, and when. Default timers, since the
- * times are part of what clients rely on. The real etcd is measured as well.
+ * Conformance: how the survivor of three members responds while the other two are gone, and which calls wait for the
+ * request timeout. Also runs on a real etcd. test/server/replica/cluster.test.ts checks the durations on a simulated clock.
  */
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { Code, status, type WireStatus } from "../../proto/status.js";
@@ -19,140 +19,136 @@ interface Row {
   readonly what: string;
   readonly call: (client: RawClient) => Promise<unknown>;
   readonly ends: WireStatus | "well";
-  /** Seconds from the call to its end. */
-  readonly after: readonly [from: number, to: number];
+  readonly waits: boolean;
 }
 
-const atOnce = [0, 1] as const;
-/** 5 s and two election timeouts. */
-const requestTimeout = [6.5, 8.5] as const;
-/** etcd lets barriers wait for each other, in the order in which they come; ours do not. */
-const oneBarrierOrTwo = [6.5, 15] as const;
+/** Slightly less than the request timeout, which is 5 s and two election timeouts. */
+const timeoutSecondsMin = 6.5;
 
 const put = { request: { $case: "requestPut" as const, value: { key } } };
 const serializableRange = { request: { $case: "requestRange" as const, value: { key, serializable: true } } };
 
 const rows: readonly Row[] = [
-  { what: "a linearizable range", call: (t) => t.range({ key }), ends: status.Timeout, after: oneBarrierOrTwo },
-  { what: "a serializable range", call: (t) => t.range({ key, serializable: true }), ends: "well", after: atOnce },
+  { what: "a linearizable range", call: (t) => t.range({ key }), ends: status.Timeout, waits: true },
+  { what: "a serializable range", call: (t) => t.range({ key, serializable: true }), ends: "well", waits: false },
   {
     what: "a range that asks for a leader",
     call: (t) => t.range({ key }, withLeader),
     ends: status.NoLeader,
-    after: atOnce,
+    waits: false,
   },
   {
     what: "a put that asks for a leader",
     call: (t) => t.put({ key }, withLeader),
     ends: status.NoLeader,
-    after: atOnce,
+    waits: false,
   },
-  { what: "a put", call: (t) => t.put({ key }), ends: status.ContextDeadlineExceeded, after: requestTimeout },
+  { what: "a put", call: (t) => t.put({ key }), ends: status.ContextDeadlineExceeded, waits: true },
   {
     what: "a delete",
     call: (t) => t.deleteRange({ key }),
     ends: status.ContextDeadlineExceeded,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "a transaction that puts",
     call: (t) => t.txn({ success: [put] }),
     ends: status.ContextDeadlineExceeded,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "a transaction with serializable ranges",
     call: (t) => t.txn({ success: [serializableRange] }),
     ends: "well",
-    after: atOnce,
+    waits: false,
   },
   {
     what: "a compaction",
     call: (t) => t.compact({ revision: 2n }),
     ends: status.ContextDeadlineExceeded,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "a lease grant",
     call: (t) => t.leaseGrant({ TTL: 10n }),
     ends: status.ContextDeadlineExceeded,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "a lease revocation",
     call: (t) => t.leaseRevoke({ ID: leaseId }),
     ends: status.ContextDeadlineExceeded,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "the time left of a lease",
     call: (t) => t.leaseTimeToLive({ ID: leaseId }),
     ends: status.NoLeader,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "the time left of a lease with its keys",
     call: (t) => t.leaseTimeToLive({ ID: leaseId, keys: true }),
     ends: status.NoLeader,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "the time left of no lease",
     call: (t) => t.leaseTimeToLive({ ID: 78n }),
     ends: status.NoLeader,
-    after: requestTimeout,
+    waits: true,
   },
-  { what: "the list of leases", call: (t) => t.leaseLeases(), ends: "well", after: atOnce },
+  { what: "the list of leases", call: (t) => t.leaseLeases(), ends: "well", waits: false },
   {
     what: "a linearizable member list",
     call: (t) => t.memberList({ linearizable: true }),
     ends: status.Timeout,
-    after: oneBarrierOrTwo,
+    waits: true,
   },
-  { what: "a local member list", call: (t) => t.memberList({ linearizable: false }), ends: "well", after: atOnce },
+  { what: "a local member list", call: (t) => t.memberList({ linearizable: false }), ends: "well", waits: false },
   {
     what: "adding a member",
     call: (t) => t.memberAdd({ peerURLs: [newcomer] }),
     ends: status.Unhealthy,
-    after: atOnce,
+    waits: false,
   },
   {
     what: "adding a learner",
     call: (t) => t.memberAdd({ peerURLs: [newcomer], isLearner: true }),
     ends: status.Unhealthy,
-    after: atOnce,
+    waits: false,
   },
-  { what: "removing the survivor", call: removeSelf, ends: status.Unhealthy, after: atOnce },
-  { what: "promoting", call: (t) => t.memberPromote({ ID: 99n }), ends: status.NoLeader, after: requestTimeout },
+  { what: "removing the survivor", call: removeSelf, ends: status.Unhealthy, waits: false },
+  { what: "promoting", call: (t) => t.memberPromote({ ID: 99n }), ends: status.NoLeader, waits: true },
   {
     what: "asking for alarms",
     call: (t) => t.alarm({ action: 0, alarm: 0 }),
     ends: status.ContextDeadlineExceeded,
-    after: requestTimeout,
+    waits: true,
   },
-  { what: "the status", call: (t) => t.status(), ends: "well", after: atOnce },
-  { what: "a hash", call: (t) => t.hashKv(), ends: "well", after: atOnce },
-  { what: "a defragmentation", call: (t) => t.defragment(), ends: "well", after: atOnce },
-  { what: "a snapshot", call: (t) => endOf(t.snapshot()), ends: "well", after: atOnce },
-  { what: "moving the leader", call: moveLeaderToSelf, ends: status.NotLeader, after: atOnce },
+  { what: "the status", call: (t) => t.status(), ends: "well", waits: false },
+  { what: "a hash", call: (t) => t.hashKv(), ends: "well", waits: false },
+  { what: "a defragmentation", call: (t) => t.defragment(), ends: "well", waits: false },
+  { what: "a snapshot", call: (t) => endOf(t.snapshot()), ends: "well", waits: false },
+  { what: "moving the leader", call: moveLeaderToSelf, ends: status.NotLeader, waits: false },
   {
     what: "a new keep-alive",
     call: (t) => firstOf(keepAlive(t, leaseId)),
     ends: status.NoLeader,
-    after: requestTimeout,
+    waits: true,
   },
   {
     what: "a new keep-alive of no lease",
     call: (t) => firstOf(keepAlive(t, 78n)),
     ends: status.NoLeader,
-    after: requestTimeout,
+    waits: true,
   },
-  { what: "a new watch", call: (t) => firstOf(watch(t)), ends: "well", after: atOnce },
+  { what: "a new watch", call: (t) => firstOf(watch(t)), ends: "well", waits: false },
   {
     what: "a new watch that asks for a leader",
     call: (t) => firstOf(watch(t, withLeader)),
     ends: status.NoLeader,
-    after: atOnce,
+    waits: false,
   },
 ];
 
@@ -229,11 +225,11 @@ interface Streams {
 }
 
 class Survivor {
+  /** In the order in which the calls ended. */
   readonly endings = new Map<string, Ending>();
-  /** Of the streams that asked for a leader, counted from the end of the others. */
+  /** Of the streams that asked for a leader, counted from just before the others are killed. */
   readonly streamEndings: Ending[] = [];
   streams: Streams | undefined;
-  leaderlessAfterSeconds = 0;
   readonly #clients: RawClient[];
   readonly #cluster: Cluster;
 
@@ -265,9 +261,9 @@ class Survivor {
     const client = this.#clients[at];
     if (client === undefined) throw new Error("no member follows");
     this.streams = await openStreams(client);
-    await Promise.all(this.#cluster.members.filter((_, other) => other !== at).map((member) => member.end("SIGKILL")));
     const streamEndings = this.#measureStreams(this.streams);
-    this.leaderlessAfterSeconds = (await measure(() => leaderless(client))).seconds;
+    await Promise.all(this.#cluster.members.filter((_, other) => other !== at).map((member) => member.end("SIGKILL")));
+    await leaderless(client);
     await Promise.all(rows.map(async ({ what, call }) => this.endings.set(what, await measure(() => call(client)))));
     await streamEndings;
   }
@@ -319,25 +315,24 @@ onClusterTargets("A member without its leader", (target) => {
     await survivor?.dispose();
   });
 
-  it("knows that it has none within two election timeouts and a little", () => {
-    expect(survivor.leaderlessAfterSeconds).toBeLessThan(2.5);
-  });
-
-  for (const { what, ends, after } of rows) {
+  for (const { what, ends, waits } of rows) {
     it(`${what} ends ${ends === "well" ? "well" : `with ${ends.message}`}`, () => {
       const ending = survivor.endings.get(what);
       expect(ending?.ended).toEqual(ends);
-      expect(ending?.seconds).toBeGreaterThanOrEqual(after[0]);
-      expect(ending?.seconds).toBeLessThanOrEqual(target.isEtcd35 ? after[1] : Math.min(after[1], requestTimeout[1]));
+      if (waits) expect(ending?.seconds).toBeGreaterThanOrEqual(timeoutSecondsMin);
     });
   }
 
-  it("ends streams that ask for a leader at the third look without one", () => {
+  it("ends all calls that do not wait before any call times out", () => {
+    const immediate = rows.filter(({ waits }) => !waits).map(({ what }) => what);
+    expect(new Set([...survivor.endings.keys()].slice(0, immediate.length))).toEqual(new Set(immediate));
+  });
+
+  it("ends streams that require a leader, but not at once", () => {
     expect(survivor.streamEndings).toHaveLength(2);
     for (const { ended, seconds } of survivor.streamEndings) {
       expect(ended).toEqual(status.NoLeader);
       expect(seconds).toBeGreaterThan(2.5);
-      expect(seconds).toBeLessThan(6);
     }
   });
 

@@ -126,7 +126,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     const { problem } = await etcdctl(founders, "member", "promote", id);
     expect(problem).toBe(`Error: ${status.MemberNotLearner.message}`);
     await on(newcomer, async (t) => {
-      await vi.waitFor(async () => expect((await t.status()).isLearner).toBe(false));
+      await expect.poll(async () => (await t.status()).isLearner).toBe(false);
       await t.put({ key: Buffer.from("m4"), value: Buffer.from("here") });
       expect((await t.range(everything)).count).toBe(4n);
     });
@@ -189,10 +189,10 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     // The silent member may find, as it goes on, that it was told to lead, and do so.
     const revision = await vi.waitFor(
       () => on(newcomer, async (t) => (await t.range(everything)).header?.revision ?? 0n),
-      { timeout: 5000 },
+      { timeout: 15_000 },
     );
     const settled = (): Promise<void> =>
-      vi.waitFor(async () => expect((await hashes()).size).toBe(1), { timeout: 5000 });
+      vi.waitFor(async () => expect((await hashes()).size).toBe(1), { timeout: 15_000 });
     await settled();
     await etcdctlUntilWell(founders, "compaction", "--physical", String(revision));
     for (const member of cluster.members) {
@@ -221,11 +221,13 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     );
     expect(full).toBe(status.NoSpace.message);
     for (const member of cluster.members) {
-      await vi.waitFor(() =>
-        on(member, async (t) => {
-          await expect(t.put({ key: Buffer.from("a") })).rejects.toMatchObject(like(status.NoSpace));
-          await t.range(everything);
-        }),
+      await vi.waitFor(
+        () =>
+          on(member, async (t) => {
+            await expect(t.put({ key: Buffer.from("a") })).rejects.toMatchObject(like(status.NoSpace));
+            await t.range(everything);
+          }),
+        { timeout: 15_000 },
       );
     }
     expect(await etcdctlUntilWell(founders, "alarm", "list")).toContain("alarm:NOSPACE");

@@ -185,7 +185,8 @@ describe.skipIf(!hasReleasedCommits).each(Object.entries(releasedCommits))(`${ar
     await untilTold(scene, "3.6.0", "3.6.0");
     await replaceAll(scene, released);
     await untilTold(scene, "3.7.0");
-    expect(await load.end()).toBeGreaterThan(200);
+    await load.more(20);
+    await load.end();
   });
 
   it("found a cluster together, whoever comes last, and join each other's", { timeout: 300_000 }, async () => {

@@ -65,15 +65,14 @@ export class Load implements AsyncDisposable {
     }, patience);
   }
 
-  /** Ends the load. Each write succeeded, is there, and was seen once, in order. Returns how many there were. */
-  async end(): Promise<number> {
+  /** Ends the load. Each write succeeded, is there, and was seen once, in order. */
+  async end(): Promise<void> {
     this.running = false;
     await this.writing;
     const { kvs } = await this.client.list({ prefix: "load/" });
     expect(kvs.map(({ key }) => key)).toEqual(this.written);
     await this.watched();
     for (const seen of this.seen) expect(seen).toEqual(this.written);
-    return this.written.length;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -137,7 +137,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     writeFileSync(peer.keyFile, fresh.key);
     await third.start();
     // The others have not been restarted: they show the new certificate, and take it.
-    await vi.waitFor(() => expect(cluster.member(1).log).toContain("TLS files have changed and are in use now"));
+    await expect.poll(() => cluster.member(1).log).toContain("TLS files have changed and are in use now");
   });
 });
 

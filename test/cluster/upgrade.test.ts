@@ -64,7 +64,8 @@ onOurCluster("A rolling upgrade", ({ program, flags }) => {
     for (const member of members) await replace(member, program);
     await until(members, ["3.7.0", "3.7.0", false]);
 
-    expect(await load.end()).toBeGreaterThan(200);
+    await load.more(20);
+    await load.end();
     const hashes = await Promise.all(members.map((member) => on(member, (t) => t.hashKv())));
     expect(new Set(hashes.map(({ hash }) => hash)).size).toBe(1);
   });

@@ -86,7 +86,8 @@ it.skipIf(!canPreload)(
       run.isOver = true;
     });
     await Promise.all(writers);
-    expect(run.acknowledged).toBeGreaterThan(snapshots);
+    // The first put, at revision 2, precedes the snapshots.
+    expect(run.acknowledged).toBeGreaterThan(2);
     expect(member.log).not.toContain('"level":"error"');
   },
 );

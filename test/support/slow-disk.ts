@@ -38,8 +38,8 @@ export class SlowDisk {
   }
 
   /** Delays every further fsync of the process by so many milliseconds; 0 ends that. */
-  async delay(pid: number, delayMs: number): Promise<void> {
-    await writeFile(join(this.#directory, `${pid}`), `${delayMs}`);
+  async delay(pid: number, delayMs: number, threads: "all" | "main" = "all"): Promise<void> {
+    await writeFile(join(this.#directory, `${pid}`), `${delayMs} ${threads}`);
   }
 
   async dispose(): Promise<void> {

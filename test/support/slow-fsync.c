@@ -1,18 +1,21 @@
 /*
  * Delays every fsync and fdatasync of the process that this library is preloaded into. The delay in milliseconds is read
  * from the file named like the process id in the directory SLOW_FSYNC_DIR, anew each time; no file means no delay.
+ * If " main" follows the number, only the main thread is delayed.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
 static void stall(void) {
   const char *directory = getenv("SLOW_FSYNC_DIR");
-  char path[4096], digits[16] = {0};
+  char path[4096], digits[32] = {0};
   if (directory == NULL) return;
   snprintf(path, sizeof path, "%s/%d", directory, (int)getpid());
   int file = open(path, O_RDONLY | O_CLOEXEC);
@@ -21,6 +24,7 @@ static void stall(void) {
   close(file);
   long ms = count > 0 ? atol(digits) : 0;
   if (ms <= 0) return;
+  if (strstr(digits, " main") != NULL && syscall(SYS_gettid) != getpid()) return;
   struct timespec rest = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
   while (nanosleep(&rest, &rest) != 0) continue;
 }

@@ -10,6 +10,7 @@ import { advice, type Circumstances } from "../../../src/cli/advice/known-failur
 import type { Group, Root } from "../../../src/cli/command-line/command-nodes.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { withShortTimeout } from "../../support/timing.js";
 import { type Captured, litectl } from "../captured.js";
 
 let server: TestServer;
@@ -185,18 +186,20 @@ describe("a person at a terminal", () => {
   });
 
   it.each(unanswered)("is told why %s does not answer, and which flag names it", async (endpoint, added) => {
-    const { exitCode, stdout, stderr } = await litectl([
-      "get",
-      "k",
-      "--command-timeout=300ms",
-      "--endpoints",
-      placed(endpoint),
-    ]);
-    expect([exitCode, stdout, stderr.slice(0, deadlineError.length)]).toEqual([1, "", deadlineError]);
-    expect(stderr.slice(deadlineError.length)).toContain(placed(added));
-    expect(stderr).toMatch(
-      /\n {2}(?:--endpoints \(or ETCDCTL_ENDPOINTS\) says which|Write https:\/\/ before the endpoint)/,
-    );
+    await withShortTimeout(300, async (timeoutMs) => {
+      const { exitCode, stdout, stderr } = await litectl([
+        "get",
+        "k",
+        `--command-timeout=${timeoutMs}ms`,
+        "--endpoints",
+        placed(endpoint),
+      ]);
+      expect([exitCode, stdout, stderr.slice(0, deadlineError.length)]).toEqual([1, "", deadlineError]);
+      expect(stderr.slice(deadlineError.length)).toContain(placed(added));
+      expect(stderr).toMatch(
+        /\n {2}(?:--endpoints \(or ETCDCTL_ENDPOINTS\) says which|Write https:\/\/ before the endpoint)/,
+      );
+    });
   });
 
   it("is told of a contradiction, and nobody is asked whom neither side names", async () => {
@@ -212,11 +215,13 @@ describe("a person at a terminal", () => {
     [["endpoint", "status"], "Failed to get the status of endpoint 127.0.0.1:1 (context deadline exceeded)\n"],
     [["defrag"], "(context deadline exceeded)\n"],
   ])("is told by %j which of several endpoints is down", async (command, words) => {
-    const argv = [...command, "--command-timeout=300ms", "--endpoints", `${server.endpoint},{refused}`];
-    const { stderr } = await asRoot(argv, { ETCDCTL_ENDPOINTS: "" });
-    expect(stderr).toContain(words);
-    expect(stderr).toContain("\n  127.0.0.1:1: the connection was refused, so nothing listens there\n  --endpoints");
-    expect(stderr).not.toContain(`  ${server.endpoint}: `);
+    await withShortTimeout(300, async (timeoutMs) => {
+      const argv = [...command, `--command-timeout=${timeoutMs}ms`, "--endpoints", `${server.endpoint},{refused}`];
+      const { stderr } = await asRoot(argv, { ETCDCTL_ENDPOINTS: "" });
+      expect(stderr).toContain(words);
+      expect(stderr).toContain("\n  127.0.0.1:1: the connection was refused, so nothing listens there\n  --endpoints");
+      expect(stderr).not.toContain(`  ${server.endpoint}: `);
+    });
   });
 
   it.each([

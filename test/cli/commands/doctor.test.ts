@@ -8,6 +8,7 @@ import { Authority } from "../../support/certificates.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { freePort } from "../../support/free-ports.js";
 import { Member } from "../../support/member.js";
+import { withShortTimeout } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
@@ -45,9 +46,14 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
     try {
       const endpoint = `127.0.0.1:${(mute.address() as AddressInfo).port}`;
-      const { exitCode, findings } = await doctor([endpoint, ...cluster.endpoints], "--command-timeout=2s");
-      expect([exitCode, findings.map(({ name }) => name)]).toEqual([1, ["endpoint-silent"]]);
-      expect(findings[0]?.what).toContain("it takes connections but does not answer");
+      await withShortTimeout(2_000, async (timeoutMs) => {
+        const { exitCode, findings } = await doctor(
+          [endpoint, ...cluster.endpoints],
+          `--command-timeout=${timeoutMs}ms`,
+        );
+        expect([exitCode, findings.map(({ name }) => name)]).toEqual([1, ["endpoint-silent"]]);
+        expect(findings[0]?.what).toContain("it takes connections but does not answer");
+      });
     } finally {
       for (const socket of held) socket.destroy();
       await new Promise((resolve) => mute.close(resolve));
@@ -70,12 +76,14 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     expect(one).toMatchObject({ exitCode: 1, names: [["member-silent", "m3"]] });
     expect(one.findings[0]?.what).toMatch(/^m3 does not answer at http:\S+: the connection was refused/);
     await cluster.member(2).stop();
-    const two = await doctor(cluster.endpoints, "--command-timeout=1s");
-    expect(two.names).toEqual([
-      ["no-quorum", undefined],
-      ["member-silent", "m2"],
-      ["member-silent", "m3"],
-    ]);
+    await withShortTimeout(1_000, async (timeoutMs) => {
+      const two = await doctor(cluster.endpoints, `--command-timeout=${timeoutMs}ms`);
+      expect(two.names).toEqual([
+        ["no-quorum", undefined],
+        ["member-silent", "m2"],
+        ["member-silent", "m3"],
+      ]);
+    });
     await cluster.member(1).stop();
     const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", cluster.endpoints.join(",")]);
     expect([exitCode, stdout]).toEqual([2, ""]);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { litectl as program } from "../../support/member.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
+import { withShortTimeout } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/worlds.js";
 
@@ -70,11 +71,13 @@ describe("snapshot agent --once", () => {
 
   it("removes nothing when it has got nothing, and ends with 5", async () => {
     const directory = await shelfWith("nothing", ["01", "02"]);
-    const { exitCode, stdout } = await once(directory, "--keep=1", "--command-timeout=300ms", ...at(nobody));
-    expect(exitCode).toBe(5);
-    expect(eventsIn(stdout)).toMatchObject([
-      { level: "warn", msg: "snapshot failed", error: expect.stringContaining("ECONNREFUSED") },
-    ]);
+    await withShortTimeout(300, async (timeoutMs) => {
+      const { exitCode, stdout } = await once(directory, "--keep=1", `--command-timeout=${timeoutMs}ms`, ...at(nobody));
+      expect(exitCode).toBe(5);
+      expect(eventsIn(stdout)).toMatchObject([
+        { level: "warn", msg: "snapshot failed", error: expect.stringContaining("ECONNREFUSED") },
+      ]);
+    });
     expect(await readdir(directory)).toHaveLength(2);
   });
 

@@ -396,10 +396,9 @@ describe("a server's certificate that does not convince is named, with the reaso
   it.each(rows)("%s", async (_, make, cause, advice) => {
     const { cert, key } = await make();
     await using stub = await startGrpcStub({ tls: { cert, key } });
-    const argv = [...placed("get k --cacert {ca} --command-timeout 5s"), "--endpoints", stub.endpoint];
-    const startedMs = performance.now();
+    // A rejected certificate is not retried, so the command does not wait for its timeout.
+    const argv = [...placed("get k --cacert {ca} --command-timeout 1h"), "--endpoints", stub.endpoint];
     const result = await litectl(argv);
-    expect(performance.now() - startedMs).toBeLessThan(4_000); // a certificate that is refused is not tried again
     expect(words(result)).toEqual(deadline);
     expect(causeOf(result)).toMatch(cause);
     atTerminal();

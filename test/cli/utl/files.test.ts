@@ -302,7 +302,7 @@ describe("a data directory", () => {
       await vi.waitFor(async () => {
         const [{ Status }] = (await ask(member.endpoint, "endpoint", "status")) as unknown as [{ Status: object }];
         expect(Status).toHaveProperty("storageVersion", "3.6.0");
-      });
+      }, 15_000);
       await member.end("SIGKILL");
       const { exitCode, stderr } = await migrate(member.dataDir, "3.6");
       expect([exitCode, JSON.parse(stderr)]).toMatchObject([0, { "storage-version": "3.6.0" }]);

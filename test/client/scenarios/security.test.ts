@@ -13,6 +13,7 @@ import {
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { Authority } from "../../support/certificates.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
+import { hourMs } from "../../support/timing.js";
 import { onTargets } from "../on-targets.js";
 
 const root = { username: "root", password: "root's own password" };
@@ -54,7 +55,7 @@ onTargets("security scenarios", (target) => {
     const tokensExpired = async (): Promise<void> => {
       const { token } = await admin.raw.auth.authenticate({ name: root.username, password: root.password });
       const startMs = performance.now();
-      await expect.poll(() => performance.now() - startMs, { timeout: 5_000, interval: 100 }).toBeGreaterThan(3_500);
+      await expect.poll(() => performance.now() - startMs, { interval: 100 }).toBeGreaterThan(3_500);
       await using stale = createClient({ endpoints: server.endpoint, auth: { token } });
       await expect(stale.get("x")).rejects.toMatchObject({ code: "InvalidAuthToken", grpcStatus: 16 });
     };
@@ -163,7 +164,7 @@ onTargets("security scenarios", (target) => {
     });
 
     it("scenario 28: connecting to a port that answers nothing fails at connectTimeoutMs", async () => {
-      const connectTimeoutMs = 1_500;
+      const connectTimeoutMs = 300;
       await using proxy = await startTcpProxy(server.endpoint);
       proxy.admit("silent");
       const endpoint = proxy.endpoint.replace("http:", "https:");
@@ -172,15 +173,13 @@ onTargets("security scenarios", (target) => {
         if (message.endpoint === endpoint && message.type === "failed") failures.push(message);
       });
       await using client = createClient({ endpoints: endpoint, tls: { ca: authority.ca }, connectTimeoutMs });
-      const timeoutMs = 1.4 * connectTimeoutMs;
-      await expect(client.get("x", { timeoutMs })).rejects.toMatchObject({
+      client.get("x", { timeoutMs: hourMs }).catch(() => undefined);
+      await expect.poll(() => failures[0]?.cause?.message).toBe(`no connection within ${connectTimeoutMs} ms`);
+      expect(failures[0]?.durationMs).toBeGreaterThan(0.8 * connectTimeoutMs);
+      await expect(client.get("x", { timeoutMs: 100 })).rejects.toMatchObject({
         code: "ConnectFailed",
         outcome: "not-applied",
       });
-      expect(failures).toHaveLength(1);
-      const took = (failures[0]?.durationMs ?? 0) / connectTimeoutMs;
-      expect(took).toBeGreaterThan(0.8);
-      expect(took).toBeLessThan(1.2);
     });
   });
 });

@@ -1,5 +1,5 @@
 /** KV requests that are refused before anything is read or proposed: order of the checks and texts. */
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import type { RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import {
@@ -11,6 +11,17 @@ import {
   validateTxn,
 } from "../../../src/server/api/kv-validate.js";
 import { bytes, compare, type Fields, like, op, open, put, range, times, txn } from "./wire.js";
+
+/** Counts the comparisons of a key with an interval. */
+const comparisons = vi.hoisted(() => ({ count: 0 }));
+vi.mock(import("../../../src/base/keys.js"), async (importOriginal) => {
+  const keys = await importOriginal();
+  const contains: typeof keys.contains = (interval, key) => {
+    comparisons.count += 1;
+    return keys.contains(interval, key);
+  };
+  return { ...keys, contains };
+});
 
 const opsMax = 128;
 const unknown = 9 as never;
@@ -162,12 +173,12 @@ describe("writes of one list that meet in a key", () => {
     expect(check(parts)).not.toThrow();
   });
 
-  it("are found fast among 150 000", () => {
+  it("are searched among 150 000 operations without comparing each put with each delete", () => {
     const success = times(42, (a) => op.txn({ success: times(42, (b) => evenAndOdd(42 * (42 * a + b))) }));
-    const started = performance.now();
+    comparisons.count = 0;
     expect(check({ success })).not.toThrow();
-    // Each put against each delete would take minutes.
-    expect(performance.now() - started).toBeLessThan(10_000);
+    expect(comparisons.count).toBeGreaterThan(0);
+    expect(comparisons.count).toBeLessThan(150_000 * 50);
   });
 });
 

@@ -379,7 +379,7 @@ describe("a client that wastes time", () => {
     const { port } = await start({ linearizableRead }, {}, shortLimit);
     const answer = ask(port, "/health");
     const begunMs = performance.now();
-    await expect.poll(() => performance.now() - begunMs, { timeout: 5_000 }).toBeGreaterThan(200);
+    await expect.poll(() => performance.now() - begunMs).toBeGreaterThan(200);
     await expect.poll(() => finish).toBeDefined();
     finish?.();
     expect((await answer).status).toBe(200);

@@ -28,7 +28,7 @@ export class Ear implements PeerListener {
   readonly heard: Message[] = [];
   readonly unreachableIds: MemberId[] = [];
   readonly unsentProposals: ForwardedProposal[] = [];
-  readonly refusals: { readonly id: MemberId; readonly atMs: number }[] = [];
+  readonly refusals: MemberId[] = [];
   removedCount = 0;
   readonly questions: { readonly from: MemberId | undefined; readonly question: Question }[] = [];
   sink: (head: SnapshotHead) => SnapshotSink = () => {
@@ -49,7 +49,7 @@ export class Ear implements PeerListener {
   }
 
   refused(id: MemberId): void {
-    this.refusals.push({ id, atMs: performance.now() });
+    this.refusals.push(id);
   }
 
   removed(): void {

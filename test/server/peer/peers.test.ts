@@ -7,6 +7,7 @@ import type { Message } from "../../../src/server/raft/types.js";
 import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { freePort } from "../../support/free-ports.js";
+import { ManualClock } from "../grpc/harness.js";
 import { append, clusterId, heartbeat, linkAll, proposal, startRoom, type TestRoom } from "./harness.js";
 import { startThrottle } from "./throttle.js";
 
@@ -19,6 +20,14 @@ async function connected(...rooms: readonly TestRoom[]): Promise<void> {
       if (other.id !== id) await expect.poll(() => room.connectedSinceMs(other.id), polling).toBeDefined();
     }
   }
+}
+
+/** Polls `read`, and advances the clock by 10 ms before each attempt. */
+function pollAdvancing<T>(clock: ManualClock, read: () => T) {
+  return expect.poll(() => {
+    clock.advance(10);
+    return read();
+  }, polling);
 }
 
 /** The rounds of the heartbeats that came. */
@@ -55,7 +64,7 @@ describe("messages", () => {
     await expect.poll(() => b.room.connectedSinceMs(1n), polling).toBeDefined();
     await passes(b, a);
     const asked = (): Promise<string> =>
-      b.room.ask(1n, { kind: { $case: "clusterView", value: {} } }, { timeoutMs: 1000 }).then(
+      b.room.ask(1n, { kind: { $case: "clusterView", value: {} } }, { timeoutMs: 10_000 }).then(
         () => "answered",
         () => "no link",
       );
@@ -158,13 +167,11 @@ describe("messages", () => {
     const entries = Array.from({ length: 16 }, (_, offset) => append(1n, 2n, { index: offset + 1, bytes: 500_000 }));
     a.room.send(entries);
     await expect.poll(() => indexes(b).length, polling).toBeGreaterThan(0);
-    const startMs = performance.now();
     a.room.send([heartbeat(1n, 2n, 1)]);
     await expect.poll(() => rounds(b), polling).toEqual([1]);
-    expect(performance.now() - startMs).toBeLessThan(1_000);
     expect(indexes(b).length).toBeLessThan(entries.length);
     await expect.poll(() => indexes(b).length, polling).toBe(entries.length);
-    expect(a.room.connectedSinceMs(2n)).toBeDefined();
+    expect(said(a, "the link to a member broke")).toBe(0);
   });
 });
 
@@ -271,20 +278,17 @@ describe("proposals for the leader", () => {
 });
 
 describe("a peer whose process is gone", () => {
-  it("is reported within milliseconds, and as long as it is gone", async () => {
-    await using a = await startRoom(1n);
+  it("is reported without a backoff, and again as long as it is gone", async () => {
+    const clock = new ManualClock();
+    await using a = await startRoom(1n, { clock });
     const b = await startRoom(2n);
     linkAll([a, b]);
-    await connected(a, b);
+    await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
     // Long enough for the link to count as steady.
-    const sinceMs = performance.now();
-    await expect.poll(() => performance.now() - sinceMs, polling).toBeGreaterThan(120);
+    clock.advance(100);
     await b.room.close();
-    const goneMs = performance.now();
-    await expect.poll(() => a.ear.refusals.length, polling).toBeGreaterThan(2);
-    const [first] = a.ear.refusals;
-    expect(first).toMatchObject({ id: 2n });
-    expect((first?.atMs ?? 0) - goneMs).toBeLessThan(200);
+    await expect.poll(() => a.ear.refusals, polling).toEqual([2n]);
+    await pollAdvancing(clock, () => a.ear.refusals.length).toBeGreaterThan(2);
     expect(a.room.connectedSinceMs(2n)).toBeUndefined();
   });
 
@@ -318,40 +322,43 @@ describe("a peer that has gone silent", () => {
   it.each(["requests", "replies"] as const)(
     "(%s are swallowed) is not connected for long, and is dialled anew",
     async (way) => {
-      await using a = await startRoom(1n);
-      await using b = await startRoom(2n);
+      const clock = new ManualClock();
+      await using a = await startRoom(1n, { clock });
+      await using b = await startRoom(2n, { clock });
       await using proxy = await startTcpProxy(b.url);
       a.room.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
       b.room.setMembers([{ id: 1n, peerUrls: [a.url] }]);
-      await connected(a, b);
+      await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
       proxy.flow({ [way]: "swallow" });
-      const cutMs = performance.now();
-      await expect.poll(() => a.room.connectedSinceMs(2n), polling).toBeUndefined();
-      expect(performance.now() - cutMs).toBeLessThan(1_000);
-      await expect.poll(() => a.lines.some((line) => line.includes("silent for")), polling).toBe(true);
+      const cutMs = clock.monotonicMs();
+      await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeUndefined();
+      // One election timeout, and some time for receipts in flight.
+      expect(clock.monotonicMs() - cutMs).toBeLessThan(300);
+      await pollAdvancing(clock, () => said(a, "silent for")).toBe(1);
       expect(a.ear.unreachableIds).toContain(2n);
       proxy.flow({ [way]: "pass" });
-      await connected(a, b);
+      await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
       await passes(a, b);
       expect(a.ear.refusals).toEqual([]);
     },
   );
 
   it("for less than 5 s has been there all the time, unlike one whose connection broke", async () => {
-    await using a = await startRoom(1n);
-    await using b = await startRoom(2n);
+    const clock = new ManualClock();
+    await using a = await startRoom(1n, { clock });
+    await using b = await startRoom(2n, { clock });
     await using proxy = await startTcpProxy(b.url);
     a.room.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
     b.room.setMembers([{ id: 1n, peerUrls: [a.url] }]);
-    await connected(a, b);
+    await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
     const sinceMs = a.room.activeSinceMs(2n) ?? Infinity;
     proxy.flow({ replies: "swallow" });
-    await expect.poll(() => said(a, "silent for"), polling).toBe(1);
+    await pollAdvancing(clock, () => said(a, "silent for")).toBe(1);
     proxy.flow({ replies: "pass" });
-    await connected(a, b);
+    await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
     expect(a.room.activeSinceMs(2n)).toBe(sinceMs);
     proxy.cut();
-    await expect.poll(() => a.room.activeSinceMs(2n), polling).toBeGreaterThan(sinceMs);
+    await pollAdvancing(clock, () => a.room.activeSinceMs(2n)).toBeGreaterThan(sinceMs);
   });
 
   it("from the beginning is dialled again and again, without leaving connections behind", async () => {

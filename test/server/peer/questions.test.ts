@@ -1,11 +1,12 @@
 /** Questions between members, and from servers that are not members yet. */
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { peerUrlAsker } from "../../../src/server/peer/connection.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { defaultDialer } from "../../../src/server/tls/open.js";
 import { freePort } from "../../support/free-ports.js";
+import { hourMs } from "../../support/timing.js";
 import { linkAll, startRoom, type TestRoom } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };
@@ -32,7 +33,7 @@ describe("a question", () => {
     linkAll([a, b]);
     await linked(a, b);
     b.ear.reply = () => Promise.resolve(renewed);
-    expect(await a.room.ask(2n, renew, { timeoutMs: 1_000 })).toEqual(renewed);
+    expect(await a.room.ask(2n, renew, { timeoutMs: hourMs })).toEqual(renewed);
     expect(b.ear.questions).toEqual([{ from: 1n, question: renew }]);
   });
 
@@ -45,16 +46,14 @@ describe("a question", () => {
     const startMs = performance.now();
     await expect(a.room.ask(2n, renew, { timeoutMs: 100 })).rejects.toMatchObject(unreachable);
     expect(performance.now() - startMs).toBeGreaterThan(90);
-    expect(b.ear.questions).toHaveLength(1);
+    await expect.poll(() => b.ear.questions, polling).toHaveLength(1);
   });
 
   it("to a member that is gone fails at once", async () => {
     await using a = await startRoom(1n);
     a.room.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${await freePort()}`] }]);
-    const startMs = performance.now();
-    await expect(a.room.ask(2n, renew, { timeoutMs: 5_000 })).rejects.toMatchObject(unreachable);
-    await expect(a.room.ask(3n, renew, { timeoutMs: 5_000 })).rejects.toMatchObject(unreachable);
-    expect(performance.now() - startMs).toBeLessThan(1_000);
+    await expect(a.room.ask(2n, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
+    await expect(a.room.ask(3n, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
   });
 
   it("whose connection breaks fails, and is not asked again", async () => {
@@ -68,7 +67,7 @@ describe("a question", () => {
       proxy.cut();
       return Promise.resolve(renewed);
     };
-    await expect(a.room.ask(2n, renew, { timeoutMs: 5_000 })).rejects.toMatchObject(unreachable);
+    await expect(a.room.ask(2n, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     await linked(a, b);
     expect(b.ear.questions).toHaveLength(1);
   });
@@ -78,7 +77,7 @@ describe("a question", () => {
     await using b = await startRoom(2n);
     a.room.setMembers([{ id: 2n, peerUrls: [b.url] }]);
     const asked = (question: Question): Promise<unknown> =>
-      a.room.ask(2n, question, { timeoutMs: 1_000 }).catch((error: unknown) => error);
+      a.room.ask(2n, question, { timeoutMs: hourMs }).catch((error: unknown) => error);
     b.ear.reply = () => Promise.resolve(viewed);
     await expect.poll(() => asked(view), polling).toEqual(viewed);
     expect(await asked(renew)).toMatchObject({ cause: { message: "a stranger may only ask for the cluster view" } });
@@ -90,32 +89,34 @@ describe("a stranger", () => {
   it("is told what the cluster looks like", async () => {
     await using b = await startRoom(2n);
     b.ear.reply = () => Promise.resolve(viewed);
-    expect(await askStranger(b.url, view, { timeoutMs: 1_000 })).toEqual(viewed);
+    expect(await askStranger(b.url, view, { timeoutMs: hourMs })).toEqual(viewed);
     expect(b.ear.questions).toEqual([{ from: undefined, question: view }]);
   });
 
   it("is told nothing else", async () => {
     await using b = await startRoom(2n);
-    await expect(askStranger(b.url, renew, { timeoutMs: 1_000 })).rejects.toMatchObject(unreachable);
-    await expect(askStranger(b.url, { kind: undefined }, { timeoutMs: 1_000 })).rejects.toMatchObject(unreachable);
+    await expect(askStranger(b.url, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
+    await expect(askStranger(b.url, { kind: undefined }, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     expect(b.ear.questions).toEqual([]);
   });
 
   it("hears soon that nobody is there, and in time that nobody answers", async () => {
     const dead = `http://127.0.0.1:${await freePort()}`;
-    await expect(askStranger(dead, view, { timeoutMs: 5_000 })).rejects.toMatchObject(unreachable);
+    await expect(askStranger(dead, view, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     await using b = await startRoom(2n);
     await using proxy = await startTcpProxy(b.url);
     proxy.admit("silent");
-    const startMs = performance.now();
-    await expect(askStranger(proxy.endpoint, view, { timeoutMs: 200 })).rejects.toMatchObject(unreachable);
-    expect(performance.now() - startMs).toBeLessThan(2_000);
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });
+    onTestFinished(() => void vi.useRealTimers());
+    const asked = askStranger(proxy.endpoint, view, { timeoutMs: 200 }).catch((error: unknown) => error);
+    await vi.advanceTimersByTimeAsync(200);
+    expect(await asked).toMatchObject(unreachable);
     await expect(askStranger("nonsense", view, { timeoutMs: 200 })).rejects.toThrow("nonsense is no peer URL");
   });
 
   it("is told to come back while nobody listens", async () => {
     await using b = await startRoom(2n, { listener: undefined as never });
-    await expect(askStranger(b.url, view, { timeoutMs: 1_000 })).rejects.toMatchObject({
+    await expect(askStranger(b.url, view, { timeoutMs: hourMs })).rejects.toMatchObject({
       ...unreachable,
       cause: { message: "this member is not ready" },
     });

@@ -200,6 +200,9 @@ describe("a snapshot", () => {
     await file.close();
     const snapshot = snapshotOf(1n, large);
     const read = vi.spyOn(snapshot.content, "read");
+    // The transfer cannot end before five heartbeats have arrived.
+    const gate = new Latch();
+    pair.basin.gate = () => gate.opened;
     const transfer = { state: "under way" };
     const sent = pair.a.room.sendSnapshot(2n, snapshot).finally(() => (transfer.state = "over"));
     let beats = 0;
@@ -208,9 +211,9 @@ describe("a snapshot", () => {
       pair.a.room.send([heartbeat(1n, 2n, beats)]);
       const beat = beats;
       await expect.poll(() => pair.b.ear.heard.length, polling).toBe(beat);
+      if (beat === 5) gate.open();
     }
     await sent;
-    expect(beats).toBeGreaterThan(5);
     expect(pair.basin.bytes).toBe(100 * 1024 * 1024);
     expect(Math.max(...read.mock.calls.map(([buffer]) => buffer.length))).toBeLessThanOrEqual(512 * 1024);
   });

@@ -112,7 +112,7 @@ describe("a server of gRPC's own", () => {
     const port = await server.listen();
     await using a = await startRoom(from);
     a.room.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${port}`] }]);
-    const ask = (): Promise<unknown> => a.room.ask(2n, renew, { timeoutMs: 1_000 }).catch((error: unknown) => error);
+    const ask = (): Promise<unknown> => a.room.ask(2n, renew, { timeoutMs: 10_000 }).catch((error: unknown) => error);
     await expect.poll(ask, polling).toEqual(renewed);
     server.refusal = { code: 9, details: "nö, 100 % no" };
     expect(await ask()).toMatchObject({ message: "peer unreachable", cause: { code: 9, message: "nö, 100 % no" } });

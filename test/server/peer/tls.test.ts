@@ -8,6 +8,8 @@ import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { TlsConfig } from "../../../src/server/tls/files.js";
 import { openTls } from "../../../src/server/tls/open.js";
 import { Authority } from "../../support/certificates.js";
+import { hourMs } from "../../support/timing.js";
+import { ManualClock } from "../grpc/harness.js";
 import { mutualTls, opened, plainTls, showing } from "../tls/material.js";
 import { heartbeat, linkAll, startRoom, type TestRoom } from "./harness.js";
 
@@ -56,18 +58,19 @@ describe("mutual TLS", () => {
     await expect.poll(() => a.room.connectedSinceMs(2n), polling).toBeDefined();
     a.room.send([heartbeat(1n, 2n, 4)]);
     await expect.poll(() => b.ear.heard, polling).toEqual([heartbeat(1n, 2n, 4)]);
-    expect(await a.room.ask(2n, view, { timeoutMs: 1_000 })).toEqual(nothing);
+    expect(await a.room.ask(2n, view, { timeoutMs: hourMs })).toEqual(nothing);
   });
 
-  it("notices that a process is gone as soon as without it", async () => {
-    await using a = await secureRoom(1n);
+  it("reports a process that is gone without a backoff", async () => {
+    const clock = new ManualClock();
+    await using a = await startRoom(1n, { clock, tls: await opened(await mutualTls({ signedBy: ours })) });
     const b = await secureRoom(2n);
-    linkAll([a, b]);
-    await expect.poll(() => a.room.connectedSinceMs(2n), polling).toBeDefined();
+    sees(a, b);
+    await expect.poll(() => said(a, "the link to a member stands"), polling).toBe(true);
+    // Long enough for the link to count as steady.
+    clock.advance(100);
     await b.room.close();
-    const goneMs = performance.now();
-    await expect.poll(() => a.ear.refusals.length, polling).toBeGreaterThan(0);
-    expect((a.ear.refusals[0]?.atMs ?? 0) - goneMs).toBeLessThan(1_000);
+    await expect.poll(() => a.ear.refusals, polling).toEqual([2n]);
   });
 
   it("refuses a server of another authority", async () => {
@@ -111,12 +114,12 @@ describe("mutual TLS", () => {
       sees(a, b);
       await expect.poll(() => said(a, "no link to a member"), polling).toBe(true);
       const { dialer } = await opened(config);
-      await expect(askStranger(b.url, view, { timeoutMs: 2_000, dialer })).rejects.toThrow("peer unreachable");
+      await expect(askStranger(b.url, view, { timeoutMs: hourMs, dialer })).rejects.toThrow("peer unreachable");
       await expect.poll(() => said(b, reason), polling).toBe(true);
     }
     expect(b.ear.questions).toEqual([]);
     const { dialer } = await opened(await mutualTls({ signedBy: ours, certificate: { names: ["DNS:localhost"] } }));
-    expect(await askStranger(b.url, view, { timeoutMs: 2_000, dialer })).toEqual(nothing);
+    expect(await askStranger(b.url, view, { timeoutMs: hourMs, dialer })).toEqual(nothing);
   });
 
   it("refuses a member that calls from where its certificate does not live, unless told not to look", async () => {

@@ -110,8 +110,11 @@ describe("a member without a quorum", () => {
     const leader = await world.leader();
     const survivor = await world.follower();
     for (const { id } of world.running()) if (id !== survivor.id) world.kill(id);
+    const killedMs = world.nowMs;
     await world.until(() => survivor.core.leader === undefined, "the survivor notices");
     const startedMs = world.nowMs;
+    // Two election timeouts and a heartbeat.
+    expect(startedMs - killedMs).toBeLessThanOrEqual(2100);
     const { replica } = survivor;
     const calls = {
       read: replica.linearizableRead(),

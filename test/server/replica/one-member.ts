@@ -41,7 +41,7 @@ export const defaultLimits: ReplicaLimits = {
 };
 
 /** A cluster of one has no peers. */
-export const noPeers: Peers = {
+const noPeers: Peers = {
   send: () => undefined,
   setMembers: () => undefined,
   sendSnapshot: () => Promise.reject(new WireError(status.NotCapable)),

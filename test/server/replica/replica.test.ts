@@ -159,7 +159,7 @@ describe("a replica that is the only voter", () => {
     const held = PutRequest.fromPartial({ key: text.encode("held"), value: text.encode("v"), lease: 7n });
     await replica.propose({ $case: "put", value: held });
     expect((await replica.leases.timeToLive(7n, patient))?.remainingSeconds).toBe(0);
-    await expect.poll(() => replica.state.lease(7n), { timeout: 5000 }).toBeUndefined();
+    await expect.poll(() => replica.state.lease(7n)).toBeUndefined();
     expect(replica.state.revision()).toBe(3);
     expect(await replica.leases.renew(7n, patient)).toBe(0);
   });

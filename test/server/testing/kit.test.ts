@@ -18,8 +18,8 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
 const hasty: Partial<ClientOptions> = { timeoutMs: 1_500, connectTimeoutMs: 700 };
 
 async function roundTrip(client: EtcdClient): Promise<string | undefined> {
-  await client.put("key", "value");
-  return (await client.get("key"))?.value;
+  await client.put("key", "value", { timeoutMs: 15_000 });
+  return (await client.get("key", { timeoutMs: 15_000 }))?.value;
 }
 
 describe("one member", () => {

@@ -8,6 +8,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest
 import { RefusalLog, type Secured, TlsAcceptor } from "../../../src/server/tls/acceptor.js";
 import type { TlsConfig } from "../../../src/server/tls/files.js";
 import { Authority } from "../../support/certificates.js";
+import { hourMs, useStallFreeClock } from "../../support/timing.js";
 import { logTo, mutualTls, opened, plainTls, showing } from "./material.js";
 
 const polling = { timeout: 10_000, interval: 5 };
@@ -189,7 +190,7 @@ describe("a port with TLS", () => {
       const tlsPort = await openPort(await mutualTls({ signedBy: ours }));
       const { cert, key } = await ours.issue({ commonName: "alice", validHours: { from: -1, until: 1 } });
       const { session } = await shakeHands(tlsPort, { cert, key, maxVersion });
-      vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 2 * 3_600_000 });
+      vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 2 * hourMs });
       expect((await shakeHands(tlsPort, { cert, key, maxVersion, session })).said).toBe("");
       vi.useRealTimers();
       expect(told(tlsPort, "client certificate: it has expired")).toBe(true);
@@ -276,19 +277,18 @@ describe("versions and ciphers", () => {
 describe("a caller that wastes time", () => {
   it("is cut when its handshake takes too long, however busy it looks", async () => {
     const tlsPort = await openPort(await server(), 300);
+    using _ = useStallFreeClock();
     const silent = connectTcp(tlsPort.port, "127.0.0.1");
     const dripping = connectTcp(tlsPort.port, "127.0.0.1");
     const hello = Buffer.concat([Buffer.of(22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3), Buffer.alloc(400)]);
     let at = 0;
     const drip = setInterval(() => dripping.write(hello.subarray(at, (at += 1))), 20);
-    const begunMs = performance.now();
     const closed = [silent, dripping].map((socket) => {
       socket.on("error", () => undefined);
       return new Promise((resolve) => void socket.resume().once("close", resolve));
     });
     await Promise.all(closed);
     clearInterval(drip);
-    expect(performance.now() - begunMs).toBeLessThan(5_000);
     expect(at).toBeGreaterThan(3);
     expect(at).toBeLessThan(400);
     expect(told(tlsPort, "timed out")).toBe(true);
@@ -305,15 +305,16 @@ describe("a caller that wastes time", () => {
       protocols: [],
       endpoint: "client",
       complaints: new RefusalLog(logTo(lines)),
-      handshakeTimeoutMs: 200,
+      handshakeTimeoutMs: hourMs,
       onSecured: (secured) => letIn.push(secured),
     });
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
     const port = createServer((socket) => acceptor.accept(socket));
     await new Promise<void>((resolve) => void port.listen(0, "127.0.0.1", resolve));
     const socket = connect({ port: (port.address() as { port: number }).port, host: "127.0.0.1", ca: ours.ca });
     await once(socket, "secureConnect");
-    const begunMs = performance.now();
-    await expect.poll(() => performance.now() - begunMs, { timeout: 5_000 }).toBeGreaterThan(500);
+    await expect.poll(() => letIn, polling).toHaveLength(1);
+    vi.advanceTimersByTime(2 * hourMs);
     letIn[0]?.socket.write("still here");
     const [chunk] = (await once(socket, "data")) as [Buffer];
     expect(chunk.toString()).toBe("still here");

@@ -163,7 +163,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
         });
         socket.on("error", reject);
       });
-    await vi.waitFor(async () => expect(await shown()).toBe("next"), { timeout: 5_000 });
+    await vi.waitFor(async () => expect(await shown()).toBe("next"), { timeout: 15_000 });
     // To its end: a stream that is left open fails with the connection when the server goes.
     const status = await new Promise((resolve, reject) => {
       let answered: number | undefined;

@@ -529,23 +529,20 @@ it("refuses revisions that come out of order", () => {
   expect(() => world.hub.onApplied([first])).toThrow(/in order/);
 });
 
-it("keeps a put cheap however many watchers look elsewhere", () => {
-  const few = putsMs(1);
-  const many = putsMs(20_000);
-  // A scan of all watchers would cost some ten thousand times as much.
-  expect(many).toBeLessThan(100 * few + 50);
-});
-
-/** How long 1000 puts of one watched key take beside so many single keys and ranges that are watched too. */
-function putsMs(others: number): number {
+it("examines few of the watchers of other keys for a put", () => {
   const world = new HubWorld();
   const stream = world.open();
-  for (let n = 0; n < others; n += 1) {
-    stream.create(watching(`other/${n}`));
-    stream.create(watching(`range/${n}`, { rangeEnd: `range/${n}/` }));
+  const examined = new Set<object>();
+  const track = (options: ReturnType<typeof watching>) => ({
+    ...options,
+    interval: new Proxy(options.interval, { get: (target, name) => (examined.add(target), Reflect.get(target, name)) }),
+  });
+  for (let n = 0; n < 2_000; n += 1) {
+    stream.create(track(watching(`key/${n}`)));
+    stream.create(track(watching(`range/${n}`, { rangeEnd: `range/${n}/` })));
   }
-  stream.create(watching("a"));
-  const started = performance.now();
-  for (let n = 0; n < 1000; n += 1) world.write(put("a"));
-  return performance.now() - started;
-}
+  examined.clear();
+  world.write(put("range/1500"));
+  expect(examined.size).toBeGreaterThan(0);
+  expect(examined.size).toBeLessThan(100);
+});
