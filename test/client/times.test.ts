@@ -1,12 +1,12 @@
 /** Times of revisions: reads as of a time, and when and by whom keys were changed. etcd keeps none, and says so. */
-import { beforeAll, expect, it } from "vitest";
+import { beforeAll, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { onTargets, withServer } from "./on-targets.js";
 
 /** The next one that the server can tell from this one. */
 async function nextSecond(): Promise<Date> {
   const now = Math.floor(Date.now() / 1000);
-  await expect.poll(() => Math.floor(Date.now() / 1000)).toBeGreaterThan(now);
+  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), 15_000);
   return new Date(now * 1000);
 }
 

@@ -130,11 +130,14 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     expect(String(stdout)).toMatch(new RegExp(`${named}.* MB free in "${small.dataDir}/member"`));
     expect(String(stdout)).not.toContain("quota");
     const line = await failedLine(commandTree, ["--endpoints", small.endpoint, "put", "k", "v"]);
-    expect(await fullDisks(line)).toEqual({
-      lines: [expect.stringContaining(named)],
-      isAnyPaused: false,
-      hasAlarm: false,
-    });
+    // The function gives up after one second.
+    await expect
+      .poll(() => fullDisks(line), soon)
+      .toEqual({
+        lines: [expect.stringContaining(named)],
+        isAnyPaused: false,
+        hasAlarm: false,
+      });
     expect(await page(small, "/health")).toMatch(/^503 .*DISK NEARLY FULL/);
     expect(await page(small, "/readyz")).toMatch(/^200/);
     expect(await page(small, "/metrics")).toContain("litecd_disk_writes_refused 1");

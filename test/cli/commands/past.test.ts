@@ -2,7 +2,7 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { beforeEach, expect, it, onTestFinished } from "vitest";
+import { beforeEach, expect, it, onTestFinished, vi } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { momentsOf } from "../../../src/cli/output/change-lines.js";
 import { onServers } from "./on-servers.js";
@@ -79,7 +79,7 @@ onServers((server) => {
 
   it("is found by a time, or it is said why not", async () => {
     const second = Math.floor(Date.now() / 1000);
-    await expect.poll(() => Math.floor(Date.now() / 1000)).toBeGreaterThan(second);
+    await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(second), 15_000);
     await server.client.put("app/replicas", "100");
     const at = new Date(second * 1000).toISOString();
     const get = await run("get", "app/replicas", "--at", at);

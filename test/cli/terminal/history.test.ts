@@ -1,5 +1,5 @@
 /** A wrong value at a terminal: since when, by whom, and back to the minute before. */
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { litecd, Member } from "../../support/member.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
@@ -38,7 +38,7 @@ async function litectl(...args: string[]): Promise<string> {
 
 async function nextSecond(): Promise<string> {
   const now = Math.floor(Date.now() / 1000);
-  await expect.poll(() => Math.floor(Date.now() / 1000)).toBeGreaterThan(now);
+  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), 15_000);
   return new Date(now * 1000).toISOString();
 }
 
