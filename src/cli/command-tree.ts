@@ -20,6 +20,7 @@ function group(title: Title, summary: string, children: Record<string, Leaf["loa
 const offlineTool: Group = {
   kind: "group",
   program: "etcdutl",
+  inheritsNoFlags: true,
   title: "utility",
   summary: "etcdutl: works on snapshots and data directories, without a server",
   children: {

@@ -32,7 +32,7 @@ function run(cwd: string, args: readonly string[], env: Readonly<Record<string, 
   });
 }
 
-describe("the summary of a test run", { timeout: 60_000 }, () => {
+describe("the summary of a test run", () => {
   let folder = "";
   const summaryOf = async (suite: string, ...files: readonly string[]): Promise<readonly string[]> => {
     await mkdir(join(folder, suite));

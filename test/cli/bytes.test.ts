@@ -23,7 +23,7 @@ const typed = `"$(printf 'caf\\351')"`;
 let bundled: Bundled;
 beforeAll(async () => {
   bundled = await bundledLitectl();
-}, 60_000);
+});
 afterAll(() => bundled[Symbol.asyncDispose]());
 
 const linux = process.platform === "linux";

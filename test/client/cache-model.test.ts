@@ -135,39 +135,35 @@ onTargets("cache model", (target) => {
     await server.stop();
   });
 
-  it.each([1, 2])(
-    "is the store at some revision, and at a new enough one (seed %i)",
-    { timeout: 60_000 },
-    async (seed) => {
-      const below = random(seed);
-      await using proxy = await startTcpProxy(server.endpoint);
-      await using client = createClient({ endpoints: proxy.endpoint });
-      await direct.delete({ prefix });
-      await using cache = await createCache(client, { prefix });
-      const replay = new Replay();
-      const replaying = (async () => {
-        for await (const batch of cache.watch(undefined, { initial: "state" })) replay.take(batch);
-      })();
-      let checked = 0;
-      for (let round = 0; round < rounds; round++) {
-        await write(direct, below);
-        await disturb(proxy, direct, below);
-        const strength = below(2) === 0 ? "strong" : "weak";
-        // Held replies would hold a strong read for ever.
-        if (strength === "strong") {
-          proxy.flow({ replies: "pass" });
-          await checkFresh(cache, direct, below);
-        }
-        if (await checkRead(cache, direct, strength)) checked++;
+  it.each([1, 2])("is the store at some revision, and at a new enough one (seed %i)", async (seed) => {
+    const below = random(seed);
+    await using proxy = await startTcpProxy(server.endpoint);
+    await using client = createClient({ endpoints: proxy.endpoint });
+    await direct.delete({ prefix });
+    await using cache = await createCache(client, { prefix });
+    const replay = new Replay();
+    const replaying = (async () => {
+      for await (const batch of cache.watch(undefined, { initial: "state" })) replay.take(batch);
+    })();
+    let checked = 0;
+    for (let round = 0; round < rounds; round++) {
+      await write(direct, below);
+      await disturb(proxy, direct, below);
+      const strength = below(2) === 0 ? "strong" : "weak";
+      // Held replies would hold a strong read for ever.
+      if (strength === "strong") {
+        proxy.flow({ replies: "pass" });
+        await checkFresh(cache, direct, below);
       }
-      proxy.flow({ replies: "pass" });
-      const { revision, kvs } = await cache.list();
-      expect(kvs).toEqual((await direct.list({ prefix }, { revision })).kvs);
-      await cache.close();
-      await replaying;
-      expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
-      expect(checked).toBeGreaterThan(rounds / 4);
-      expect(replay.resyncs).toBeGreaterThan(0);
-    },
-  );
+      if (await checkRead(cache, direct, strength)) checked++;
+    }
+    proxy.flow({ replies: "pass" });
+    const { revision, kvs } = await cache.list();
+    expect(kvs).toEqual((await direct.list({ prefix }, { revision })).kvs);
+    await cache.close();
+    await replaying;
+    expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
+    expect(checked).toBeGreaterThan(rounds / 4);
+    expect(replay.resyncs).toBeGreaterThan(0);
+  });
 });

@@ -22,7 +22,7 @@ afterAll(async () => {
 /** Whoever waits for the silent endpoint waits longer than the test may take. */
 const patient = { timeoutMs: 120_000, connectTimeoutMs: 120_000 };
 
-onTargets({ name: "a silent endpoint", timeout: 20_000 }, (target) => {
+onTargets("a silent endpoint", (target) => {
   let server: RealEtcd;
   withServer(target, (started) => ({ server } = started));
 

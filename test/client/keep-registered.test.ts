@@ -5,7 +5,7 @@ import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets } from "./on-targets.js";
 
-onTargets({ name: "registration", timeout: 30_000 }, (target) => {
+onTargets("registration", (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
   beforeAll(async () => {
@@ -42,7 +42,7 @@ onTargets({ name: "registration", timeout: 30_000 }, (target) => {
 
   it("comes back by itself after an outage that was longer than its TTL", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
-    await using client = createClient({ endpoints: proxy.endpoint, timeoutMs: 1_000 });
+    await using client = createClient({ endpoints: proxy.endpoint });
     await using registration = await keepRegistered(client, "kept/c", "here", { ttl: 2 });
     proxy.admit("refuse");
     proxy.cut();

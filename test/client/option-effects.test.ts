@@ -7,7 +7,7 @@ import { startTestServer, type TestServer } from "../../src/server/testing/index
 let server: TestServer;
 beforeAll(async () => {
   server = await startTestServer({ config: { watchProgressNotifyIntervalMs: 100 } });
-}, 60_000);
+});
 afterAll(() => server.close());
 
 /** The SRV records of a domain with one service. */

@@ -39,7 +39,7 @@ async function program(name: string, body: string): Promise<string> {
   return path;
 }
 
-onTargets({ name: "a process", timeout: 30_000 }, (target) => {
+onTargets("a process", (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
   withServer(target, (started) => ({ server, client: direct } = started));

@@ -113,7 +113,7 @@ class LongWork implements AsyncDisposable {
   }
 }
 
-onTargets({ name: "all that is under way", timeout: 30_000 }, (target) => {
+onTargets("all that is under way", (target) => {
   let server: RealEtcd;
   let plain: EtcdClient;
   withServer(target, (started) => ({ server, client: plain } = started));

@@ -28,7 +28,7 @@ async function until<T>(items: AsyncIterable<T>, wanted: (item: T) => boolean): 
 
 const texts = (kvs: Iterable<KeyValue<string>>): string[] => Array.from(kvs, ({ key, value }) => `${key}: ${value}`);
 
-onTargets({ name: "another history", timeout: 30_000 }, (target) => {
+onTargets("another history", (target) => {
   let server: RealEtcd;
   let proxy: TcpProxy;
   let direct: EtcdClient;

@@ -64,7 +64,7 @@ async function lost(tried: typeof calls, client: EtcdClient, options?: () => Cal
   return missing;
 }
 
-onTargets({ name: "stacks", timeout: 20_000 }, (target) => {
+onTargets("stacks", (target) => {
   let client: EtcdClient;
   withServer(target, (started) => ({ client } = started));
   beforeEach(() => {

@@ -6,7 +6,7 @@ import { onTargets, withServer } from "./on-targets.js";
 /** The next one that the server can tell from this one. */
 async function nextSecond(): Promise<Date> {
   const now = Math.floor(Date.now() / 1000);
-  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), { interval: 20, timeout: 2000 });
+  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), 15_000);
   return new Date(now * 1000);
 }
 

@@ -5,7 +5,7 @@ import { createClient, type EtcdClient, op, TransportError, utf8 } from "../../s
 import { FakeCluster } from "./fake-cluster.js";
 import { onTargets, withServer } from "./on-targets.js";
 
-onTargets({ name: "a ttl", timeout: 30_000 }, (target) => {
+onTargets("a ttl", (target) => {
   let client: EtcdClient;
   withServer(target, (started) => {
     client = started.client;

@@ -15,6 +15,7 @@ import { litecd, litectl, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
+import { waitedOutMs } from "../support/timing.js";
 
 const mebibyte = 1024 * 1024;
 const diskMebibytes = 128;
@@ -116,7 +117,7 @@ function asRoot(endpoints: string, ...args: string[]): string {
   return stdout + stderr;
 }
 
-describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
+describe.skipIf(noSmallDisk !== undefined)(where, () => {
   it("a single member refuses data, deletes and compacts on a full disk, and resumes by itself", async () => {
     const { small, ballast } = await start(1);
     const client = clientOf(small);
@@ -129,11 +130,14 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
     expect(String(stdout)).toMatch(new RegExp(`${named}.* MB free in "${small.dataDir}/member"`));
     expect(String(stdout)).not.toContain("quota");
     const line = await failedLine(commandTree, ["--endpoints", small.endpoint, "put", "k", "v"]);
-    expect(await fullDisks(line)).toEqual({
-      lines: [expect.stringContaining(named)],
-      isAnyPaused: false,
-      hasAlarm: false,
-    });
+    // The function gives up after one second.
+    await expect
+      .poll(() => fullDisks(line), soon)
+      .toEqual({
+        lines: [expect.stringContaining(named)],
+        isAnyPaused: false,
+        hasAlarm: false,
+      });
     expect(await page(small, "/health")).toMatch(/^503 .*DISK NEARLY FULL/);
     expect(await page(small, "/readyz")).toMatch(/^200/);
     expect(await page(small, "/metrics")).toContain("litecd_disk_writes_refused 1");
@@ -243,7 +247,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, { timeout: 60_000 }, () => {
       ...litectl.args,
       "--endpoints",
       small.endpoint,
-      "--command-timeout=1s",
+      `--command-timeout=${waitedOutMs}ms`,
       "get",
       "k",
     ]);

@@ -12,7 +12,7 @@ import { compiler, SlowDisk } from "../support/slow-disk.js";
 
 const canPreload = process.platform === "linux" && isInstalled(compiler);
 
-it.skipIf(!canPreload)("the agent keeps its backup when the member lags behind", { timeout: 60_000 }, async () => {
+it.skipIf(!canPreload)("the agent keeps its backup when the member lags behind", async () => {
   const disk = await SlowDisk.create();
   onTestFinished(() => disk.dispose());
   await using cluster = await Cluster.start({ program: disk.wrap(litecd), size: 3, flags: [] });

@@ -90,7 +90,7 @@ onClusterTargets("A learner", (target) => {
   beforeAll(async () => {
     ({ cluster, learner } = await withLearner(target));
     client = rawClient(learner.endpoint);
-  }, 60_000);
+  });
 
   afterAll(async () => {
     client?.close();

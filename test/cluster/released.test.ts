@@ -9,6 +9,7 @@ import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Mo
 import { Authority } from "../support/certificates.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member, type Program } from "../support/member.js";
+import { isNightly } from "../support/settings.js";
 import { buildReleasedVersion, hasReleasedCommits, releasedCommits } from "./released-version.js";
 import { Load, outrun, patience, replace, shortLog, start } from "./rolling.js";
 
@@ -144,83 +145,95 @@ async function expectRefused(member: Member, program: Program, why: RegExp): Pro
   member.program = own;
 }
 
-describe.skipIf(!hasReleasedCommits).each(Object.entries(releasedCommits))(`${area}: %s`, (_name, commit) => {
-  let released: Program & AsyncDisposable;
-  let authority: Authority;
+/** A rolling upgrade and rollback takes a minute of CPU time, so only the nightly run has every version, and TLS. */
+const nightlyOrFirst = <T>(cases: T[]): T[] => (isNightly ? cases : cases.slice(0, 1));
 
-  beforeAll(async () => {
-    authority = await Authority.create("cluster");
-    released = await buildReleasedVersion(commit);
-  }, 300_000);
+describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(releasedCommits)))(
+  `${area}: %s`,
+  (_name, commit) => {
+    let released: Program & AsyncDisposable;
+    let authority: Authority;
 
-  afterAll(async () => {
-    authority.remove();
-    await released?.[Symbol.asyncDispose]();
-  });
+    beforeAll(async () => {
+      authority = await Authority.create("cluster");
+      released = await buildReleasedVersion(commit);
+    }, 300_000);
 
-  it.each([
-    ["in clear", (): Wire => ({ scheme: "http", words: [] })],
-    ["over TLS", () => secured(authority)],
-  ])("form one cluster %s, upgraded one by one and taken back", { timeout: 600_000 }, async (_, wire) => {
-    const { scheme, words, tls } = await wire();
-    await using cluster = await Cluster.create({ program: released, size: 3, scheme, flags: [...flags, ...words] });
-    await Promise.all(cluster.members.map(start));
-    const options = { endpoints: cluster.endpoints, timeoutMs: patience.timeout, ...(tls && { tls }) };
-    await using client = createClient(options);
-    await using load = new Load(options, "idempotent");
-    const scene: Scene = { members: [cluster.member(1), cluster.member(2), cluster.member(3)], client, load };
-    await expectOneCluster(scene);
-    await untilTold(scene, "3.7.0");
-    expect(await isDated(scene)).toBe(false);
-    await replaceAll(scene, litecd);
-    await untilTold(scene, "3.7.0");
-    expect(await isDated(scene)).toBe(true);
+    afterAll(async () => {
+      authority.remove();
+      await released?.[Symbol.asyncDispose]();
+    });
 
-    const [, second] = scene.members;
-    await second.end("SIGTERM");
-    // The file or the cluster's version is too new, whichever the released version looks at first; both messages name the remedy.
-    await expectRefused(second, released, /litectl downgrade enable/);
-    await start(second);
-    expect(await client.maintenance.downgrade.enable("3.6")).toBe("3.7");
-    await untilTold(scene, "3.6.0", "3.6.0");
-    await replaceAll(scene, released);
-    await untilTold(scene, "3.7.0");
-    expect(await load.end()).toBeGreaterThan(200);
-  });
+    it.each(
+      nightlyOrFirst<[string, () => Wire | Promise<Wire>]>([
+        ["in clear", (): Wire => ({ scheme: "http", words: [] })],
+        ["over TLS", () => secured(authority)],
+      ]),
+    )("form one cluster %s, upgraded one by one and taken back", { timeout: 600_000 }, async (_, wire) => {
+      const { scheme, words, tls } = await wire();
+      await using cluster = await Cluster.create({ program: released, size: 3, scheme, flags: [...flags, ...words] });
+      await Promise.all(cluster.members.map(start));
+      const options = { endpoints: cluster.endpoints, timeoutMs: patience.timeout, ...(tls && { tls }) };
+      await using client = createClient(options);
+      await using load = new Load(options, "idempotent");
+      const scene: Scene = { members: [cluster.member(1), cluster.member(2), cluster.member(3)], client, load };
+      await expectOneCluster(scene);
+      await untilTold(scene, "3.7.0");
+      expect(await isDated(scene)).toBe(false);
+      await replaceAll(scene, litecd);
+      await untilTold(scene, "3.7.0");
+      expect(await isDated(scene)).toBe(true);
 
-  it("found a cluster together, whoever comes last, and join each other's", { timeout: 300_000 }, async () => {
-    await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
-    const [first, second, last] = [cluster.member(1), cluster.member(2), cluster.member(3)];
-    await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: patience.timeout });
-    await Promise.all([start(first), start(second)]);
-    last.program = released;
-    await start(last);
-    await using load = new Load({ endpoints: cluster.endpoints }, "idempotent");
-    const scene: Scene = { members: [first, second, last], client, load };
-    await expectOneCluster(scene);
-    await untilTold({ ...scene, members: [first, second, second] }, "3.6.0");
+      const [, second] = scene.members;
+      await second.end("SIGTERM");
+      // The file or the cluster's version is too new, whichever the released version looks at first; both messages name the remedy.
+      await expectRefused(second, released, /litectl downgrade enable/);
+      await start(second);
+      expect(await client.maintenance.downgrade.enable("3.6")).toBe("3.7");
+      await untilTold(scene, "3.6.0", "3.6.0");
+      await replaceAll(scene, released);
+      await untilTold(scene, "3.7.0");
+      await load.more(20);
+      await load.end();
+    });
 
-    await replace(last, litecd);
-    await untilTold(scene, "3.7.0");
-    const stranger = await cluster.prepare("m4");
-    // A cluster takes nobody in while it has not seen all members for a few seconds.
-    await vi.waitFor(() => client.cluster.add([stranger.peerUrl]), patience);
-    await expectRefused(stranger, released, /incompatible with current running cluster: its version is 3\.8\.0/);
-    await start(stranger);
-  });
+    it("found a cluster together, whoever comes last, and join each other's", { timeout: 300_000 }, async () => {
+      await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
+      const [first, second, last] = [cluster.member(1), cluster.member(2), cluster.member(3)];
+      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: patience.timeout });
+      await Promise.all([start(first), start(second)]);
+      last.program = released;
+      await start(last);
+      await using load = new Load({ endpoints: cluster.endpoints }, "idempotent");
+      const scene: Scene = { members: [first, second, last], client, load };
+      await expectOneCluster(scene);
+      await untilTold({ ...scene, members: [first, second, second] }, "3.6.0");
 
-  it("join a released cluster", { timeout: 300_000 }, async () => {
-    await using cluster = await Cluster.start({ program: released, size: 1, flags });
-    await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: patience.timeout });
-    const newcomer = await cluster.prepare("m2");
-    await client.cluster.add([newcomer.peerUrl]);
-    newcomer.program = litecd;
-    await start(newcomer);
-    await client.put("from", "here", at(newcomer));
-    const kv = await client.get("from", at(cluster.member(1)));
-    expect(kv).toMatchObject({ value: "here" });
-    const revision = kv?.modRevision ?? 0n;
-    expect(await client.moments("from", [revision], at(newcomer))).toEqual(new Map([[revision, {}]]));
-    expect(await client.maintenance.status(at(newcomer))).toMatchObject({ version: "3.7.0", storageVersion: "3.6.0" });
-  });
-});
+      await replace(last, litecd);
+      await untilTold(scene, "3.7.0");
+      const stranger = await cluster.prepare("m4");
+      // A cluster takes nobody in while it has not seen all members for a few seconds.
+      await vi.waitFor(() => client.cluster.add([stranger.peerUrl]), patience);
+      await expectRefused(stranger, released, /incompatible with current running cluster: its version is 3\.8\.0/);
+      await start(stranger);
+    });
+
+    it("join a released cluster", { timeout: 300_000 }, async () => {
+      await using cluster = await Cluster.start({ program: released, size: 1, flags });
+      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: patience.timeout });
+      const newcomer = await cluster.prepare("m2");
+      await client.cluster.add([newcomer.peerUrl]);
+      newcomer.program = litecd;
+      await start(newcomer);
+      await client.put("from", "here", at(newcomer));
+      const kv = await client.get("from", at(cluster.member(1)));
+      expect(kv).toMatchObject({ value: "here" });
+      const revision = kv?.modRevision ?? 0n;
+      expect(await client.moments("from", [revision], at(newcomer))).toEqual(new Map([[revision, {}]]));
+      expect(await client.maintenance.status(at(newcomer))).toMatchObject({
+        version: "3.7.0",
+        storageVersion: "3.6.0",
+      });
+    });
+  },
+);

@@ -89,7 +89,7 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     expect((await run(cluster.endpoints, "endpoint", "health")).failed).toBe(false);
   });
 
-  it("with authentication are compared by logging in at each", { timeout: 60_000 }, async () => {
+  it("with authentication are compared by logging in at each", async () => {
     await startAlone(["--advertise-client-urls=http://localhost:2379", "--bcrypt-cost=4"]);
     const { endpoints } = cluster;
     for (const endpoint of endpoints) {

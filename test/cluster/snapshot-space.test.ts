@@ -62,62 +62,58 @@ async function addLearner(cluster: Cluster): Promise<Member> {
 
 const revisionAt = async (member: Member) => (await on(member, (t) => t.status())).header?.revision;
 
-describe.skipIf(noSmallDisk !== undefined)(
-  "a store larger than the free space (needs root)",
-  { timeout: 90_000 },
-  () => {
-    it("is backed up and gains a learner while writes continue", async () => {
-      const { cluster, member, client } = await crowded();
-      const file = join(member.directory, "backup.db");
-      const learner = await addLearner(cluster);
-      const revision = await whileWriting(client, async () => {
-        await client.maintenance.snapshot().save(file);
-        await learner.start();
-      });
-      expect(statSync(file).size).toBeGreaterThan(storeMebibytes * mebibyte);
-      expect((await verifySnapshot(file)).revision).toBeGreaterThan(storeMebibytes);
-      await expect.poll(() => revisionAt(learner)).toBe(revision);
-      expect(member.log).not.toContain("nearly full");
+describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (needs root)", () => {
+  it("is backed up and gains a learner while writes continue", async () => {
+    const { cluster, member, client } = await crowded();
+    const file = join(member.directory, "backup.db");
+    const learner = await addLearner(cluster);
+    const revision = await whileWriting(client, async () => {
+      await client.maintenance.snapshot().save(file);
+      await learner.start();
     });
+    expect(statSync(file).size).toBeGreaterThan(storeMebibytes * mebibyte);
+    expect((await verifySnapshot(file)).revision).toBeGreaterThan(storeMebibytes);
+    await expect.poll(() => revisionAt(learner)).toBe(revision);
+    expect(member.log).not.toContain("nearly full");
+  });
 
-    it("cancels the snapshot of a slow reader before the WAL fills the disk, and frees the space", async () => {
-      const { member, client, disk } = await crowded();
-      await using reader = createClient({ endpoints: member.endpoint });
-      const parts = reader.maintenance.snapshot()[Symbol.asyncIterator]();
-      await parts.next();
-      await whileWriting(client, async () => {
-        await expect.poll(() => member.log, { timeout: 60_000 }).toContain("cancelled the snapshots in progress");
-      });
-      const rest = async () => {
-        while ((await parts.next()).done !== true);
-      };
-      await expect(rest()).rejects.toMatchObject({
-        grpcStatus: Code.FAILED_PRECONDITION,
-        retryable: false,
-        message: expect.stringContaining("would fill the disk"),
-      });
-      await expect.poll(() => disk.freeBytes).toBeGreaterThan(35 * mebibyte);
-      await client.maintenance.snapshot().save(join(member.directory, "backup.db"));
-      expect(member.log).not.toContain("nearly full");
+  it("cancels the snapshot of a slow reader before the WAL fills the disk, and frees the space", async () => {
+    const { member, client, disk } = await crowded();
+    await using reader = createClient({ endpoints: member.endpoint });
+    const parts = reader.maintenance.snapshot()[Symbol.asyncIterator]();
+    await parts.next();
+    await whileWriting(client, async () => {
+      await expect.poll(() => member.log, { timeout: 60_000 }).toContain("cancelled the snapshots in progress");
     });
-
-    it("is refused by a learner whose disk is too small, until there is space", async () => {
-      const { cluster, member } = await crowded();
-      const learner = await addLearner(cluster);
-      const disk = smallDisk(learner, 200);
-      disk.fill(40 * mebibyte);
-      learner.launch();
-      await expect
-        .poll(() => member.log)
-        .toMatch(/not enough disk space: it needs \d+ MiB in .*, which has \d+ MiB free/);
-      disk.clear();
-      await learner.ready(60_000);
-      expect(await revisionAt(learner)).toBe(await revisionAt(member));
+    const rest = async () => {
+      while ((await parts.next()).done !== true);
+    };
+    await expect(rest()).rejects.toMatchObject({
+      grpcStatus: Code.FAILED_PRECONDITION,
+      retryable: false,
+      message: expect.stringContaining("would fill the disk"),
     });
-  },
-);
+    await expect.poll(() => disk.freeBytes).toBeGreaterThan(35 * mebibyte);
+    await client.maintenance.snapshot().save(join(member.directory, "backup.db"));
+    expect(member.log).not.toContain("nearly full");
+  });
 
-describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", { timeout: 90_000 }, () => {
+  it("is refused by a learner whose disk is too small, until there is space", async () => {
+    const { cluster, member } = await crowded();
+    const learner = await addLearner(cluster);
+    const disk = smallDisk(learner, 200);
+    disk.fill(40 * mebibyte);
+    learner.launch();
+    await expect
+      .poll(() => member.log)
+      .toMatch(/not enough disk space: it needs \d+ MiB in .*, which has \d+ MiB free/);
+    disk.clear();
+    await learner.ready(60_000);
+    expect(await revisionAt(learner)).toBe(await revisionAt(member));
+  });
+});
+
+describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", () => {
   it("is recovered by deleting, compacting and defragmenting", async () => {
     const { client, disk } = await crowded();
     disk.fill(15 * mebibyte);

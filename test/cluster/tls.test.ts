@@ -90,7 +90,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     await vi.waitFor(async () => expect((await add()).code).toBe(0), { timeout: 15_000, interval: 300 });
     await added.start();
     expect((await ctl([added], "get", "a")).out).toBe("a\n2\n");
-  }, 60_000);
+  });
 
   it("lets no one but members talk to members", async () => {
     const { words } = await tlsFlags();
@@ -137,7 +137,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     writeFileSync(peer.keyFile, fresh.key);
     await third.start();
     // The others have not been restarted: they show the new certificate, and take it.
-    await vi.waitFor(() => expect(cluster.member(1).log).toContain("TLS files have changed and are in use now"));
+    await expect.poll(() => cluster.member(1).log).toContain("TLS files have changed and are in use now");
   });
 });
 

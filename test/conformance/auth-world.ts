@@ -81,7 +81,7 @@ export function authTable({ title, file, flags, actors, differences35 }: AuthTab
         }
         expect(used.toSorted()).toEqual([...differences.keys()].toSorted());
         await expect(`${lines.join("\n")}\n`).toMatchFileSnapshot(file);
-      }, 60_000);
+      });
     });
   }
 }

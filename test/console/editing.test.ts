@@ -4,7 +4,7 @@ import { describe, expect, it } from "vitest";
 import { bytes } from "../../src/client/index.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
-describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", { timeout: 40_000 }, (program) => {
+describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (program) => {
   const stage = new Stage(program);
 
   /** Types "my " before the value of a key. */

@@ -221,7 +221,7 @@ it("a cluster that is gone is told as such, and one that comes back with other d
     return (await ask(running, "news", { since: 0, below: "new" })).answer["events"];
   };
   await expect.poll(news, { timeout: 10_000 }).toContainEqual(expect.objectContaining({ key: "new" }));
-}, 30_000);
+});
 
 describe("the page", () => {
   it("may load and run nothing from elsewhere, and be shown nowhere else", async () => {

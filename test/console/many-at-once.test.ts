@@ -5,7 +5,7 @@ import { litectl } from "../cli/captured.js";
 import { putAll } from "./console.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
-describe.skipIf(!hasBrowser).each(servers)("the console of $name", { timeout: 40_000 }, (program) => {
+describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => {
   const stage = new Stage(program);
   const names = (): Promise<string[]> => stage.page.getByRole("grid").getByRole("link").allInnerTexts();
 

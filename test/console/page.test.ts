@@ -17,7 +17,7 @@ const stays = async (line: Locator, grow: () => Promise<unknown>, sign: Locator)
   expect(await topOf(line)).toBe(top);
 };
 
-describe.skipIf(!hasBrowser).each(servers)("the page of $name", { timeout: 40_000 }, (program) => {
+describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
   const stage = new Stage(program);
 
   it("shows names and values as text, whatever they are, and asks nobody else for anything", async () => {

@@ -44,7 +44,7 @@ async function proxyTo(port: number, { strips, host }: Passing) {
   };
 }
 
-describe.skipIf(!hasBrowser)("the console", { timeout: 40_000 }, () => {
+describe.skipIf(!hasBrowser)("the console", () => {
   const stage = new Stage(residentLitecd);
 
   it.each([

@@ -39,7 +39,7 @@ describe("a member that is killed under load", () => {
     20_000 + cycles * 5_000,
   );
 
-  it("is found out when its disk is put back to an older state", { timeout: 60_000 }, async () => {
+  it("is found out when its disk is put back to an older state", async () => {
     const run = runCrashes({ program, seed, cycles: 2, whileDead: putBack });
     await expect(run).rejects.toThrow(/lost|went back|not ready|ended with/);
   });

@@ -46,7 +46,7 @@ const filesWithPrograms = files.filter((file) => samplesIn(root, file).length > 
 
 describe.each(filesWithPrograms)("%s", (file) => {
   const samples = samplesIn(root, file);
-  it.concurrent.each(samples)("$name", { timeout: 30_000 }, async (sample) => {
+  it.concurrent.each(samples)("$name", async (sample) => {
     const printed = await run(sample);
     if (sample.prints !== undefined) expect(printed).toBe(sample.prints);
   });
@@ -77,7 +77,7 @@ async function compile(samples: readonly Sample[]): Promise<string> {
   );
 }
 
-it("every program is TypeScript", { timeout: 60_000 }, async () => {
+it("every program is TypeScript", async () => {
   const samples = files.flatMap((file) => samplesIn(root, file));
   expect(samples.length).toBeGreaterThan(10);
   expect(await compile(samples)).toBe("");

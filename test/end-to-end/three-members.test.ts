@@ -7,7 +7,7 @@ import { Cluster } from "../support/cluster.js";
 import { settled } from "../support/leader.js";
 import { litecd, litectl } from "../support/member.js";
 
-it("three members keep every write through a killed leader and a restart of all", { timeout: 90_000 }, async () => {
+it("three members keep every write through a killed leader and a restart of all", async () => {
   const cluster = await Cluster.start({ program: litecd, size: 3 });
   onTestFinished(() => cluster.dispose());
   const command = async (...words: string[]) => {

@@ -34,7 +34,7 @@ async function portOf(program: Program): Promise<string> {
   return (await program.says(/^listening on \d+/)).replace("listening on ", "");
 }
 
-describe("the service registry", { timeout: 30_000 }, () => {
+describe("the service registry", () => {
   it("has who is well: the ill leave, the recovered come back, and the dead go", async () => {
     const [first, second] = [
       start("service-registry", "serve", "shop", "1.4.0"),
@@ -76,7 +76,7 @@ describe("the service registry", { timeout: 30_000 }, () => {
   });
 });
 
-describe("the leader-elected worker", { timeout: 30_000 }, () => {
+describe("the leader-elected worker", () => {
   it("keeps the sum on one process, and another goes on when it ends", async () => {
     await client.put("orders/1", "20");
     const first = start("leader-elected-worker");
@@ -95,7 +95,7 @@ describe("the leader-elected worker", { timeout: 30_000 }, () => {
   });
 });
 
-describe("the job runner", { timeout: 60_000 }, () => {
+describe("the job runner", () => {
   it("records one result, also if the worker that had the job was suspended and wakes up", async () => {
     const sleeper = start("job-runner", "work");
     await sleeper.says(/is ready$/);
@@ -118,7 +118,7 @@ describe("the job runner", { timeout: 60_000 }, () => {
 
 const configure = (...args: string[]): ReturnType<typeof run> => run("config-service", ...args);
 
-describe("the configuration service", { timeout: 30_000 }, () => {
+describe("the configuration service", () => {
   it("reloads what is set, and refuses what does not fit, whoever wrote it", async () => {
     const program = start("config-service", "run");
     await program.says(/^in force: {"logLevel":"info","requestsMax":100}/);
@@ -161,7 +161,7 @@ describe("the configuration service", { timeout: 30_000 }, () => {
   });
 });
 
-describe("the history of a configuration", { timeout: 30_000 }, () => {
+describe("the history of a configuration", () => {
   it("begins where compaction cut, and ends", async () => {
     for (const most of ["10", "20", "30"]) await configure("set", "requestsMax", most);
     await client.compact(3n);
@@ -174,7 +174,7 @@ describe("the history of a configuration", { timeout: 30_000 }, () => {
   });
 });
 
-describe("the cron", { timeout: 30_000 }, () => {
+describe("the cron", () => {
   it("runs each beat once on one of three", async () => {
     const runners = [1, 2, 3].map(() => start("distributed-cron", "1"));
     const beats = (): string[] =>
@@ -188,7 +188,7 @@ describe("the cron", { timeout: 30_000 }, () => {
   });
 });
 
-describe("the rate limiter", { timeout: 30_000 }, () => {
+describe("the rate limiter", () => {
   it("counts one caller's requests over all servers", async () => {
     // A window that no test outlives.
     const ports = await Promise.all([1, 2].map(() => portOf(start("rate-limiter", "5", "100000"))));
@@ -202,7 +202,7 @@ describe("the rate limiter", { timeout: 30_000 }, () => {
   });
 });
 
-describe("the feature flags", { timeout: 30_000 }, () => {
+describe("the feature flags", () => {
   it("are on for their share of users, everywhere, and stay while etcd is away", async () => {
     const port = await portOf(start("feature-flags"));
     const count = async (): Promise<number> => {

@@ -26,11 +26,11 @@ async function run(name: keyof typeof recipes, endpoint: string): Promise<string
 }
 
 describe("the recipe", () => {
-  it.each(names)("for %s passes with a server of its own", { timeout: 70_000 }, async (name) => {
+  it.each(names)("for %s passes with a server of its own", async (name) => {
     expect(await run(name, "")).toMatch(recipes[name].passed);
   });
 
-  it.each(names)("for %s passes against an etcd that runs already", { timeout: 70_000 }, async (name) => {
+  it.each(names)("for %s passes against an etcd that runs already", async (name) => {
     const etcd = await startRealEtcd();
     try {
       expect(await run(name, etcd.endpoint)).toMatch(recipes[name].passed);

@@ -61,7 +61,7 @@ function run(command: string, args: readonly string[], input: Buffer | string = 
   });
 }
 
-describe.each(["http", "https"] as const)("a member is understood over %s", { timeout: 60_000 }, (scheme) => {
+describe.each(["http", "https"] as const)("a member is understood over %s", (scheme) => {
   let member: Member;
   let url: string;
   let ca: string | undefined;

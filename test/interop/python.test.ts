@@ -69,7 +69,7 @@ class Candidate implements Disposable {
 }
 
 describe.skipIf(missing !== undefined)(title("Patroni", missing), () => {
-  it("takes the leader's key, keeps it, and takes over from a leader who died", { timeout: 60_000 }, async () => {
+  it("takes the leader's key, keeps it, and takes over from a leader who died", async () => {
     await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
     await member.start();
     using alice = new Candidate("alice", member.endpoint);

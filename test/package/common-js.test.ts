@@ -11,7 +11,7 @@ let project: Project;
 let server: TestServer;
 beforeAll(async () => {
   [project, server] = await Promise.all([linkedProject(), startTestServer()]);
-}, 60_000);
+});
 afterAll(async () => {
   await server.close();
   await project[Symbol.asyncDispose]();

@@ -13,7 +13,7 @@ beforeAll(async () => {
   project = await linkedProject();
   await writeFile(join(project.directory, "package.json"), '{ "name": "user", "private": true }');
   await Promise.all(sections.map(writeSection));
-}, 60_000);
+});
 afterAll(() => project[Symbol.asyncDispose]());
 
 /** Writes the blocks that begin with the name of a file, into a folder that is called as the section. */

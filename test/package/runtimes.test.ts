@@ -42,12 +42,8 @@ describe("the library", () => {
   it.each([
     { runtime: "bun", flags: ["run"] },
     { runtime: "deno", flags: ["run", "--allow-all", "--node-modules-dir=manual"] },
-  ])(
-    "works in $runtime: test server, TLS, client, watch and lease",
-    { timeout: 60_000 },
-    async ({ runtime, flags }) => {
-      const { stdout } = await project.command(`node_modules/.bin/${runtime}`, [...flags, "program.mjs"]);
-      expect(stdout.split("\n")).toEqual(["value", "put key", "put kept", "put left", "delete left", "1", ""]);
-    },
-  );
+  ])("works in $runtime: test server, TLS, client, watch and lease", async ({ runtime, flags }) => {
+    const { stdout } = await project.command(`node_modules/.bin/${runtime}`, [...flags, "program.mjs"]);
+    expect(stdout.split("\n")).toEqual(["value", "put key", "put kept", "put left", "delete left", "1", ""]);
+  });
 });

@@ -183,5 +183,5 @@ onClusterTargets("calls through the proxy", (target) => {
     } finally {
       client.close();
     }
-  }, 40_000);
+  });
 });

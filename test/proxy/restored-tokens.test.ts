@@ -9,7 +9,7 @@ import { create, startStage } from "./stage.js";
 const auth = { username: "root", password: "secret" };
 
 onClusterTargets("a token that is newer than the restored backup", (target) => {
-  it("ends its watch at the proxy, and is replaced by the SDK", { timeout: 90_000 }, async () => {
+  it("ends its watch at the proxy, and is replaced by the SDK", async () => {
     await using stage = await startStage(target);
     const { member, direct } = stage;
     await stage.put("c/a", "restored");

@@ -196,7 +196,7 @@ describe("a server that was told secrets", () => {
         where,
       ).toEqual([]);
     }
-  }, 30_000);
+  });
 });
 
 /** The bytes of files, of all below the directory unless they are named, as latin1. Those that are gone by then do not count. */

@@ -21,7 +21,7 @@ beforeAll(async () => {
   });
   const limits = { maxConcurrentStreams: 7, grpcKeepaliveIntervalMs: 1000, grpcKeepaliveTimeoutMs: 100 };
   server = await startTestServer({ logger, config: { ...limits, slowCallMs: 0, slowApplyMs: 0 } });
-}, 60_000);
+});
 afterAll(() => server.close());
 
 describe("a server with settings of its own", () => {

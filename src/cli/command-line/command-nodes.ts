@@ -40,6 +40,8 @@ export interface Group extends CommandNode {
   readonly kind: "group";
   readonly title: Title;
   readonly summary: string;
+  /** Its commands do not accept the flags of the nodes above. */
+  readonly inheritsNoFlags?: true;
   readonly children: Readonly<Record<string, Node>>;
 }
 /** `help`, which program.ts answers, because it knows the whole tree. */
@@ -82,8 +84,7 @@ function inheritedFlags(tree: Root, path: readonly string[]): FlagTable {
   let node: TreeNode | undefined = tree;
   for (const name of path) {
     node = childrenOf(node)[name];
-    // Another program, such as etcdutl, has none of the global flags.
-    table = { ...(node?.program === undefined ? table : {}), ...node?.flags };
+    table = { ...(node?.kind === "group" && node.inheritsNoFlags ? {} : table), ...node?.flags };
   }
   return table;
 }

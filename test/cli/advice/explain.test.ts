@@ -10,6 +10,7 @@ import { advice, type Circumstances } from "../../../src/cli/advice/known-failur
 import type { Group, Root } from "../../../src/cli/command-line/command-nodes.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { waitedOutMs } from "../../support/timing.js";
 import { type Captured, litectl } from "../captured.js";
 
 let server: TestServer;
@@ -42,7 +43,7 @@ beforeAll(async () => {
   ]) {
     expect(await asRoot(line.split(" ")), line).toMatchObject({ exitCode: 0 });
   }
-}, 60_000);
+});
 afterAll(async () => {
   for (const stranger of strangers) stranger.close();
   await Promise.all([server.close(), secure.close()]);
@@ -188,7 +189,7 @@ describe("a person at a terminal", () => {
     const { exitCode, stdout, stderr } = await litectl([
       "get",
       "k",
-      "--command-timeout=300ms",
+      `--command-timeout=${waitedOutMs}ms`,
       "--endpoints",
       placed(endpoint),
     ]);
@@ -212,7 +213,7 @@ describe("a person at a terminal", () => {
     [["endpoint", "status"], "Failed to get the status of endpoint 127.0.0.1:1 (context deadline exceeded)\n"],
     [["defrag"], "(context deadline exceeded)\n"],
   ])("is told by %j which of several endpoints is down", async (command, words) => {
-    const argv = [...command, "--command-timeout=300ms", "--endpoints", `${server.endpoint},{refused}`];
+    const argv = [...command, `--command-timeout=${waitedOutMs}ms`, "--endpoints", `${server.endpoint},{refused}`];
     const { stderr } = await asRoot(argv, { ETCDCTL_ENDPOINTS: "" });
     expect(stderr).toContain(words);
     expect(stderr).toContain("\n  127.0.0.1:1: the connection was refused, so nothing listens there\n  --endpoints");

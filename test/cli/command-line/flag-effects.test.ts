@@ -16,7 +16,7 @@ let directory: string;
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "litectl-flags-"));
   server = await startTestServer();
-}, 60_000);
+});
 beforeEach(() => server.reset());
 afterAll(async () => {
   await server.close();
@@ -108,7 +108,7 @@ describe("diff", () => {
     expect(await diff(server.endpoint, "--dest-insecure-transport=false")).toMatchObject({ exitCode: 2, stdout: "" });
   });
 
-  it("is at the destination who the flags for it say", { timeout: 60_000 }, async () => {
+  it("is at the destination who the flags for it say", async () => {
     await using secured = await startTestServer({ tls: "mutual", auth: true });
     await at(["put", "a/1", "x"]);
     await secured.client().put("b/1", "x");

@@ -8,6 +8,7 @@ import { Authority } from "../../support/certificates.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { freePort } from "../../support/free-ports.js";
 import { Member } from "../../support/member.js";
+import { waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
@@ -45,7 +46,10 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
     try {
       const endpoint = `127.0.0.1:${(mute.address() as AddressInfo).port}`;
-      const { exitCode, findings } = await doctor([endpoint, ...cluster.endpoints], "--command-timeout=2s");
+      const { exitCode, findings } = await doctor(
+        [endpoint, ...cluster.endpoints],
+        `--command-timeout=${waitedOutMs}ms`,
+      );
       expect([exitCode, findings.map(({ name }) => name)]).toEqual([1, ["endpoint-silent"]]);
       expect(findings[0]?.what).toContain("it takes connections but does not answer");
     } finally {
@@ -70,7 +74,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     expect(one).toMatchObject({ exitCode: 1, names: [["member-silent", "m3"]] });
     expect(one.findings[0]?.what).toMatch(/^m3 does not answer at http:\S+: the connection was refused/);
     await cluster.member(2).stop();
-    const two = await doctor(cluster.endpoints, "--command-timeout=1s");
+    const two = await doctor(cluster.endpoints, `--command-timeout=${waitedOutMs}ms`);
     expect(two.names).toEqual([
       ["no-quorum", undefined],
       ["member-silent", "m2"],

@@ -20,7 +20,7 @@ beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "litectl-moving-"));
   ours = await startTestServer();
   theirs = await (onlyServer === "litecd" ? startTestServer() : startRealEtcd());
-}, 60_000);
+});
 afterAll(async () => {
   await Promise.all([ours[Symbol.asyncDispose](), theirs[Symbol.asyncDispose]()]);
   await rm(directory, { recursive: true, force: true });

@@ -67,7 +67,7 @@ async function warnings(files: readonly string[]): Promise<string> {
 describe.skipIf(!isInstalled("man"))("man --warnings", () => {
   it("finds nothing wrong with any page", async () => {
     expect(await warnings([...pages.keys()].map((file) => join(root, "man", file)))).toBe("");
-  }, 60_000);
+  });
 
   it("would find something", async () => {
     const directory = await mkdtemp(join(tmpdir(), "litectl-man-"));

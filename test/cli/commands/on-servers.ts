@@ -28,7 +28,7 @@ export function onServers(tests: (server: OnServer) => void, fill?: (client: Etc
       await member.start();
       client = createClient({ endpoints: member.endpoint });
       await fill?.(client);
-    }, 60_000);
+    });
     afterAll(async () => {
       await client.close();
       await member.dispose();

@@ -79,7 +79,7 @@ onServers((server) => {
 
   it("is found by a time, or it is said why not", async () => {
     const second = Math.floor(Date.now() / 1000);
-    await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(second), { interval: 20 });
+    await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(second), 15_000);
     await server.client.put("app/replicas", "100");
     const at = new Date(second * 1000).toISOString();
     const get = await run("get", "app/replicas", "--at", at);

@@ -87,7 +87,7 @@ describe("a command that was ended", () => {
 let bundled: Bundled;
 beforeAll(async () => {
   bundled = await bundledLitectl();
-}, 60_000);
+});
 afterAll(() => bundled[Symbol.asyncDispose]());
 
 describe.each(serverTargets)("a shell on $name", ({ program }) => {
@@ -98,7 +98,7 @@ describe.each(serverTargets)("a shell on $name", ({ program }) => {
       home = await mkdtemp(join(tmpdir(), "litectl-shell-"));
       server = await Member.create(program, ["--unsafe-no-fsync"]);
       await server.start();
-    }, 60_000);
+    });
     afterAll(async () => {
       await server.dispose();
       await rm(home, { recursive: true });
@@ -176,6 +176,6 @@ describe.each(serverTargets)("a shell on $name", ({ program }) => {
       expect((await stat(history)).mode & 0o777).toBe(0o600);
       expect(await readFile(history, "utf8")).toMatch(/^put dir\/sub\/key 1\n[^]*get typed --print-value-only\n$/);
       expect(await readFile(history, "utf8")).not.toMatch(/one|hunter2|nosuch/);
-    }, 60_000);
+    });
   });
 });

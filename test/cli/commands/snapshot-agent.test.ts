@@ -5,13 +5,14 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { litectl as program } from "../../support/member.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
+import { waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/worlds.js";
 
 let source: FilledMember;
 beforeAll(async () => {
   source = await FilledMember.start();
-}, 30_000);
+});
 afterAll(() => source[Symbol.asyncDispose]());
 
 interface Event {
@@ -70,7 +71,7 @@ describe("snapshot agent --once", () => {
 
   it("removes nothing when it has got nothing, and ends with 5", async () => {
     const directory = await shelfWith("nothing", ["01", "02"]);
-    const { exitCode, stdout } = await once(directory, "--keep=1", "--command-timeout=300ms", ...at(nobody));
+    const { exitCode, stdout } = await once(directory, "--keep=1", `--command-timeout=${waitedOutMs}ms`, ...at(nobody));
     expect(exitCode).toBe(5);
     expect(eventsIn(stdout)).toMatchObject([
       { level: "warn", msg: "snapshot failed", error: expect.stringContaining("ECONNREFUSED") },

@@ -54,7 +54,7 @@ beforeAll(async () => {
   await using client = createClient({ endpoints: server.endpoint });
   // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
   await client.txn({ then: Object.values(keys).map((key) => op.put(key, "v")) });
-}, 60_000);
+});
 afterAll(async () => {
   await server.close();
   await bundled[Symbol.asyncDispose]();

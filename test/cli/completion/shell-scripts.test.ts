@@ -16,7 +16,7 @@ beforeAll(async () => {
   [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
   await using client = createClient({ endpoints: server.endpoint });
   for (const key of ["/app/db", "/app/name", "a:b:c", "a:b:d", "it's $HOME"]) await client.put(key, "v");
-}, 60_000);
+});
 afterAll(async () => {
   await server.close();
   await bundled[Symbol.asyncDispose]();

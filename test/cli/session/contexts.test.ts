@@ -26,7 +26,7 @@ beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "litectl-context-"));
   file = join(directory, "litectl/contexts.json");
   for (const [name, server] of Object.entries({ here, there })) await server.client().put("place", name);
-}, 60_000);
+});
 afterAll(async () => {
   await Promise.all([here.close(), there.close(), bundled[Symbol.asyncDispose]()]);
   await rm(directory, { recursive: true });

@@ -59,7 +59,7 @@ const rows: readonly (readonly [what: string, row: Row])[] = [
 let bundled: Bundled;
 beforeAll(async () => {
   bundled = await bundledLitectl();
-}, 60_000);
+});
 afterAll(() => bundled[Symbol.asyncDispose]());
 
 describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
@@ -81,7 +81,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       await users.grant("root", "root");
       for (const user of ["alice", "carol", "d:ave"]) await users.grant(user, "reader");
       await client.auth.enable();
-    }, 60_000);
+    });
     afterAll(() => server.dispose());
 
     async function run(argv: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Captured> {

@@ -25,7 +25,7 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
   beforeAll(async () => {
     [prod, other] = await Promise.all([Member.create(program), Member.create(program)]);
     await Promise.all([prod.start(), other.start()]);
-  }, 60_000);
+  });
   afterAll(() => Promise.all([prod.dispose(), other.dispose()]));
   beforeEach(async () => {
     await rm(join(directory, "litectl"), { recursive: true, force: true });
@@ -150,7 +150,7 @@ describe.each(serverTargets)("one member of $name", ({ program }) => {
   let cluster: Cluster;
   beforeAll(async () => {
     cluster = await Cluster.start({ program, size: 3, flags: [...quickTicks, "--unsafe-no-fsync"] });
-  }, 60_000);
+  });
   afterAll(() => cluster.dispose());
   const all = (...argv: string[]) => litectl(...argv, "--endpoints", cluster.endpoints.join(","));
 

@@ -28,7 +28,7 @@ describe.each(serverTargets)("who may read a part of the keys of $name", ({ prog
       await auth.userGrantRole({ user, role });
     }
     await auth.authEnable({});
-  }, 60_000);
+  });
   afterAll(() => member.dispose());
 
   const asAda = (...argv: string[]) => litectl([...argv, "--endpoints", member.endpoint, "--user", "ada:ada"]);

@@ -45,7 +45,7 @@ beforeAll(async () => {
     directory: house.directory,
   };
   for (const [name, file] of Object.entries(files)) places.set(name, file);
-}, 60_000);
+});
 afterAll(async () => {
   house.remove();
   stranger.remove();
@@ -139,7 +139,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         const line = `put k v --endpoints ${scheme}${endpoint(mode)} ${flagSets["ca, cert"]}`;
         expect(await litectl(placed(line))).toMatchObject({ exitCode: 0, stderr: "" });
       }
-    }, 60_000);
+    });
     afterAll(async () => {
       await Promise.all(Array.from(members.values(), (member) => member.dispose()));
     });
@@ -161,7 +161,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         const expected = row.served ? found : deadline;
         expect(words(await litectl(placed(lineOf(row)), machine())), JSON.stringify(row)).toEqual(expected);
       }
-    }, 60_000);
+    });
 
     it.skipIf(name !== "etcd")(
       "as etcdctl itself shows",
@@ -273,7 +273,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       }
       expect(printed.stderr).toBe("");
       house.write(`${name}.crl`, await house.revocationList([]));
-    }, 60_000);
+    });
   });
 });
 
@@ -396,10 +396,9 @@ describe("a server's certificate that does not convince is named, with the reaso
   it.each(rows)("%s", async (_, make, cause, advice) => {
     const { cert, key } = await make();
     await using stub = await startGrpcStub({ tls: { cert, key } });
-    const argv = [...placed("get k --cacert {ca} --command-timeout 5s"), "--endpoints", stub.endpoint];
-    const startedMs = performance.now();
+    // A rejected certificate is not retried, so the command does not wait for its timeout.
+    const argv = [...placed("get k --cacert {ca} --command-timeout 1h"), "--endpoints", stub.endpoint];
     const result = await litectl(argv);
-    expect(performance.now() - startedMs).toBeLessThan(4_000); // a certificate that is refused is not tried again
     expect(words(result)).toEqual(deadline);
     expect(causeOf(result)).toMatch(cause);
     atTerminal();
@@ -450,4 +449,4 @@ it("a watch outlasts a certificate that runs out, and says on stderr what it wai
   watch.kill();
   await once(watch, "close");
   expect(stderr.split("\n")).toHaveLength(2);
-}, 60_000);
+});

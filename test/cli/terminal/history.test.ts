@@ -22,7 +22,7 @@ beforeAll(async () => {
   await open.auth.enable();
   root = createClient({ endpoints, auth: { username: "root", password: "r" } });
   ada = createClient({ endpoints, auth: { username: "ada", password: "a" } });
-}, 60_000);
+});
 afterAll(async () => {
   await Promise.all([root?.close(), ada?.close()]);
   await member?.dispose();
@@ -38,7 +38,7 @@ async function litectl(...args: string[]): Promise<string> {
 
 async function nextSecond(): Promise<string> {
   const now = Math.floor(Date.now() / 1000);
-  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), { interval: 20, timeout: 2000 });
+  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), 15_000);
   return new Date(now * 1000).toISOString();
 }
 

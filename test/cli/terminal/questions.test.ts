@@ -22,7 +22,7 @@ beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), "litectl-asking-"));
   [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
   client = server.client();
-}, 60_000);
+});
 afterAll(async () => {
   await server.close();
   await bundled[Symbol.asyncDispose]();

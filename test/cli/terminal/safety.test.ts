@@ -26,7 +26,7 @@ beforeAll(async () => {
   await client.raw.kv.put({ key: Buffer.from("dangerous"), value: dangerous });
   await client.put("list", "[1]");
   await client.put("large", "x".repeat(1_000_000));
-}, 60_000);
+});
 afterAll(async () => {
   await server.close();
   await bundled[Symbol.asyncDispose]();

@@ -14,7 +14,7 @@ let client: EtcdClient;
 beforeAll(async () => {
   [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
   client = createClient({ endpoints: server.endpoint });
-}, 60_000);
+});
 afterAll(async () => {
   await client.close();
   await Promise.all([server[Symbol.asyncDispose](), bundled[Symbol.asyncDispose]()]);

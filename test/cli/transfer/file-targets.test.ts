@@ -21,7 +21,7 @@ beforeAll(async () => {
   [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
   await using client = createClient({ endpoints: server.endpoint });
   await client.put("k", "v");
-}, 60_000);
+});
 afterAll(async () => {
   await server.close();
   await bundled[Symbol.asyncDispose]();

@@ -124,7 +124,7 @@ describe("a backup of etcd", () => {
     leaseId = await fill(etcd.endpoint);
     await addUsers(etcd.endpoint);
     await ctl(etcd.endpoint, [asRoot, "snapshot", "save", snapshot]);
-  }, 30_000);
+  });
   afterAll(async () => {
     await etcd.stop();
     await rm(directory, { recursive: true, force: true });

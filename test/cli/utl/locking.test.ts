@@ -19,7 +19,7 @@ beforeAll(async () => {
   dir = join(member.dataDir, "member");
   await member.start();
   await fill(member.endpoint);
-}, 30_000);
+});
 afterAll(() => member.dispose());
 
 const inUse = "is in use by another litecd process: a member, or an offline command";
@@ -56,7 +56,7 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member was ended by %s
   beforeAll(async () => {
     if (signal === "SIGTERM") await member.start();
     await member.end(signal);
-  }, 30_000);
+  });
 
   it("reading changes no file and leaves none behind", async () => {
     const [names, before] = [readdirSync(dir), contents()];

@@ -8,7 +8,7 @@ import { ask, FilledMember, restoreFlags, run } from "./worlds.js";
 let source: FilledMember;
 beforeAll(async () => {
   source = await FilledMember.start();
-}, 30_000);
+});
 afterAll(() => source[Symbol.asyncDispose]());
 
 async function restored(...extra: string[]): Promise<Member> {

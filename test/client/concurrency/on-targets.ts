@@ -13,7 +13,7 @@ export interface Stage {
 }
 
 export function onTargets(what: string, tests: (stage: Stage) => void): void {
-  onSdkTargets({ name: what, timeout: 30_000 }, (target) => {
+  onSdkTargets(what, (target) => {
     let server: RealEtcd | undefined;
     let client: EtcdClient | undefined;
     let count = 0;

@@ -19,7 +19,7 @@ import {
 import { type RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withServer } from "../on-targets.js";
 
-onTargets({ name: "keys and values", timeout: 60_000 }, (target) => {
+onTargets("keys and values", (target) => {
   let server: RealEtcd;
   let client: EtcdClient;
   const another = (options: Partial<ClientOptions> = {}) => createClient({ endpoints: server.endpoint, ...options });

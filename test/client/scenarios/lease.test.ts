@@ -22,7 +22,7 @@ async function nextRenewal(lease: Lease): Promise<void> {
   }
 }
 
-onTargets({ name: "a lease", timeout: 60_000 }, (target) => {
+onTargets("a lease", (target) => {
   let server: RealEtcd;
   /** Reaches the server without a fault. */
   let direct: EtcdClient;

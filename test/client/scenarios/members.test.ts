@@ -13,7 +13,7 @@ async function servedCount({ endpoint }: Member): Promise<number> {
   return [...text.matchAll(pattern)].reduce((sum, match) => sum + Number(match[1]), 0);
 }
 
-onTargets({ name: "membership changes", timeout: 60_000 }, ({ program }) => {
+onTargets("membership changes", ({ program }) => {
   let cluster: Cluster;
   let stranger: Member;
   beforeAll(async () => {

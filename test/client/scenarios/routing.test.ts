@@ -25,7 +25,7 @@ const leaderless = async (member: Member): Promise<void> => {
 /** A client that has only this member at first. Whatever it opens before `addOthers` is certain to be on that member. */
 const pinnedTo = (member: Member): EtcdClient => createClient({ endpoints: member.endpoint, routing: "pinned" });
 
-onTargets({ name: "a client of three members", timeout: 60_000 }, ({ program }) => {
+onTargets("a client of three members", ({ program }) => {
   let cluster: Cluster;
   let links: Links;
   beforeAll(async () => {

@@ -14,7 +14,7 @@ import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withProxy, withServer } from "../on-targets.js";
 import { follow, putMany, revisionOf, revisions, take, watcherCount } from "../watching.js";
 
-onTargets({ name: "a watch under stress", timeout: 60_000 }, (target) => {
+onTargets("a watch under stress", (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
   let proxy: TcpProxy;

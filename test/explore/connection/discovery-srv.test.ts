@@ -60,7 +60,7 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
         { target: "a.invalid", port: 1, priority: 1, weight: 9 },
       ]);
       names = await startDnsStub(zone);
-    }, 60_000);
+    });
     afterAll(async () => {
       await names[Symbol.asyncDispose]();
       await Promise.all([plain.dispose(), secure.dispose()]);

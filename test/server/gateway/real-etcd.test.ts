@@ -129,7 +129,7 @@ async function ask(url: string, [path, message]: readonly [string, unknown]): Pr
 }
 
 describe("beside a real etcd", () => {
-  it("gives the same answers", { timeout: 60_000 }, async () => {
+  it("gives the same answers", async () => {
     await using etcd = await startEtcd();
     await using server = await startTestServer();
     for (const request of requests) {

@@ -159,7 +159,7 @@ async function tokensOf({ server }: Side): Promise<readonly (string | undefined)
 
 const isAuth = (path: string): boolean => path.startsWith("/v3/auth/");
 
-it("answers everybody at every path as gRPC does", { timeout: 60_000 }, async () => {
+it("answers everybody at every path as gRPC does", async () => {
   const paths = [...gatewayPaths.keys()]
     .filter((one) => !last.includes(one))
     .toSorted((a, b) => Number(isAuth(a)) - Number(isAuth(b)));

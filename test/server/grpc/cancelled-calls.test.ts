@@ -49,7 +49,7 @@ const callers = 50;
 const cancelledCalls = 10_000;
 
 describe("10 000 calls that are cancelled cost 50 other callers of the connection nothing", () => {
-  it.each(ways)("in the way of %s", { timeout: 60_000 }, async (_client, frames) => {
+  it.each(ways)("in the way of %s", async (_client, frames) => {
     const { puts, client } = await start();
     using connection = client;
     const asked: number[] = [];
@@ -67,7 +67,7 @@ describe("10 000 calls that are cancelled cost 50 other callers of the connectio
     expect(connection.goaway).toBeUndefined();
   });
 
-  it("while their work goes on: the others wait for it, and are served", { timeout: 60_000 }, async () => {
+  it("while their work goes on: the others wait for it, and are served", async () => {
     const { puts, client } = await start();
     using connection = client;
     const streams = Array.from({ length: cancelledCalls }, (_, at) => 1 + 2 * at);

@@ -189,7 +189,7 @@ const inBatches = async (count: number, batch: (size: number) => Promise<void>):
 };
 
 describe("a connection with a watch", () => {
-  it("outlives 1 500 calls that fail, each with its status", { timeout: 60_000 }, async () => {
+  it("outlives 1 500 calls that fail, each with its status", async () => {
     const asRoot = { metadata: root };
     const ways: readonly [(own: RawClient) => Promise<unknown>, code: number, details: string][] = [
       [

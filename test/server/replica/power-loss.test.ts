@@ -115,7 +115,7 @@ describe("after a power cut", () => {
       await expectAll(torn, writes);
     });
     await fc.assert(lost, { numRuns: 25 });
-  }, 60_000);
+  });
 
   it("a log that was shortened never needs more than what was made durable before", async () => {
     const live = join(scratch, "live");
@@ -140,7 +140,7 @@ describe("after a power cut", () => {
       copyFiles(live, dir, logFiles);
       await expectAll(dir, writes);
     }
-  }, 60_000);
+  });
 
   it("a member whose log lost acknowledged entries refuses to start", async () => {
     const live = join(scratch, "live");

@@ -259,7 +259,7 @@ function toNumber(value: bigint | undefined): number | undefined {
 }
 
 describe("beside a thread that writes, checkpoints and compacts", () => {
-  it("every read is of one commit, and counters only grow", { timeout: 60_000 }, async () => {
+  it("every read is of one commit, and counters only grow", async () => {
     world.state.close();
     const stop = new Int32Array(new SharedArrayBuffer(4));
     const writer = startWriter({ dir: world.dir, clusterId, rows, stop });

@@ -86,7 +86,7 @@ function hashAfterPowerCut(member: Member, lost: number): [hash: number, replaye
 }
 
 describe("a power cut", () => {
-  it("loses nothing that the log holds, wherever it cuts the state's last writes", { timeout: 60_000 }, () => {
+  it("loses nothing that the log holds, wherever it cuts the state's last writes", () => {
     const member = new Member();
     const commands = fc.sample(command, { seed: seedOr(4711), numRuns: 240 });
     let replayed = 0;

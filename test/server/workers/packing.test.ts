@@ -59,7 +59,7 @@ function trip(applied: readonly Applied[], own?: Parameters<typeof packApplied>[
 }
 
 describe("applied entries", () => {
-  it("come out of another thread as they went in, whatever they hold", { timeout: 60_000 }, () => {
+  it("come out of another thread as they went in, whatever they hold", () => {
     const bodies = fc.sample(command, { seed: seedOr(99), numRuns: 400 });
     let changes = 0;
     for (let at = 0; at < bodies.length; at += 10) {

@@ -409,7 +409,7 @@ describe("threads", () => {
     });
     await fc.assert(property, { numRuns: 10 });
     expect(fatal).toEqual([]);
-  }, 60_000);
+  });
 
   it.each(["store", "helper"] as const)("end the member when the %s thread dies", async (victim) => {
     const durable = await start({ mode: "threaded", entries: dyingThreads(victim) });
@@ -438,22 +438,26 @@ describe("threads", () => {
 
   it("read a range beside the main thread, all at one commit and never an old one", async () => {
     const durable = await start({ mode: "threaded" });
+    const taken: number[] = [];
     for (let round = 0; round < 30; round += 1) {
       const success = Array.from({ length: 100 }, (_, n) => op.put(`k${n + 100}`, `round ${round}`));
       const value = txn({ success });
       await apply(durable, [command(2 + round, { $case: "txn", value })]);
       const { turn, kvs } = await readAside(durable);
-      expect([turn.taken, turn.more, turn.revision]).toEqual([100, false, 2 + round]);
-      expect(kvs.map(({ key }) => text(key))).toEqual(success.map((_, n) => `k${n + 100}`));
+      // The thread stops after any chunk of 30 if its time slice is over.
+      taken.push(turn.taken);
+      expect([turn.more, turn.revision]).toEqual([turn.taken < 100, 2 + round]);
+      expect(kvs.map(({ key }) => text(key))).toEqual(success.slice(0, turn.taken).map((_, n) => `k${n + 100}`));
       expect(new Set(kvs.map((kv) => text(kv.value)))).toEqual(new Set([`round ${round}`]));
     }
+    expect(taken).toContain(100);
     expect(fatal).toEqual([]);
   });
 
   it("read a range beside the main thread after another file has taken the place of the state", async () => {
     const durable = await start({ mode: "threaded" });
     await apply(durable, puts(2, 50));
-    expect((await readAside(durable)).kvs).toHaveLength(50);
+    expect((await readAside(durable, { keys: 100 })).kvs).toHaveLength(50);
     const rest = await readAside(durable, { lastKey: Buffer.from("k49"), revision: 51 });
     expect([rest.turn.isAnew, ...rest.kvs.map(({ key }) => text(key))]).toEqual([
       false,
@@ -465,13 +469,13 @@ describe("threads", () => {
       "k8",
       "k9",
     ]);
-    const anew = await readAside(durable, { lastKey: Buffer.from("k49"), revision: 50 });
+    const anew = await readAside(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 100 });
     expect([anew.turn.isAnew, anew.kvs.length]).toEqual([true, 50]);
     await report<unknown>((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));
     await report<void>((done) => durable.state.open("state-2.db", () => done()));
     await apply(durable, puts(52, 50));
-    expect((await readAside(durable)).kvs).toHaveLength(100);
+    expect((await readAside(durable, { keys: 100 })).kvs).toHaveLength(100);
     expect(fatal).toEqual([]);
   });
 

@@ -1,0 +1,21 @@
+/** Helpers for tests with real timeouts, so that a busy machine does not fail them. */
+import { vi } from "vitest";
+
+/** Longer than any test may run: a call with this timeout that returns at all has not waited for it. */
+export const hourMs = 3_600_000;
+
+/**
+ * Until disposed, time advances by at most 10 ms per event-loop iteration, so a stall of the process expires no timeout.
+ * All parties must run in this process and be created after the call.
+ */
+export function useStallFreeClock(): Disposable {
+  vi.useFakeTimers({
+    toFake: ["setTimeout", "clearTimeout", "setInterval", "clearInterval", "performance"],
+    shouldAdvanceTime: true,
+    advanceTimeDelta: 10,
+  });
+  return { [Symbol.dispose]: () => void vi.useRealTimers() };
+}
+
+/** A timeout that a test waits out. It leaves a busy machine time for what must come first, such as a refused connection. */
+export const waitedOutMs = 3_000;
