@@ -61,6 +61,12 @@ function section(title: string, table: FlagTable): string {
   return [title, ...(lines.length === 0 ? ["  no flags of its own"] : lines)].join("\n");
 }
 
+const syntax = (table: FlagTable): string[] =>
+  Object.entries(table)
+    .filter(([name]) => !(name in contextFlags))
+    .map(([name, { short = "", kind }]) => `--${name} -${short}${kind === "boolean" ? "" : " VALUE"}`)
+    .toSorted();
+
 describe("the flags", () => {
   it("are these, with these short forms, kinds, defaults and descriptions", async () => {
     const sections = [section("litectl", globalFlags), section("litectl utl", utlGlobalFlags)];
@@ -81,11 +87,6 @@ describe("the flags", () => {
 
   // Each command declares its flags twice: as `tables` for the parser, and as static `flags` for completion and man pages.
   it("that completion offers for a command, apart from those of contexts, are those that the command parses", async () => {
-    const syntax = (table: FlagTable): string[] =>
-      Object.entries(table)
-        .filter(([name]) => !(name in contextFlags))
-        .map(([name, { short = "", kind }]) => `--${name} -${short}${kind === "boolean" ? "" : " VALUE"}`)
-        .toSorted();
     for (const [path, leaf] of leaves()) {
       const { default: CommandClass } = await leaf.load();
       const { globals, tables } = await tablesOf(leaf);
