@@ -42,6 +42,7 @@ function leaveOutMessages(converter) {
     const literal = reflection.parent;
     if (field !== undefined && literal?.kindOf(ReflectionKind.TypeLiteral)) names.set(literal, field.parent.name?.text);
   });
+  // oxlint-disable-next-line typescript/unbound-method -- called with its receiver below
   const { getTypeString } = ReflectionType.prototype;
   ReflectionType.prototype.getTypeString = function text() {
     const name = names.get(this.declaration);

@@ -1,6 +1,6 @@
 /** The page tells the truth all the time, stands still where it is used, and shows any key on any screen. */
 import { EventEmitter, once } from "node:events";
-import type { Locator } from "playwright-core";
+import type { Locator, Route } from "playwright-core";
 import { describe, expect, it } from "vitest";
 import { bytes } from "../../src/client/index.js";
 import { residentLitecd } from "../support/member.js";
@@ -115,7 +115,28 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     }
     await stage.textbox("Value", "the value").waitFor();
     await page.getByRole("treeitem", { name: /^x/, selected: true }).waitFor();
-    await expect.poll(() => page.getByRole("alert").count()).toBe(0);
+    await expect.poll(() => page.getByRole("alert").allInnerTexts()).toEqual([]);
+  });
+
+  it("clears the error of a tree request that fails after the tree was read", async () => {
+    await stage.put({ "a/x": "the value" });
+    const page = await stage.open();
+    await page.getByRole("treeitem", { name: "a/" }).waitFor();
+    const held: Route[] = [];
+    await page.route("**/level", async (route) => {
+      if (route.request().postDataJSON().isAwaited === true) return void held.push(route);
+      await expect.poll(() => held.length).toBeGreaterThan(0);
+      await route.continue();
+    });
+    const measured = page.waitForResponse(
+      (response) => /sizes$/.test(response.url()) && response.request().postDataJSON().prefix === "a/",
+    );
+    await stage.go("/keys/a/x");
+    await measured;
+    await held[0]?.fulfill({ status: 503, headers: { "retry-after": "1" }, json: { error: "a late timeout" } });
+    const alert = page.getByRole("alert").getByText("a late timeout");
+    await alert.waitFor();
+    await alert.waitFor({ state: "detached" });
   });
 
   it("is either the tree or the key at 390 pixels, at any depth, and follows what others do", async () => {

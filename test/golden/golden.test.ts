@@ -24,10 +24,12 @@ const raising = process.env["LITECD_GOLDEN_RAISE"] === "1";
 function serverOf(opponent: Opponent, holds: Lane["holds"]): string {
   const server = asAsked(opponent === "etcd" ? etcdIn(realEtcdDirectory) : ours);
   const line = [server.command, ...server.args].join(" ");
-  if (opponent === "etcd") return line;
+  // Logins of all scenarios share the cores, and each must finish within etcdctl's dial timeout.
+  const cheapLogins = "--bcrypt-cost=4";
+  if (opponent === "etcd") return `${line} ${cheapLogins}`;
   const command = holds === isCluster || isProxied ? line : (residents?.litecd.command ?? line);
   // The transcripts were recorded with commands that start faster: no downgrade check may fall between two of them.
-  return `${command} --downgrade-check-time=10m`;
+  return `${command} ${cheapLogins} --downgrade-check-time=10m`;
 }
 
 const program = [litectl.command, ...litectl.args].join(" ");
@@ -65,7 +67,7 @@ const isCluster = ({ cluster }: Transcript): boolean => (cluster?.members ?? 1) 
 
 /** Most of a scenario is waiting, so all lanes of both opponents run at once. */
 const lanes: readonly Lane[] = [
-  { holds: (each) => !isTimed(each) && !isCluster(each), jobs: 5, slow: 2, portOffset: 0 },
+  { holds: (each) => !isTimed(each) && !isCluster(each), jobs: 3, slow: 2, portOffset: 0 },
   { holds: isCluster, jobs: 2, slow: 2, portOffset: 180 },
   { holds: isTimed, jobs: 1, slow: 1, portOffset: 250 },
 ];

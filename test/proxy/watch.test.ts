@@ -64,6 +64,8 @@ onClusterTargets("watches through the proxy", (target) => {
   it("go on over broken connections to the member and over its restart, without the client noticing", async () => {
     const stream = await watching(stage.client, "breaks/");
     const first = await stage.put("breaks/0");
+    // Until the proxy has seen a put or sampled the range, it cannot rule out a restore, and ends the stream after a break.
+    expect(await revisionsThrough(stream, first)).toEqual([first]);
     for (let round = 0; round < 3; round += 1) {
       stage.line.cut();
       await putMany("breaks/", 20);
@@ -72,7 +74,7 @@ onClusterTargets("watches through the proxy", (target) => {
     await stage.member.start();
     await expect.poll(() => stage.direct.status().then(Boolean, () => false)).toBe(true);
     const last = await putMany("breaks/", 5);
-    expect(await revisionsThrough(stream, last)).toEqual(span(first, last));
+    expect(await revisionsThrough(stream, last)).toEqual(span(first + 1n, last));
   });
 
   it("lose nothing for the SDK when the proxy is killed", async () => {

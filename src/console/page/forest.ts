@@ -2,7 +2,7 @@
 import { type Part, partOf } from "../../base/key-parts.js";
 import type { KeyEvent } from "../messages.js";
 import { wayTo } from "./controls/names.js";
-import { ask, problemOf } from "./host.js";
+import { ask, isPassing, problemOf } from "./host.js";
 import { type Entry, Level } from "./level.js";
 
 /** A line of the tree. */
@@ -105,7 +105,7 @@ export class Forest {
     this.listed = { prefix, needsSizes };
     const level = this.levels.get(prefix);
     if (level === undefined) void this.read(prefix);
-    else if (level.isRead) this.measure(prefix, level).catch((error: unknown) => this.fail(error));
+    else if (level.isRead) this.measure(prefix, level).catch((error: unknown) => this.failAndReread(error));
   }
 
   /** Opens what a part is in, and reads around it before all that precedes it. */
@@ -152,6 +152,12 @@ export class Forest {
     this.changed("rows");
   }
 
+  /** For requests that are not retried by themselves: only a successful read clears the error. */
+  private failAndReread(error: unknown): void {
+    this.fail(error);
+    if (isPassing(error)) this.readAgain();
+  }
+
   private readAll(): void {
     this.again = undefined;
     if (this.signal.aborted) return;
@@ -182,7 +188,7 @@ export class Forest {
       level.land(from, found);
       this.changed("rows");
     } catch (error) {
-      this.fail(error);
+      this.failAndReread(error);
     }
   }
 

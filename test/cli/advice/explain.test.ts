@@ -193,8 +193,9 @@ describe("a person at a terminal", () => {
       "--endpoints",
       placed(endpoint),
     ]);
-    expect([exitCode, stdout, stderr.slice(0, deadlineError.length)]).toEqual([1, "", deadlineError]);
-    expect(stderr.slice(deadlineError.length)).toContain(placed(added));
+    expect([exitCode, stdout]).toEqual([1, ""]);
+    // A note about the wait comes before the error.
+    expect(stderr.split(deadlineError)[1]).toContain(placed(added));
     expect(stderr).toMatch(
       /\n {2}(?:--endpoints \(or ETCDCTL_ENDPOINTS\) says which|Write https:\/\/ before the endpoint)/,
     );
