@@ -7,7 +7,6 @@ export PATH=$PATH:$cache/powershell/bin
 scratch=$(mktemp -d)
 mkdir "$scratch/reports"
 touch "$scratch/times" "$scratch/failures"
-memory=
 steps_passed=0
 steps_failed=0
 
@@ -21,7 +20,7 @@ finish() {
   cat "$scratch/failures"
   failed=$((failed + steps_failed))
   [ "$code" -eq 0 ] || [ "$failed" -gt 0 ] || failed=1
-  rm -rf "$scratch" "$memory"
+  rm -rf "$scratch" "${memory:-}"
   echo "This took $SECONDS s."
   echo "$((passed + steps_passed)) passed, $failed failed"
   exit $((failed > 0))
@@ -58,18 +57,4 @@ reported() {
   local report=$1
   shift
   { CI_REPORT=$report "$@" --reporter=default --reporter=./.ci/vitest-report.mjs && [ -s "$report" ]; } || grep -qs '"why"' "$report"
-}
-
-# Call after everything is installed.
-prepare_for_tests() {
-  local free
-  # Node 20 takes longer to read these certificates than for the rest of its start, and no test needs them.
-  unset NODE_EXTRA_CA_CERTS SSL_CERT_FILE SSL_CERT_DIR
-  # Temporary files stay in memory if there is room and programs may run from there. Power loss is simulated, so no test needs a disk.
-  free=$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1) || return 0
-  [ "$free" -gt 8000000 ] || return 0
-  memory=$(mktemp -d -p /dev/shm)
-  printf '#!/bin/sh\n' >"$memory/program"
-  chmod +x "$memory/program"
-  if "$memory/program"; then export TMPDIR=$memory; fi
 }

@@ -129,7 +129,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
       await route.continue();
     });
     const measured = page.waitForResponse(
-      (response) => /sizes$/.test(response.url()) && response.request().postDataJSON().prefix === "a/",
+      (response) => response.url().endsWith("sizes") && response.request().postDataJSON().prefix === "a/",
     );
     await stage.go("/keys/a/x");
     await measured;
