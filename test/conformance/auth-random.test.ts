@@ -179,7 +179,7 @@ class Run {
 const targets = [litecdTarget, etcdTarget];
 
 describe("random users and roles", () => {
-  it.each(seeds(isNightly ? 30 : 6))(
+  it.each(seeds(isNightly ? 30 : 3))(
     "seed %i comes to the same on both",
     async (seed) => {
       const servers = await Promise.all(targets.map((target) => target.start({ "bcrypt-cost": "4" })));

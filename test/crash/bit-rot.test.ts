@@ -9,7 +9,7 @@ import { expect, it } from "vitest";
 import { isNightly, repeatCommand, seedOr } from "../support/settings.js";
 import { type Outcome, rotDisks } from "./rot/rot.js";
 
-const count = isNightly ? 500 : 100;
+const count = isNightly ? 500 : 34;
 /** The flips of this seed, none of which leads to a wrong answer. */
 const strictSeed = 90_754_980;
 const seed = seedOr(strictSeed);

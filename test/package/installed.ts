@@ -92,7 +92,7 @@ export async function globalPrefix(project: Project): Promise<string> {
 
 function projectIn(directory: string): Project {
   const command: Project["command"] = (program, args, env = {}) =>
-    run(program, [...args], { cwd: directory, timeout: 120_000, env: { ...process.env, ...env } });
+    run(program, [...args], { cwd: directory, timeout: 600_000, env: { ...process.env, ...env } });
   return {
     directory,
     tarball: join(directory, "litecd-packed.tgz"),

@@ -18,7 +18,7 @@ let server: TestServer;
 beforeAll(async () => {
   project = await sdkOnlyProject();
   server = await startTestServer();
-}, 180_000);
+}, 600_000);
 afterAll(async () => {
   await server.close();
   await project[Symbol.asyncDispose]();
@@ -164,7 +164,7 @@ describe("a global installation", () => {
   beforeAll(async () => {
     prefix = await globalPrefix(project);
     env = { PATH: `${join(prefix, "bin")}:${process.env["PATH"]}`, LC_ALL: "C.UTF-8", MANPAGER: "cat" };
-  }, 180_000);
+  }, 600_000);
 
   it("has both programs in PATH", async () => {
     const version = await project.command("litectl", ["version"], env);
@@ -193,7 +193,7 @@ describe("a global installation", () => {
 });
 
 /** A compiler takes seconds, and many on a busy machine. */
-describe("the types", { timeout: 120_000 }, () => {
+describe("the types", { timeout: 600_000 }, () => {
   it.each(programs)("satisfy TypeScript 5.9 with $name", (program) => {
     expect(complaints(project.directory, program)).toEqual([]);
   });

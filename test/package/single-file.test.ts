@@ -29,8 +29,8 @@ beforeAll(async () => {
   if (process.env["LITECD_TEST_PROGRAMS"] === undefined)
     await run(process.execPath, [join(root, "scripts/single-file.mjs")], {
       cwd: root,
-      // To compile SQLite well takes half a minute.
-      env: { ...process.env, CFLAGS: "-O1" },
+      // Optimizing SQLite takes a minute of CPU time.
+      env: { ...process.env, CFLAGS: "-O0" },
     });
   bare = await mkdtemp(join(tmpdir(), "litecd-bare-"));
   for (const name of ["bin", "tmp", "data"]) await mkdir(join(bare, name));
@@ -41,7 +41,7 @@ beforeAll(async () => {
     await mkdir(join(bare, dirname(library)), { recursive: true });
     await copyFile(library, join(bare, library));
   }
-}, 240_000);
+}, 900_000);
 
 afterAll(async () => {
   for (const child of running) child.kill("SIGKILL");

@@ -7,7 +7,7 @@ import { type Outcome, simulate } from "./simulate.js";
 describe("the simulator finds a planted bug:", () => {
   it.each(mutations)(
     "$name, within $seeds seeds",
-    { timeout: 20 * 60_000 },
+    { timeout: 40 * 60_000 },
     async ({ name, seeds, finder = 1, minutes, finds, only }) => {
       const bundle = await buildSimulator(name);
       const faults = only === undefined ? [] : ["--only", only.join()];

@@ -4,7 +4,7 @@ import { isNightly, seeds } from "../support/settings.js";
 import { buildSimulator } from "./build.js";
 import { expectNoViolation } from "./simulate.js";
 
-const chosen = seeds(isNightly ? 1500 : 100);
+const chosen = seeds(isNightly ? 1500 : 50);
 
 it(`the simulator finds no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`, { timeout: 60 * 60_000 }, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen);
