@@ -196,7 +196,7 @@ onTargets("mirror", (target) => {
     expect(await failure).toMatchObject({ outcome: "unknown" });
   });
 
-  it("begins anew after a compaction if it may delete, and says what is missing if not", async () => {
+  it("starts over after a compaction if it may delete, and says what is missing if not", async () => {
     await from.put("torn/gone", "1");
     await from.put("torn/kept", "1");
     const options = { prefix: "torn/", checkpoint: "at-torn" };
@@ -206,8 +206,8 @@ onTargets("mirror", (target) => {
     await from.compact(header.revision);
     const stopped = until(mirror(from, to, options), () => false);
     await expect(stopped).rejects.toMatchObject({ code: "Compacted", compactRevision: header.revision });
-    const anew = { ...options, extraKeys: "delete" } as const;
-    expect(await until(mirror(from, to, anew), ({ phase }) => phase === "follow")).toMatchObject({
+    const deleting = { ...options, extraKeys: "delete" } as const;
+    expect(await until(mirror(from, to, deleting), ({ phase }) => phase === "follow")).toMatchObject({
       puts: 1,
       deletes: 1,
       unchanged: 1,

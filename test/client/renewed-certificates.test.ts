@@ -113,7 +113,7 @@ class LongWork implements AsyncDisposable {
   }
 }
 
-onTargets("all that is under way", (target) => {
+onTargets("requests in flight", (target) => {
   let server: RealEtcd;
   let plain: EtcdClient;
   withServer(target, (started) => ({ server, client: plain } = started));

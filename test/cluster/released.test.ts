@@ -166,7 +166,7 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
 
     it.each(
       nightlyOrFirst<[string, () => Wire | Promise<Wire>]>([
-        ["in clear", (): Wire => ({ scheme: "http", words: [] })],
+        ["in plaintext", (): Wire => ({ scheme: "http", words: [] })],
         ["over TLS", () => secured(authority)],
       ]),
     )("form one cluster %s, upgraded one by one and taken back", { timeout: 600_000 }, async (_, wire) => {

@@ -60,7 +60,7 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     expect([await page.locator(":focus").innerText(), asked.includes("/put")]).toEqual(["Save", false]);
   });
 
-  it("asks anew if the key changes while the difference is looked at, and overwrites what was shown", async () => {
+  it("asks again if the key changes while the difference is looked at, and overwrites what was shown", async () => {
     const page = await edit();
     await stage.button("Compare …").click();
     await stage.textbox("Stored now", "one").waitFor();

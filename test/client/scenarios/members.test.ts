@@ -15,31 +15,31 @@ async function servedCount({ endpoint }: Member): Promise<number> {
 
 onTargets("membership changes", ({ program }) => {
   let cluster: Cluster;
-  let stranger: Member;
+  let outsider: Member;
   beforeAll(async () => {
     // The check asks for members to be connected for five seconds before another may join.
     const flags = ["--unsafe-no-fsync", "--strict-reconfig-check=false"];
     cluster = await Cluster.start({ program, size: 1, flags });
     // Another name and token make another cluster id.
-    stranger = await Member.create(program, [...flags, "--initial-cluster-token=stranger"]);
-    await stranger.start();
+    outsider = await Member.create(program, [...flags, "--initial-cluster-token=outsider"]);
+    await outsider.start();
   });
   afterAll(async () => {
-    await stranger.dispose();
+    await outsider.dispose();
     await cluster.dispose();
   });
 
   it("traffic follows the voting members, and none goes to a learner or to another cluster", async () => {
-    await using foreign = createClient({ endpoints: stranger.endpoint });
+    await using foreign = createClient({ endpoints: outsider.endpoint });
     const revisionBefore = (await foreign.maintenance.status()).header.revision;
     const first = cluster.member(1);
-    await using client = createClient({ endpoints: [first.endpoint, stranger.endpoint] });
+    await using client = createClient({ endpoints: [first.endpoint, outsider.endpoint] });
     const events = collect(client);
     await traffic(client, 10);
     await expect
       .poll(() => events.find(({ type }) => type === "unhealthy"))
       .toMatchObject({
-        endpoint: stranger.endpoint,
+        endpoint: outsider.endpoint,
         cause: { code: "WrongCluster" },
       });
 
@@ -50,15 +50,15 @@ onTargets("membership changes", ({ program }) => {
     expect(client.endpoints.toSorted()).toEqual(urls.toSorted());
     await traffic(client, 10);
 
-    client.setEndpoints([stranger, learner, first, second].map(({ endpoint }) => endpoint));
+    client.setEndpoints([outsider, learner, first, second].map(({ endpoint }) => endpoint));
     await client.ready();
     const learnerBefore = await servedCount(learner);
-    const strangerBefore = await servedCount(stranger);
+    const outsiderBefore = await servedCount(outsider);
     const secondBefore = await servedCount(second);
     await traffic(client, 20);
     expect(await servedCount(learner)).toBe(learnerBefore);
     expect(await servedCount(second)).toBeGreaterThan(secondBefore);
-    expect(await servedCount(stranger)).toBe(strangerBefore);
+    expect(await servedCount(outsider)).toBe(outsiderBefore);
 
     await remove(client, first);
     await first.gone();

@@ -469,8 +469,8 @@ describe("threads", () => {
       "k8",
       "k9",
     ]);
-    const anew = await readAside(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 100 });
-    expect([anew.turn.isAnew, anew.kvs.length]).toEqual([true, 50]);
+    const again = await readAside(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 100 });
+    expect([again.turn.isAnew, again.kvs.length]).toEqual([true, 50]);
     await report<unknown>((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));
     await report<void>((done) => durable.state.open("state-2.db", () => done()));
