@@ -3,7 +3,7 @@ import { promises as dns } from "node:dns";
 import * as http2 from "node:http2";
 import { type AddressInfo, createServer } from "node:net";
 import { gzipSync } from "node:zlib";
-import { afterEach, describe, expect, it, vi } from "vitest";
+import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { kvMethods } from "../../src/client/calls/methods.js";
 import type { ClientOptions } from "../../src/client/index.js";
@@ -116,6 +116,22 @@ describe("a call", () => {
     await connection.ready(patient);
     await expect(call(connection)).rejects.toMatchObject(failure);
     expect(connection.isReady()).toBe(true);
+  });
+
+  it("that the server cancels at its deadline has exceeded the deadline", async () => {
+    const deadlineMs = 60_000;
+    const clock = vi.spyOn(performance, "now");
+    onTestFinished(() => clock.mockRestore());
+    await using server = await serving((stream) => {
+      clock.mockReturnValue(performance.now() + deadlineMs);
+      stream.close(8);
+    });
+    using connection = open("127.0.0.1", server.port);
+    await connection.ready(patient);
+    await expect(connection.unary(kvMethods.range, range, { ...plain, deadlineMs })).rejects.toMatchObject({
+      grpcStatus: 4,
+      sent: true,
+    });
   });
 
   it.each([

@@ -9,6 +9,10 @@ const header = { clusterId: 7n, memberId: 1n, revision: 1n, raftTerm: 2n };
 class Store implements Connection {
   raftIndex = 10n;
   puts = 0;
+  /** etcd 3.4 checks tokens for KV calls only. */
+  checks = /./;
+  /** Reads with a foreign token, which etcd may never respond to. */
+  foreignReads = 0;
   private readonly tokens = new Set<string>();
 
   isReady = () => true;
@@ -24,18 +28,22 @@ class Store implements Connection {
     return token;
   }
 
-  unary: Connection["unary"] = async ({ path }, _request, { metadata }) =>
-    this.respond(path.split("/").at(-1), metadata["token"]) as never;
+  unary: Connection["unary"] = async ({ path }, request, { metadata }) => {
+    const token = metadata["token"];
+    const isUsersRead = path.endsWith("/Range") && !(request as { countOnly?: boolean }).countOnly;
+    if (isUsersRead && !this.tokens.has(token ?? "")) this.foreignReads += 1;
+    return this.respond(path.split("/").at(-1), token) as never;
+  };
 
   private respond(method: string | undefined, token: string | undefined) {
     if (method === "Authenticate") return { header, token: this.logIn() };
-    if (token === undefined || !this.tokens.has(token)) {
+    if (this.checks.test(method ?? "") && !this.tokens.has(token ?? "")) {
       const { code, message } = token === undefined ? status.UserEmpty : status.InvalidAuthToken;
       throw new TransportError(message, { grpcStatus: code, sent: true });
     }
     if (method === "Put") this.puts += 1;
     const members = [{ ID: 1n, name: "default", clientURLs: [] }];
-    return { header, members, version: "3.7.0", leader: 1n, raftTerm: 2n, raftIndex: this.raftIndex };
+    return { header, members, kvs: [], version: "3.7.0", leader: 1n, raftTerm: 2n, raftIndex: this.raftIndex };
   }
 }
 
@@ -45,18 +53,23 @@ function clientOf(stores: Record<string, Store>) {
   return createClient({ endpoints, transport, auth: { username: "root", password: "pw" } });
 }
 
-describe("a write to separate stores with authentication", () => {
+describe("a call to separate stores with authentication", () => {
   afterEach(() => void vi.restoreAllMocks());
 
   // The client's own logins make the indexes equal for some of these offsets.
   it.for([-2n, -1n, 0n, 1n, 2n])("is refused when their Raft indexes differ by %d at first", async (offset) => {
     for (const firstEndpoint of [0, 1]) {
       vi.spyOn(Math, "random").mockReturnValue(firstEndpoint / 1000);
-      const stores = { a: new Store(), b: new Store() };
-      stores.b.raftIndex += offset;
-      await using client = clientOf(stores);
-      await expect(client.put("key", "value")).rejects.toMatchObject({ code: "WrongCluster" });
-      expect(stores.a.puts + stores.b.puts).toBe(0);
+      for (const checks of [/./, /Put|Range/]) {
+        for (const call of ["put", "get"]) {
+          const stores = { a: Object.assign(new Store(), { checks }), b: Object.assign(new Store(), { checks }) };
+          stores.b.raftIndex += offset;
+          await using client = clientOf(stores);
+          const result = call === "put" ? client.put("key", "value") : client.get("key");
+          await expect(result, `${call}, ${checks}`).rejects.toMatchObject({ code: "WrongCluster" });
+          for (const store of Object.values(stores)) expect(store).toMatchObject({ puts: 0, foreignReads: 0 });
+        }
+      }
     }
   });
 

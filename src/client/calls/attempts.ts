@@ -32,6 +32,7 @@ import { HeldRead, unlessHeld } from "../transport/credentials.js";
 import type { Channel, Endpoint } from "../transport/endpoints.js";
 import {
   type Connection,
+  deadlineEarlyMsMax,
   type Method,
   type MethodFacts,
   TransportError,
@@ -59,8 +60,6 @@ import type { CallScope } from "./scope.js";
  * fails fast, and an election that is nearly over is waited out.
  */
 const leaderlessMsMax = 600;
-/** The transport's timers run on another clock than the client's, and may be early by so much. */
-const deadlineEarlyMsMax = 5;
 /** An endpoint that has answered nothing for so long after a request is taken for unreachable. */
 const unansweredMsMin = 1_000;
 
@@ -189,7 +188,8 @@ export class Attempts {
     const token = this.#context.token(this.method.path);
     this.#token = token instanceof Promise ? await this.scope.within(token) : token;
     const { stores, statusProbe, settings } = this.#context;
-    if (this.#token !== undefined && statusProbe.isSettled && settings.routing !== "pinned" && this.isStoreChecked) {
+    // etcd may not respond to a request with another store's token, so the comparison cannot run beside that request.
+    if (this.#token !== undefined && settings.routing !== "pinned" && this.isStoreChecked) {
       stores.countMembersOnce(endpoint);
       if (!stores.isClear) await this.refuseSeparateStores();
     }

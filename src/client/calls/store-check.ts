@@ -131,7 +131,9 @@ export class StoreCheck {
 
   private async judge(pair: Pair): Promise<void> {
     const comparison = this.sampler.begin();
-    const calls = [this.sampler.callsOf(pair[0], comparison), this.sampler.callsOf(pair[1], comparison)] as const;
+    const advanceLog = (): Promise<void> => this.sampler.advanceLog(pair, comparison);
+    const first = { ...this.sampler.callsOf(pair[0], comparison), advanceLog };
+    const calls = [first, this.sampler.callsOf(pair[1], comparison)] as const;
     const [one, other] = (await Promise.all(calls.map((each) => each.status()))).map((status) => status?.header);
     const isOneId = one !== undefined && one.clusterId === other?.clusterId;
     const reason = isOneId ? await proveSeparate(calls, one.memberId !== other.memberId) : undefined;

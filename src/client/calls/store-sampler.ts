@@ -7,7 +7,7 @@ import type { PasswordAuth, Settings } from "../options.js";
 import type { Credentials } from "../transport/credentials.js";
 import type { Endpoint } from "../transport/endpoints.js";
 import { type Method, TransportError } from "../transport/transport.js";
-import { authMethods, clusterMethods, maintenanceMethods } from "./methods.js";
+import { authMethods, clusterMethods, kvMethods, maintenanceMethods } from "./methods.js";
 
 /** Time limit for a comparison without logins, and so the longest that calls wait for it. */
 const compareMsMax = 1_000;
@@ -22,6 +22,8 @@ const tokenFailures: ReadonlySet<number> = new Set([
   Code.INVALID_ARGUMENT,
   Code.DEADLINE_EXCEEDED,
 ]);
+
+const tokenCheck = { key: Uint8Array.of(0), serializable: true, countOnly: true };
 
 export interface SamplerParts {
   readonly settings: Settings;
@@ -53,9 +55,16 @@ export class StoreSampler {
     return {
       status: () => this.call(endpoint, maintenanceMethods.status, {}, comparison),
       memberList: (linearizable) => this.call(endpoint, clusterMethods.memberList, { linearizable }, comparison),
-      // A login is an entry in the log. It is only worth its cost after a token was rejected, in this comparison or an earlier one.
-      advanceLog: async () => this.hasLoggedIn && (await this.logIn(endpoint, comparison)),
     };
+  }
+
+  /** A login is an entry in the log. It is only worth its cost if one of the endpoints rejects the client's token, or did so earlier. */
+  async advanceLog(pair: readonly [Endpoint, Endpoint], comparison: Comparison): Promise<void> {
+    if (this.hasLoggedIn) return void (await this.logIn(pair[0], comparison));
+    if (this.parts.credentials.current === undefined) return;
+    // Older versions of etcd check no token for Status and MemberList. `call` logs in if this one is rejected.
+    const request = kvMethods.range.fromPartial(tokenCheck);
+    for (const endpoint of pair) if (!this.hasLoggedIn) await this.call(endpoint, kvMethods.range, request, comparison);
   }
 
   /** Undefined if the endpoint is down or refuses, which the client's own calls will report. */

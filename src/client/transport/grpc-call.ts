@@ -6,7 +6,7 @@ import { encodingProblem, isGrpcContentType, MessageReader, statusIn } from "../
 import type { FieldMap, Head } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
-import { type Duplex, type Method, TransportError, type WireCall } from "./transport.js";
+import { type Duplex, deadlineEarlyMsMax, type Method, TransportError, type WireCall } from "./transport.js";
 
 /** What a call needs besides its stream. */
 export interface CallSettings<Res> {
@@ -25,12 +25,15 @@ interface Settle<Value> {
   readonly reject: (error: TransportError) => void;
 }
 
+const expired: WireStatus = { code: Code.DEADLINE_EXCEEDED, message: "Deadline exceeded" };
+
 /** What every call has: messages, a status in the end, and a deadline and a signal that may end it before. */
 abstract class Call<Res> implements StreamListener {
   protected readonly stream: Stream;
   protected reader: MessageReader | undefined;
   private readonly settings: CallSettings<Res>;
   private deadline: Timer | undefined;
+  private readonly dueMs: number;
   private readonly unlisten: (() => void) | undefined;
   private status: WireStatus | undefined;
   private isOver = false;
@@ -39,6 +42,7 @@ abstract class Call<Res> implements StreamListener {
     this.stream = stream;
     this.settings = settings;
     const { deadlineMs, signal } = settings.wire;
+    this.dueMs = deadlineMs === undefined ? Infinity : performance.now() + deadlineMs;
     if (deadlineMs !== undefined) this.startDeadline(deadlineMs, deadlineMs);
     if (signal !== undefined) this.unlisten = onAbort(signal, () => this.cancel());
   }
@@ -64,6 +68,8 @@ abstract class Call<Res> implements StreamListener {
 
   onClose(failure: string | undefined): void {
     const code = codeOfReset(this.stream.resetCode);
+    // etcd resets a call at its deadline, and that can arrive before the timer here has fired.
+    if (code === Code.CANCELLED && performance.now() >= this.dueMs - deadlineEarlyMsMax) this.status ??= expired;
     this.finish(this.status ?? { code, message: `the call was broken off: ${failure}` });
   }
 
@@ -93,7 +99,7 @@ abstract class Call<Res> implements StreamListener {
       const quietMs = performance.now() - this.stream.movedMs;
       if (this.settings.wire.isPatient === true && quietMs < deadlineMs)
         this.startDeadline(deadlineMs, deadlineMs - quietMs);
-      else this.abandon(Code.DEADLINE_EXCEEDED, "Deadline exceeded");
+      else this.abandon(expired.code, expired.message);
     });
   }
 

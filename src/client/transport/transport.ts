@@ -204,3 +204,6 @@ export interface Transport {
   /** Lazy: nothing is dialled before `ready()`. Throws a TypeError for an endpoint it cannot read. */
   connect(endpoint: string, settings: ConnectionSettings): Connection;
 }
+
+/** How early a deadline may be reported: the client, the transport and the server each have their own clock. */
+export const deadlineEarlyMsMax = 5;
