@@ -1,4 +1,5 @@
 /** More clients than a member may open files: it keeps what it needs itself, and goes on. */
+import { EventEmitter } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
@@ -78,7 +79,7 @@ async function crowdAt(endpoint: string): Promise<Socket[]> {
 }
 
 function numbered(fd: number): Socket {
-  return { _handle: { fd } } as unknown as Socket;
+  return Object.assign(new EventEmitter(), { _handle: { fd } }) as unknown as Socket;
 }
 
 function reserve(openFilesMax: number | undefined, others: Partial<FileReserveOptions> = {}): FileReserve {
@@ -88,7 +89,7 @@ function reserve(openFilesMax: number | undefined, others: Partial<FileReserveOp
 describe("the reserve of files", () => {
   it("is open to other members when clients may only visit, and to nobody at its end", () => {
     const files = reserve(1024);
-    const entries = [873, 874, 903, 904, 973, 974].map((fd) => [files.client(numbered(fd)), files.peer(numbered(fd))]);
+    const entries = [873, 874, 948, 949, 973, 974].map((fd) => [files.client(numbered(fd)), files.peer(numbered(fd))]);
     expect(entries).toEqual([
       ["stays", "stays"],
       ["visits", "stays"],
@@ -97,6 +98,14 @@ describe("the reserve of files", () => {
       ["refused", "stays"],
       ["refused", "refused"],
     ]);
+  });
+
+  it("admits 30 visits at a time, however many files the member itself has open", () => {
+    const files = reserve(1024);
+    const visitors = Array.from({ length: 31 }, (_, at) => numbered(900 + at));
+    expect(visitors.map((socket) => files.client(socket))).toEqual([...Array(30).fill("visits"), "refused"]);
+    visitors[0]?.emit("close");
+    expect([900, 930].map((fd) => files.client(numbered(fd)))).toEqual(["visits", "refused"]);
   });
 
   it("leaves most of a small limit to clients, and refuses nobody without a limit", () => {

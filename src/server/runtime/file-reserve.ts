@@ -21,8 +21,10 @@ export interface FileReserveOptions {
 /** Of all files: as in etcd, and less of a small limit, so that some clients are served in any case. */
 const keptMax = 150;
 const keptShare = 1 / 3;
-/** Of those that are kept, what the short visits of clients may not take, and what the other members may not take either. */
-const afterVisitsShare = 4 / 5;
+/** The share of the reserve that short visits may take. They are counted, since the member's own use of it comes and goes. */
+const visitsShare = 1 / 5;
+/** The shares of the reserve that must still be free after a visit, and after a connection from another member. */
+const afterVisitsShare = 1 / 2;
 const afterPeersShare = 1 / 3;
 
 /** Without an excess for so long, the next one is news again. */
@@ -33,6 +35,7 @@ export class FileReserve {
   private readonly filesMax: number;
   private readonly kept: number;
   private lastExcessMs = -Infinity;
+  private visits = 0;
 
   constructor(options: FileReserveOptions) {
     this.options = options;
@@ -42,7 +45,12 @@ export class FileReserve {
 
   /** Whether a client that has just connected may stay. */
   client(socket: Socket): Entry {
-    return this.entry(socket, { stays: this.kept, visits: this.kept * afterVisitsShare });
+    const entry = this.entry(socket, { stays: this.kept, visits: this.kept * afterVisitsShare });
+    if (entry !== "visits") return entry;
+    if (this.visits >= this.kept * visitsShare) return "refused";
+    this.visits++;
+    socket.once("close", () => this.visits--);
+    return entry;
   }
 
   /** The same for a connection from another member, which may go further into the reserve. */
