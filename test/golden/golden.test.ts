@@ -61,7 +61,7 @@ interface Lane {
   readonly portOffset: number;
 }
 
-/** This one prints every 30 s, so its output depends on the length of its waits. */
+/** This one prints every 30 s, and expects one line: its wait of 31.5 s may be stretched, but not to 60 s. */
 const isTimed = ({ name }: Transcript): boolean => name === "mirror-progress";
 const isCluster = ({ cluster }: Transcript): boolean => (cluster?.members ?? 1) > 1;
 
@@ -69,7 +69,7 @@ const isCluster = ({ cluster }: Transcript): boolean => (cluster?.members ?? 1) 
 const lanes: readonly Lane[] = [
   { holds: (each) => !isTimed(each) && !isCluster(each), jobs: 3, slow: 2, portOffset: 0 },
   { holds: isCluster, jobs: 2, slow: 2, portOffset: 180 },
-  { holds: isTimed, jobs: 1, slow: 1, portOffset: 250 },
+  { holds: isTimed, jobs: 1, slow: 1.6, portOffset: 250 },
 ];
 
 /** The transcript, with what differs by nature for this opponent replaced. */
