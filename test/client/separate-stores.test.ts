@@ -1,7 +1,7 @@
 /** Separate stores with authentication that look identical until a login adds an entry to one of their logs. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { status } from "../../proto/status.js";
-import { createClient } from "../../src/client/index.js";
+import { type ClientOptions, createClient } from "../../src/client/index.js";
 import { type Connection, type Transport, TransportError } from "../../src/client/transport/transport.js";
 
 const header = { clusterId: 7n, memberId: 1n, revision: 1n, raftTerm: 2n };
@@ -47,10 +47,10 @@ class Store implements Connection {
   }
 }
 
-function clientOf(stores: Record<string, Store>) {
+function clientOf(stores: Record<string, Store>, options: ClientOptions = {}) {
   const transport: Transport = { connect: (endpoint) => stores[new URL(endpoint).hostname]! };
   const endpoints = Object.keys(stores).map((name) => `http://${name}:1`);
-  return createClient({ endpoints, transport, auth: { username: "root", password: "pw" } });
+  return createClient({ ...options, endpoints, transport, auth: { username: "root", password: "pw" } });
 }
 
 describe("a call to separate stores with authentication", () => {
@@ -64,7 +64,8 @@ describe("a call to separate stores with authentication", () => {
         for (const call of ["put", "get"]) {
           const stores = { a: Object.assign(new Store(), { checks }), b: Object.assign(new Store(), { checks }) };
           stores.b.raftIndex += offset;
-          await using client = clientOf(stores);
+          // With this routing, a read does not wait for a Status.
+          await using client = clientOf(stores, call === "get" ? { routing: "spread" } : {});
           const result = call === "put" ? client.put("key", "value") : client.get("key");
           await expect(result, `${call}, ${checks}`).rejects.toMatchObject({ code: "WrongCluster" });
           for (const store of Object.values(stores)) expect(store).toMatchObject({ puts: 0, foreignReads: 0 });
