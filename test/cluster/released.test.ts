@@ -11,7 +11,7 @@ import { Cluster } from "../support/cluster.js";
 import { litecd, type Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
 import { buildReleasedVersion, hasReleasedCommits, releasedCommits } from "./released-version.js";
-import { Load, outrun, patience, replace, shortLog, start } from "./rolling.js";
+import { Load, outrun, polling, replace, shortLog, start } from "./rolling.js";
 
 const area = "Members of the released version and of today";
 const flags = ["--unsafe-no-fsync", ...shortLog];
@@ -57,7 +57,7 @@ async function lead({ client }: Scene, member: Member): Promise<void> {
     if (leader === header.memberId) return;
     await client.maintenance.moveLeader(header.memberId);
     throw new Error(`${member.name} does not lead yet`);
-  }, patience);
+  }, polling);
 }
 
 /**
@@ -73,7 +73,7 @@ async function missMuch({ members, load }: Scene, member: Member, program: Progr
   );
   member.program = program;
   await start(member);
-  await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), patience);
+  await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
 }
 
 /** Writes go on and are watched everywhere; what one member takes, however large, all have; and all have the same history. */
@@ -132,7 +132,7 @@ async function untilTold({ members, client }: Scene, version: string, downgradeT
     const told = await Promise.all(members.map((member) => client.maintenance.status(at(member))));
     const wanted = members.map(() => [version, downgradeTo]);
     expect(told.map((status) => [status.storageVersion, status.downgradeTo])).toEqual(wanted);
-  }, patience);
+  }, polling);
 }
 
 /** A member that must not run as `program` ends by itself, and says why in its last line. */
@@ -173,7 +173,7 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
       const { scheme, words, tls } = await wire();
       await using cluster = await Cluster.create({ program: released, size: 3, scheme, flags: [...flags, ...words] });
       await Promise.all(cluster.members.map(start));
-      const options = { endpoints: cluster.endpoints, timeoutMs: patience.timeout, ...(tls && { tls }) };
+      const options = { endpoints: cluster.endpoints, timeoutMs: polling.timeout, ...(tls && { tls }) };
       await using client = createClient(options);
       await using load = new Load(options, "idempotent");
       const scene: Scene = { members: [cluster.member(1), cluster.member(2), cluster.member(3)], client, load };
@@ -200,7 +200,7 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
     it("found a cluster together, whoever comes last, and join each other's", { timeout: 300_000 }, async () => {
       await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
       const [first, second, last] = [cluster.member(1), cluster.member(2), cluster.member(3)];
-      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: patience.timeout });
+      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
       await Promise.all([start(first), start(second)]);
       last.program = released;
       await start(last);
@@ -211,16 +211,16 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
 
       await replace(last, litecd);
       await untilTold(scene, "3.7.0");
-      const stranger = await cluster.prepare("m4");
+      const outdated = await cluster.prepare("m4");
       // A cluster takes nobody in while it has not seen all members for a few seconds.
-      await vi.waitFor(() => client.cluster.add([stranger.peerUrl]), patience);
-      await expectRefused(stranger, released, /incompatible with current running cluster: its version is 3\.8\.0/);
-      await start(stranger);
+      await vi.waitFor(() => client.cluster.add([outdated.peerUrl]), polling);
+      await expectRefused(outdated, released, /incompatible with current running cluster: its version is 3\.8\.0/);
+      await start(outdated);
     });
 
     it("join a released cluster", { timeout: 300_000 }, async () => {
       await using cluster = await Cluster.start({ program: released, size: 1, flags });
-      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: patience.timeout });
+      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
       const newcomer = await cluster.prepare("m2");
       await client.cluster.add([newcomer.peerUrl]);
       newcomer.program = litecd;

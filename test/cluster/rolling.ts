@@ -10,7 +10,7 @@ const pauseMs = 10;
 const writeMsMax = 60_000;
 
 /** How long anything may take that has to happen. */
-export const patience = { timeout: 60_000, interval: 50 };
+export const polling = { timeout: 60_000, interval: 50 };
 
 /**
  * Log entries that members keep for others. Many enough that one which starts on a busy machine needs no snapshot, and few enough
@@ -62,7 +62,7 @@ export class Load implements AsyncDisposable {
     const count = this.written.length;
     await vi.waitFor(() => {
       for (const { length } of this.seen) expect(length).toBeGreaterThanOrEqual(count);
-    }, patience);
+    }, polling);
   }
 
   /** Ends the load. Each write succeeded, is there, and was seen once, in order. */
@@ -100,7 +100,7 @@ async function read(events: Events, seen: string[]): Promise<void> {
 /** Starts a member and resolves when it serves, however busy the machine is with the others. */
 export async function start(member: Member): Promise<void> {
   member.launch();
-  await member.ready(patience.timeout);
+  await member.ready(polling.timeout);
 }
 
 /** Replaces the program of a member, as an operator does: a clean stop, then the other version on the same data. */
@@ -113,7 +113,7 @@ export async function replace(member: Member, program: Program): Promise<void> {
 /** Members go on, with {@link shortLog}, until the missing member needs a snapshot from one of them. */
 export async function outrun(members: readonly Member[], load: Load): Promise<void> {
   // A released member keeps its copy for a minute after a transfer, and the log that follows it.
-  await vi.waitFor(() => expect(members.flatMap(copies)).toEqual([]), { ...patience, timeout: 2 * patience.timeout });
+  await vi.waitFor(() => expect(members.flatMap(copies)).toEqual([]), { ...polling, timeout: 2 * polling.timeout });
   await load.rush(keptEntriesMax + 100);
 }
 

@@ -7,7 +7,7 @@ import { onOurCluster } from "../support/cluster-targets.js";
 import { litectl, type Member } from "../support/member.js";
 import { leaderAmong, on } from "./asking.js";
 import { buildNextVersion } from "./next-version.js";
-import { Load, outrun, patience, replace, shortLog, start } from "./rolling.js";
+import { Load, outrun, polling, replace, shortLog, start } from "./rolling.js";
 
 /**
  * Cluster and storage version as each member tells them, and whether a downgrade is under way. A member calls what its own release
@@ -25,7 +25,7 @@ function versions(members: readonly Member[]): Promise<readonly unknown[]> {
 }
 
 function until(members: readonly Member[], wanted: readonly unknown[]): Promise<void> {
-  return vi.waitFor(async () => expect(await versions(members)).toEqual(members.map(() => wanted)), patience);
+  return vi.waitFor(async () => expect(await versions(members)).toEqual(members.map(() => wanted)), polling);
 }
 
 onOurCluster("A rolling upgrade", ({ program, flags }) => {
@@ -47,7 +47,7 @@ onOurCluster("A rolling upgrade", ({ program, flags }) => {
     await outrun([first, second], load);
     expect([first, second]).toContain(await leaderAmong([first, second]));
     await start(last);
-    await vi.waitFor(() => expect(last.log).toContain("installed a snapshot"), patience);
+    await vi.waitFor(() => expect(last.log).toContain("installed a snapshot"), polling);
     await replace(last, next);
     await until(members, ["3.7.0", "3.7.0", false]);
 

@@ -42,7 +42,7 @@ function asEtcdctl35({ stdout, ...rest }: Exchange): Exchange {
   return { ...rest, stdout: older };
 }
 
-const strangers = [
+const otherPairs = [
   { name: "etcdctl and litecd", tool: etcdctl, server: residentLitecd, as35: (told: Exchange) => told },
   { name: "litectl and etcd", tool: litectl, server: etcd, as35: asEtcdctl35 },
 ];
@@ -53,7 +53,7 @@ describe.each(stories)("interop: $name", (story) => {
     for (const text of story.shows) expect(told).toContain(text);
   });
 
-  it.each(strangers)("goes the same between $name", { timeout: storyMsMax }, async ({ as35, ...pair }) => {
+  it.each(otherPairs)("goes the same between $name", { timeout: storyMsMax }, async ({ as35, ...pair }) => {
     const told = await play(story, pair);
     expect(told.map(as35)).toEqual(await original(story));
   });

@@ -82,7 +82,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
 
   it.each<[string, () => Promise<Issued | undefined>, ConnectionOptions?]>([
     ["nobody", async () => undefined],
-    ["a stranger's authority", () => theirs.issue(friend)],
+    ["another authority", () => theirs.issue(friend)],
     ["an expired certificate", () => ours.issue({ ...friend, validHours: { from: -3, until: -1 } })],
     ["a certificate of tomorrow", () => ours.issue({ ...friend, validHours: { from: 1, until: 3 } })],
     ["a certificate for servers only", () => ours.issue({ ...friend, usages: ["server"] })],
@@ -134,8 +134,8 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
       const run = (...args: string[]): Promise<string> => execute(command, [...words, ...endpoint, ...args]);
       expect(await run(...certificates, "put", "tls", "1")).toBe("OK\n");
       expect(await run(...certificates, "get", "tls")).toBe("tls\n1\n");
-      const stranger = await run("--cacert", ours.caFile, "--command-timeout", "500ms", "get", "tls");
-      expect(stranger).toMatch(/^1 [^]*Error: context deadline exceeded/);
+      const anonymous = await run("--cacert", ours.caFile, "--command-timeout", "500ms", "get", "tls");
+      expect(anonymous).toMatch(/^1 [^]*Error: context deadline exceeded/);
     }
   });
 

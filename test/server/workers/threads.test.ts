@@ -34,7 +34,7 @@ import {
   report,
 } from "./threads-world.js";
 
-const patience = { timeout: 15_000 };
+const polling = { timeout: 15_000 };
 
 let directory: ReturnType<typeof newDirectory>;
 let fatal: unknown[];
@@ -319,7 +319,7 @@ describe.each(modes)("%s runners", (mode) => {
     durable.state.apply(puts(7, 1), () => reports.push("out of order"));
     durable.state.apply(puts(3, 1), () => reports.push("after"));
     durable.state.makeDurable(() => reports.push("after"));
-    await expect.poll(() => fatal, patience).toHaveLength(1);
+    await expect.poll(() => fatal, polling).toHaveLength(1);
     expect(fatal[0]).toBeInstanceOf(InvariantError);
     expect(fatal[0]).toMatchObject({ details: { index: 7, appliedIndex: 2 } });
     await end(durable);
@@ -333,7 +333,7 @@ describe.each(modes)("%s runners", (mode) => {
     durable.log.append(batch(puts(2, 1)), () => {
       throw bug;
     });
-    await expect.poll(() => fatal, patience).toEqual([bug]);
+    await expect.poll(() => fatal, polling).toEqual([bug]);
   });
 
   it("refuse a directory that is in use, in its own words", async () => {
@@ -367,7 +367,7 @@ describe.each(modes)("%s runners", (mode) => {
       durable.state.checkpoint();
       return statSync(join(directory.dir, durable.state.file)).size;
     };
-    await expect.poll(written, patience).toBeGreaterThan(4_000_000);
+    await expect.poll(written, polling).toBeGreaterThan(4_000_000);
     expect(fatal).toEqual([]);
   });
 
@@ -417,7 +417,7 @@ describe("threads", () => {
     if (victim === "helper") durable.state.exportTo(join(directory.dir, "copy.db"), () => reports.push("exported"));
     if (victim === "store") durable.log.append(batch(puts(2, 1)), () => reports.push("durable"));
     if (victim === "store") durable.state.apply(puts(2, 1), () => reports.push("applied"));
-    await expect.poll(() => fatal, patience).toHaveLength(1);
+    await expect.poll(() => fatal, polling).toHaveLength(1);
     expect(fatal[0]).toBeInstanceOf(StorageFailure);
     expect(fatal[0]).toMatchObject({ message: `the ${victim} thread has ended by itself (3)`, exitCode: 70 });
     durable.log.append(batch(puts(2, 1)), () => reports.push("durable"));
@@ -508,7 +508,7 @@ describe("threads", () => {
     const ask = (): unknown =>
       durable.state.reader.rangeAside?.(range("k", "l"), fromTheStart, (turn) => turns.push(turn));
     expect(Array.from({ length: 6 }, ask)).toEqual([true, true, true, true, false, false]);
-    await expect.poll(() => turns, patience).toHaveLength(4);
+    await expect.poll(() => turns, polling).toHaveLength(4);
     expect(ask()).toBe(true);
   });
 

@@ -18,7 +18,7 @@ import { WriteBack } from "../../../src/server/workers/threaded.js";
 import type { StateFacts } from "../../../src/server/workers/types.js";
 import { apply, close, newDirectory, openDurable, puts, report } from "./threads-world.js";
 
-const patience = { timeout: 15_000, interval: 1 };
+const polling = { timeout: 15_000, interval: 1 };
 
 let dir: string;
 /** What every open file of this process has. */
@@ -59,7 +59,7 @@ describe.runIf(process.platform === "linux")("writing back", () => {
     const synced = vi.spyOn(handle, "datasync");
     const writeBack = new WriteBack(path);
     for (const step of [2, 4, 6]) {
-      await expect.poll(() => synced.mock.calls.length, patience).toBeGreaterThan(step);
+      await expect.poll(() => synced.mock.calls.length, polling).toBeGreaterThan(step);
       appendFileSync(path, "more");
     }
     expect(isOpen(path)).toBe(true);
@@ -72,7 +72,7 @@ describe.runIf(process.platform === "linux")("writing back", () => {
     const late = new WriteBack(join(dir, "late.db"));
     const never = new WriteBack(join(dir, "never.db"));
     writeFileSync(join(dir, "late.db"), "late");
-    await expect.poll(() => synced.mock.calls.length, patience).toBeGreaterThan(0);
+    await expect.poll(() => synced.mock.calls.length, polling).toBeGreaterThan(0);
     await Promise.all([late.stop(), never.stop()]);
     expect(readdirSync(dir)).toEqual(["late.db"]);
   });
@@ -139,7 +139,7 @@ describe("a copy that threads make", () => {
     failSyncs("EIO");
     const told: unknown[] = [];
     durable.state.exportTo(join(directory.dir, "copy.db"), (result) => told.push(result));
-    await expect.poll(() => fatal, patience).toHaveLength(1);
+    await expect.poll(() => fatal, polling).toHaveLength(1);
     expect(fatal[0]).toMatchObject({ name: "StorageFailure", reason: "io", exitCode: 70 });
     await close(durable);
     expect(told).toEqual([]);
