@@ -179,23 +179,24 @@ class Run {
 const targets = [litecdTarget, etcdTarget];
 
 describe("random users and roles", () => {
-  it.each(seeds(isNightly ? 30 : 3))(
-    "seed %i comes to the same on both",
-    async (seed) => {
-      const servers = await Promise.all(targets.map((target) => target.start({ "bcrypt-cost": "4" })));
-      try {
-        const [ours = [], theirs = []] = await Promise.all(
-          servers.map(({ endpoint }) => new Run(endpoint).lived(seed)),
-        );
-        expect(ours).toEqual(theirs);
-        // Some calls are refused and some allowed, so both outcomes are compared.
-        const count = (ending: string): number => ours.filter((line) => line.endsWith(ending)).length;
-        expect(count("permission denied")).toBeGreaterThan(10);
-        expect(count(": ok")).toBeGreaterThan(100);
-      } finally {
-        await Promise.all(servers.map((server) => server.close()));
-      }
-    },
-    60_000,
-  );
+  const chosen = seeds(isNightly ? 30 : 3);
+  const compared: string[] = [];
+
+  it.each(chosen)("seed %i comes to the same on both", async (seed) => {
+    const servers = await Promise.all(targets.map((target) => target.start({ "bcrypt-cost": "4" })));
+    try {
+      const [ours = [], theirs = []] = await Promise.all(servers.map(({ endpoint }) => new Run(endpoint).lived(seed)));
+      expect(ours).toEqual(theirs);
+      compared.push(...ours);
+    } finally {
+      await Promise.all(servers.map((server) => server.close()));
+    }
+  });
+
+  // A single seed may give most users the root role.
+  it("include both refused and allowed calls", () => {
+    const perSeed = (ending: string): number => compared.filter((line) => line.endsWith(ending)).length / chosen.length;
+    expect(perSeed("permission denied")).toBeGreaterThan(10);
+    expect(perSeed(": ok")).toBeGreaterThan(100);
+  });
 });

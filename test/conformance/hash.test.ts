@@ -151,6 +151,23 @@ conformance("HashKV", (test) => {
   );
 
   test(
+    "at a compaction of an empty store",
+    async (t) => {
+      await t.client.put({ key: bytes("a"), value: bytes("1") });
+      await t.client.compact({ revision: 2, physical: true });
+      await t.client.deleteRange({ key: bytes("a") });
+      const deletion = tombstone({ main: 3n, sub: 0n }, "a");
+      const before = historyHash([...upTo(2n), deletion]);
+      expect((await t.client.hashKv({ revision: 3 })).hash).toBe(before);
+      await t.client.compact({ revision: 3, physical: true });
+      const why = "members of released versions compare this hash with ours, and would raise a CORRUPT alarm";
+      const after = t.differs({ etcd35: historyHash([deletion]), ours: before, why });
+      expect((await t.client.hashKv({ revision: 3 })).hash).toBe(after);
+    },
+    FRESH,
+  );
+
+  test(
     "below the compact revision is refused",
     async (t) => {
       await writeHistory(t);

@@ -35,7 +35,8 @@ conformance("Status", (test) => {
     const before = (await t.client.status()).raftAppliedIndex;
     await t.putAll("a", "b");
     const after = (await t.client.status()).raftAppliedIndex;
-    expect(after - before).toBe(2n);
+    const why = "the first write of each second follows an entry with the time";
+    expect(t.differs({ etcd35: [2n], ours: [2n, 3n, 4n], why })).toContain(after - before);
     await t.list();
     expect((await t.client.status()).raftAppliedIndex).toBe(after);
   });
