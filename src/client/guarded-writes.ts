@@ -3,6 +3,7 @@ import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { sleep } from "../base/abort.js";
 import { conflictPauseMs } from "../base/timers.js";
 import type { Key } from "./bytes.js";
+import type { AttemptOptions } from "./calls/attempts.js";
 import type { Calls } from "./calls/call.js";
 import { txnAs } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
@@ -77,8 +78,14 @@ export async function update<V>(
 ): Promise<KeyValue<V> | undefined> {
   checkKey(key, "update changes one key, not a range");
   const { clock, timeoutMs } = calls.context.settings;
-  const endMs = clock.now() + (given.timeoutMs ?? timeoutMs);
-  const bounds = (): CallOptions => ({ ...given, retry: "safe", timeoutMs: Math.max(0, endMs - clock.now()) });
+  const totalMs = given.timeoutMs ?? timeoutMs;
+  const endMs = clock.now() + totalMs;
+  const bounds = (): AttemptOptions => ({
+    ...given,
+    retry: "safe",
+    totalMs,
+    timeoutMs: Math.max(0, endMs - clock.now()),
+  });
   const binding = lease === undefined ? {} : { lease };
   const held = leasesOf([{ options: binding }]);
   let [current] = (await readRange(calls, rangeRequest(key, {}), bounds(), "update")).kvs;

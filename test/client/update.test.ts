@@ -3,6 +3,7 @@ import { expect, it, vi } from "vitest";
 import { ConflictError, createClient, type EtcdClient, json } from "../../src/client/index.js";
 import type { TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
+import { hourMs } from "../support/timing.js";
 import { onTargets, withProxy, withServer } from "./on-targets.js";
 
 function plusOne(count = "0"): string {
@@ -30,9 +31,27 @@ onTargets("update", (target) => {
 
   it("counts every one of many at a time, in several clients", async () => {
     const clients = Array.from({ length: 4 }, () => createClient({ endpoints: server.endpoint }));
-    await Promise.all(clients.flatMap((one) => Array.from({ length: 10 }, () => one.update("update/many", plusOne))));
+    await Promise.all(
+      clients.flatMap((one) =>
+        Array.from({ length: 10 }, () => one.update("update/many", plusOne, { timeoutMs: hourMs })),
+      ),
+    );
     expect((await client.get("update/many"))?.value).toBe("40");
     await Promise.all(clients.map((one) => one.close()));
+  });
+
+  it("names its whole time limit when that runs out between two calls", async () => {
+    let nowMs = 0;
+    const clock = { now: () => nowMs, wall: () => Date.now() };
+    await using own = createClient({ endpoints: server.endpoint, clock });
+    const slowly = (): string => {
+      nowMs += hourMs;
+      return "late";
+    };
+    await expect(own.update("update/late", slowly, { timeoutMs: 60_000 })).rejects.toMatchObject({
+      code: "TimedOut",
+      message: "update: no answer within 60000 ms",
+    });
   });
 
   it("writes nothing for a value that is undefined", async () => {

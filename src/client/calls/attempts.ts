@@ -67,6 +67,8 @@ const unansweredMsMin = 1_000;
 export interface AttemptOptions extends CallOptions {
   /** Only while this has not aborted may the call be sent; what is under way when it aborts goes on. */
   readonly sendWhile?: AbortSignal | undefined;
+  /** The caller's time limit, which an error names, if `timeoutMs` is only the rest of it. */
+  readonly totalMs?: number;
 }
 
 /** The first attempt of a call that was sent on the quick way. */
@@ -442,7 +444,7 @@ export class Attempts {
     this.renewAfterTimeout();
     if (error !== undefined && endpoint !== undefined && this.isAtFault(endpoint, error))
       context.markFailed(endpoint, error);
-    const bounds = { timeoutMs: scope.timeoutMs, everSent: this.everSent };
+    const bounds = { timeoutMs: scope.timeoutMs, totalMs: this.options.totalMs, everSent: this.everSent };
     const causes = { asked: this.asked(), lookUpFailure: context.endpoints.lookUpFailure, cause: error };
     throw timedOut(request, bounds, this.facts(endpoint), causes);
   }

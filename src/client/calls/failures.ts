@@ -74,10 +74,16 @@ interface TimeoutCauses {
   readonly cause: unknown;
 }
 
+interface TimeLimit {
+  readonly timeoutMs: number;
+  readonly totalMs: number | undefined;
+  readonly everSent: boolean;
+}
+
 /** No answer in time. Names why each endpoint failed last; if several did, `cause` holds all of them. */
 export function timedOut(
   { called }: Described,
-  { timeoutMs, everSent }: { readonly timeoutMs: number; readonly everSent: boolean },
+  { timeoutMs, totalMs = timeoutMs, everSent }: TimeLimit,
   facts: CallFacts,
   { asked, lookUpFailure, cause }: TimeoutCauses,
 ): EtcdError {
@@ -85,7 +91,7 @@ export function timedOut(
   const texts = failed.map((failure) => `${failure.name}: ${failure.cause.message}`);
   if (lookUpFailure !== undefined) texts.push(lookUpFailure.message);
   const why = texts.length === 0 ? "" : ` (${texts.join("; ")})`;
-  const text = `${called}: no answer within ${timeoutMs} ms${why}`;
+  const text = `${called}: no answer within ${totalMs} ms${why}`;
   const causes = failed.map((failure) => failure.cause);
   return new EtcdError(text, {
     ...facts,

@@ -2,6 +2,7 @@
  * Puts whose keys go by themselves: a lease is granted for them that nobody renews. One to which nothing was bound in the end is
  * revoked, so that guarded puts that are tried over and over leave no pile of leases; where that fails, it runs out.
  */
+import type { AttemptOptions } from "../calls/attempts.js";
 import type { Calls } from "../calls/call.js";
 import { grantAs, leaseMethods } from "../calls/methods.js";
 import type { CallOptions } from "../calls/options.js";
@@ -48,9 +49,10 @@ export async function underTtls<T>(
   ) => Promise<{ readonly done: T; readonly used: ReadonlySet<number> }>,
 ): Promise<T> {
   const { clock } = calls.context.settings;
-  const endMs = clock.now() + (options.timeoutMs ?? 0);
-  const bounds = (): CallOptions =>
-    options.timeoutMs === undefined ? options : { ...options, timeoutMs: Math.max(0, endMs - clock.now()) };
+  const { timeoutMs: totalMs } = options;
+  const endMs = clock.now() + (totalMs ?? 0);
+  const bounds = (): AttemptOptions =>
+    totalMs === undefined ? options : { ...options, totalMs, timeoutMs: Math.max(0, endMs - clock.now()) };
   const leases = new Map<number, bigint>();
   const leaseFor: LeaseFor = (ttl) => {
     const id = leases.get(ttl);
