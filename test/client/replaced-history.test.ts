@@ -63,8 +63,14 @@ onTargets("another history", (target) => {
     const cache = await createCache(client, { prefix: "keys/" });
     const following = follow(client, { prefix: "keys/" });
     await following.next();
-    const found = until(endpoints(client, "service"), ([one]) => one?.addr === "new");
-    const leading = until(observeLeader(client, "vote"), (leader) => leader?.value === "new");
+    const services = endpoints(client, "service")[Symbol.asyncIterator]();
+    const leaders = observeLeader(client, "vote")[Symbol.asyncIterator]();
+    expect([await services.next(), await leaders.next()]).toMatchObject([
+      { value: [{ addr: "old" }] },
+      { value: { value: "old" } },
+    ]);
+    const found = until({ [Symbol.asyncIterator]: () => services }, ([one]) => one?.addr === "new");
+    const leading = until({ [Symbol.asyncIterator]: () => leaders }, (leader) => leader?.value === "new");
     const changes = until(cache.watch(), ({ resync }) => resync);
 
     await lose(server, proxy);

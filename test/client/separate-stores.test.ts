@@ -47,7 +47,7 @@ class Store implements Connection {
   }
 }
 
-function clientOf(stores: Record<string, Store>, options: ClientOptions = {}) {
+function clientOf(stores: Record<string, Store>, options: Partial<ClientOptions> = {}) {
   const transport: Transport = { connect: (endpoint) => stores[new URL(endpoint).hostname]! };
   const endpoints = Object.keys(stores).map((name) => `http://${name}:1`);
   return createClient({ ...options, endpoints, transport, auth: { username: "root", password: "pw" } });
