@@ -42,7 +42,7 @@ onTargets("update", (target) => {
 
   it("names its whole time limit when that runs out between two calls", async () => {
     let nowMs = 0;
-    const clock = { now: () => nowMs, wall: () => Date.now() };
+    const clock = { now: () => nowMs };
     await using own = createClient({ endpoints: server.endpoint, clock });
     const slowly = (): string => {
       nowMs += hourMs;

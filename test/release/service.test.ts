@@ -60,7 +60,7 @@ describe.skipIf(reason !== undefined)(title, { timeout: 300_000 }, () => {
       out,
     });
     writeFileSync(join(out, "run"), script);
-  }, 300_000);
+  }, 900_000);
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
   it("starts only when asked to, lives through upgrades, ends with the removal and leaves its data", () => {

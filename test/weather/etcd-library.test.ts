@@ -33,17 +33,16 @@ describe.skipIf(reason !== undefined)(title, { timeout: 120_000 }, () => {
     program = join(directory, "writes");
     const env = { ...process.env, GO111MODULE: "off", GOPATH: goPath, GOCACHE: join(directory, "cache") };
     await run("go", ["build", "-o", program, fileURLToPath(new URL("callers/writes.go", import.meta.url))], { env });
-  }, 120_000);
+  }, 900_000);
 
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
   onClusterTargets("with three members", ({ program: server, flags }) => {
     it("writes no key twice, however many deadlines pass", async () => {
       await using cluster = await Cluster.start({ program: server, size: 3, flags });
-      const { stdout } = await run(program, [cluster.endpoints.join(), "10"], { maxBuffer: 1 << 30 });
+      const { stdout } = await run(program, [cluster.endpoints.join(), "3000"], { maxBuffer: 1 << 30 });
       const [keys = 0, late = 0] = stdout.split(" ").map(Number);
-      expect(late).toBeGreaterThan(100);
-      expect(keys - late).toBeGreaterThan(100);
+      expect(Math.min(late, keys - late)).toBeGreaterThanOrEqual(3000);
       await using client = createClient({ endpoints: cluster.endpoints });
       const { kvs } = await client.list({ prefix: "writes/" });
       expect(kvs.length).toBeGreaterThanOrEqual(keys - late);

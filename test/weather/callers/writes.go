@@ -1,4 +1,4 @@
-// Puts keys with short deadlines through etcd's own client, each key once: writes ENDPOINT,ENDPOINT SECONDS
+// Puts keys through etcd's own client, each key once, until COUNT puts were in time and COUNT were late: writes ENDPOINT,ENDPOINT COUNT
 package main
 
 import (
@@ -17,12 +17,11 @@ import (
 const callers = 64
 
 func main() {
-	seconds, err := strconv.Atoi(os.Args[2])
+	count, err := strconv.ParseInt(os.Args[2], 10, 64)
 	if err != nil {
 		panic(err)
 	}
-	end := time.Now().Add(time.Duration(seconds) * time.Second)
-	var keys, late int64
+	var keys, timely, late int64
 	var all sync.WaitGroup
 	for i := 0; i < callers; i++ {
 		client, err := clientv3.New(clientv3.Config{Endpoints: strings.Split(os.Args[1], ",")})
@@ -33,11 +32,17 @@ func main() {
 		go func() {
 			defer all.Done()
 			defer client.Close()
-			for time.Now().Before(end) {
+			// The timeout follows the latency, so that about half of the puts are late on any machine.
+			timeout := 2 * time.Millisecond
+			for atomic.LoadInt64(&timely) < count || atomic.LoadInt64(&late) < count {
 				key := atomic.AddInt64(&keys, 1)
-				ctx, cancel := context.WithTimeout(context.Background(), time.Duration(2000+key%40*1000)*time.Microsecond)
+				ctx, cancel := context.WithTimeout(context.Background(), timeout)
 				if _, err := client.Put(ctx, fmt.Sprintf("writes/%d", key), "x"); err != nil {
 					atomic.AddInt64(&late, 1)
+					timeout = timeout * 5 / 4
+				} else {
+					atomic.AddInt64(&timely, 1)
+					timeout = timeout * 4 / 5
 				}
 				cancel()
 			}
