@@ -1,12 +1,15 @@
 /** Many simulator seeds, which between them must cause every rare event. */
 import { expect, it } from "vitest";
 import { isNightly, seeds } from "../support/settings.js";
+import { hourMs } from "../support/timing.js";
 import { buildSimulator } from "./build.js";
 import { expectNoViolation } from "./simulate.js";
 
 const chosen = seeds(isNightly ? 1500 : 50);
 
-it(`the simulator finds no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`, { timeout: 60 * 60_000 }, async () => {
+it(`the simulator finds no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`, {
+  timeout: (isNightly ? 4 : 1) * hourMs,
+}, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen);
   const tally = (what: string): number => outcomes.reduce((sum, { tallies }) => sum + (tallies[what] ?? 0), 0);
   const rare = [
