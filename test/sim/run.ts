@@ -2,6 +2,7 @@
  * One run of one seed: a cluster with clients and faults, checked all the time; then everything is healed, and the cluster
  * has to come back within a bound.
  */
+import { setImmediate } from "node:timers/promises";
 import { StorageFailure } from "../../src/server/sqlite/failure.js";
 import { LeaseValidator } from "../check/lease-validators.js";
 import { LockValidator } from "../check/lock-validator.js";
@@ -77,6 +78,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
     restore();
     resetFiles();
   }
+  // A run never yields to the event loop, and Node frees SQLite's buffers only there.
+  await setImmediate();
   return { ...run.result(), violation };
 }
 

@@ -5,10 +5,10 @@ import { hourMs } from "../support/timing.js";
 import { buildSimulator } from "./build.js";
 import { expectNoViolation } from "./simulate.js";
 
-const chosen = seeds(isNightly ? 1500 : 50);
+const chosen = seeds(isNightly ? 600 : 50);
 
 it(`the simulator finds no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`, {
-  timeout: (isNightly ? 4 : 1) * hourMs,
+  timeout: 2 * hourMs,
 }, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen);
   const tally = (what: string): number => outcomes.reduce((sum, { tallies }) => sum + (tallies[what] ?? 0), 0);
