@@ -8,6 +8,7 @@ import {
   StatusResponse,
 } from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
+import { onAbort } from "../../src/base/abort.js";
 import type { Connection, Duplex, Method, Transport, WireCall } from "../../src/client/index.js";
 import { TransportError } from "../../src/client/transport/transport.js";
 
@@ -57,7 +58,7 @@ export class FakeKeepAlive implements Transport {
       duplex: <Req, Res>(method: Method<Req, Res>, call: WireCall) => {
         endpoint.streamCount++;
         const stream = new FakeStream(this, endpoint, method);
-        call.signal?.addEventListener("abort", () => stream.cancel(), { once: true });
+        if (call.signal !== undefined) onAbort(call.signal, () => stream.cancel());
         return stream;
       },
       close: () => {},
