@@ -37,6 +37,9 @@ export function hashKv(store: StateSource, { revision, compactRevision }: ReadPo
 /**
  * What HashKV said at the revision of a compaction before it. Undefined if some of it is deleted: after a restart, or in a state
  * that came from another member.
+ *
+ * If the store is empty at that revision, etcd's hash changes with the compaction and this one does not. It must stay so: members
+ * of released versions compare it with theirs, and raise a CORRUPT alarm if it differs.
  */
 export function hashCompaction(
   store: StateSource,

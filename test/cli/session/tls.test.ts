@@ -216,7 +216,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       }
       const bare = `get k --endpoints https://${endpoint("mutual")} --cacert {ca}`;
       expect(causeOf(await refusal(placed(bare)))).toMatch(
-        isSingleFile
+        isSingleFile && name === "litecd"
           ? /hung up after the handshake: it may want a client certificate/
           : /the server wants a client certificate \[/,
       );
