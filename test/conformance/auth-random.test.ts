@@ -181,6 +181,7 @@ const targets = [litecdTarget, etcdTarget];
 describe("random users and roles", () => {
   const chosen = seeds(isNightly ? 30 : 3);
   const compared: string[] = [];
+  const perSeed = (ending: string): number => compared.filter((line) => line.endsWith(ending)).length / chosen.length;
 
   it.each(chosen)("seed %i comes to the same on both", async (seed) => {
     const servers = await Promise.all(targets.map((target) => target.start({ "bcrypt-cost": "4" })));
@@ -195,7 +196,6 @@ describe("random users and roles", () => {
 
   // A single seed may give most users the root role.
   it("include both refused and allowed calls", () => {
-    const perSeed = (ending: string): number => compared.filter((line) => line.endsWith(ending)).length / chosen.length;
     expect(perSeed("permission denied")).toBeGreaterThan(10);
     expect(perSeed(": ok")).toBeGreaterThan(100);
   });
