@@ -10,8 +10,8 @@ export default defineConfig({
     execArgv: ["--single-threaded-gc"],
     setupFiles: ["test/support/before-each-file.ts"],
     // Timeouts end tests that hang. They are generous, so that a busy machine fails no test.
-    testTimeout: 90_000,
-    hookTimeout: 90_000,
+    testTimeout: 180_000,
+    hookTimeout: 180_000,
     expect: { poll: { timeout: 30_000, interval: 20 } },
     projects: [...suites, ...(isNightly ? [nightlyOnly] : [])].map(({ name, files, stage, env = {} }) => ({
       extends: true,

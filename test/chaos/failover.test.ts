@@ -14,7 +14,7 @@ const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 
 const cluster = { program: program, size: 3 };
 
-describe("a cluster of three under load", { timeout: 120_000 }, () => {
+describe("a cluster of three under load", () => {
   it.each([
     { what: "killed", how: "kill", times: 5 },
     { what: "partitioned", how: "blackHole", times: 2 },

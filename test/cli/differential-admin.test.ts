@@ -13,7 +13,6 @@ import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../support/real
 import { waitedOutMs } from "../support/timing.js";
 import { type Captured, litectl } from "./captured.js";
 
-const testMsMax = 120_000;
 /** Both etcds get the same ids, which follow from the peer URL. A cluster of one does not use that URL. */
 const twin = [
   "--initial-advertise-peer-urls=http://127.0.0.1:1",
@@ -75,7 +74,7 @@ describe("litectl and etcdctl agree on", () => {
   beforeAll(async () => {
     etcds = [await startRealEtcd({ flags: twin }), await startRealEtcd({ flags: twin })];
     [id = ""] = (await etcds[0].etcdctl(["member", "list"])).stdout.split(",");
-  }, testMsMax);
+  });
   afterAll(() => Promise.all(etcds.map((etcd) => etcd.stop())));
 
   /** Runs the lines one after another, since each depends on the changes of those before it. */
@@ -91,7 +90,7 @@ describe("litectl and etcdctl agree on", () => {
     }
   }
 
-  it("members and the leader", { timeout: testMsMax }, () =>
+  it("members and the leader", () =>
     agreeOn([
       "member add",
       "member add a b",
@@ -133,14 +132,13 @@ describe("litectl and etcdctl agree on", () => {
       "move-leader ID -w fields",
       `move-leader ID --endpoints= --command-timeout=1s`,
       `move-leader ID --endpoints=${dead},EP --command-timeout=200ms`,
-    ]),
-  );
+    ]));
 
-  it.each(["status", "hashkv"])("endpoint %s with one dead and one live endpoint", { timeout: testMsMax }, (command) =>
+  it.each(["status", "hashkv"])("endpoint %s with one dead and one live endpoint", (command) =>
     agreeOn([`endpoint ${command} --endpoints=${dead},EP --command-timeout=${waitedOutMs}ms -w json`], expect),
   );
 
-  it("endpoints, alarms and snapshots", { timeout: testMsMax }, () =>
+  it("endpoints, alarms and snapshots", () =>
     agreeOn([
       ...["simple", "fields", "json", "table", "yaml"].map(
         (format) => `endpoint health --endpoints=${dead} --command-timeout=200ms -w ${format}`,
@@ -175,10 +173,9 @@ describe("litectl and etcdctl agree on", () => {
       'put q" 1',
       'check perf --prefix q"',
       'check datascale --prefix q"',
-    ]),
-  );
+    ]));
 
-  it("roles, users and who may do what", { timeout: testMsMax }, () =>
+  it("roles, users and who may do what", () =>
     agreeOn([
       "role add",
       "role add ''",
@@ -258,8 +255,7 @@ describe("litectl and etcdctl agree on", () => {
       "role delete r",
       "user delete u",
       "user delete u",
-    ]),
-  );
+    ]));
 });
 
 describe("litectl utl and etcdutl agree on", () => {

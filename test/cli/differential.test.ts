@@ -11,8 +11,6 @@ import { feed } from "../support/feed.js";
 import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../support/real-etcd.js";
 import { litectl } from "./captured.js";
 
-const testMsMax = 120_000;
-
 interface Said {
   readonly exitCode: number;
   readonly stdout: string;
@@ -39,8 +37,8 @@ describe("litectl and etcdctl", () => {
 
   beforeAll(async () => {
     etcds = [await startRealEtcd({ flags: twin }), await startRealEtcd({ flags: twin })];
-  }, testMsMax);
-  afterAll(() => Promise.all(etcds.map((etcd) => etcd.stop())), testMsMax);
+  });
+  afterAll(() => Promise.all(etcds.map((etcd) => etcd.stop())));
 
   async function both(vector: Vector): Promise<{ etcdctl: Said; litectl: Said }> {
     const line = asked(vector);
@@ -59,7 +57,7 @@ describe("litectl and etcdctl", () => {
     }
   }
 
-  it("put, get and delete alike, in every format", { timeout: testMsMax }, async () => {
+  it("put, get and delete alike, in every format", async () => {
     await agreeOn(["put foo bar", "put a/1 x", "put a/2 y", "put -- -k -v", "put é 日本", "put foo bar2", "put k ''"]);
     await agreeOn(
       inEachFormat([
@@ -101,7 +99,7 @@ describe("litectl and etcdctl", () => {
     ]);
   });
 
-  it("refuse the same words with the same words", { timeout: testMsMax }, async () => {
+  it("refuse the same words with the same words", async () => {
     await agreeOn([
       "get",
       "get a b --prefix",
@@ -171,7 +169,7 @@ describe("litectl and etcdctl", () => {
     await agreeOn(inEachFormat(["lease timetolive 1", "lease list", "lease keep-alive 1 --once"]));
   });
 
-  it("read the same from stdin", { timeout: testMsMax }, async () => {
+  it("read the same from stdin", async () => {
     const compares = [
       'ver("t") = "0"',
       'c("t")>"0"',
@@ -207,7 +205,7 @@ describe("litectl and etcdctl", () => {
     ]);
   });
 
-  it("heed the same variables", { timeout: testMsMax }, async () => {
+  it("heed the same variables", async () => {
     await agreeOn([
       having({ ETCDCTL_WRITE_OUT: "fields" }, "get t"),
       having({ ETCDCTL_WRITE_OUT: "yaml" }, "get t"),
@@ -225,9 +223,7 @@ describe("litectl and etcdctl", () => {
     ]);
   });
 
-  it("tell how far a watch is as often as they are asked, also right behind the watch", {
-    timeout: testMsMax,
-  }, async () => {
+  it("tell how far a watch is as often as they are asked, also right behind the watch", async () => {
     const lines = ["watch p", "progress", "progress"].map((line) => Buffer.from(line));
     vi.spyOn(standardInput, "line").mockImplementation(async () => {
       const line = lines.shift();
@@ -239,7 +235,7 @@ describe("litectl and etcdctl", () => {
     expect(said).toMatchObject({ exitCode: 3, stdout: expect.stringMatching(/^(?:progress notify: \d+\n){2}$/) });
   });
 
-  it("differ where 3.7 does, or where litectl means to", { timeout: testMsMax }, async () => {
+  it("differ where 3.7 does, or where litectl means to", async () => {
     await both("put d 1");
     const say = async (vector: Vector, etcdctl: Partial<Said>, ours: Partial<Said>): Promise<void> => {
       await expect.soft(both(vector), JSON.stringify(vector)).resolves.toMatchObject({ etcdctl, litectl: ours });

@@ -54,9 +54,7 @@ onTargets("admin", (target) => {
     expect(await there.maintenance.alarms()).toEqual([]);
   });
 
-  it("never says of a write that it was not applied when the quota was passed by it", {
-    timeout: 60_000,
-  }, async () => {
+  it("never says of a write that it was not applied when the quota was passed by it", async () => {
     const overfill = async (): Promise<{ readonly kept: number; readonly written: number }> => {
       await using full = await target.start({ flags: ["--quota-backend-bytes=2097152"] });
       await using there = createClient({ endpoints: full.endpoint });

@@ -295,7 +295,7 @@ onTargets("watchers under random faults", (target) => {
   let direct: EtcdClient;
   withServer(target, (started) => ({ server, client: direct } = started));
 
-  it(`get every event once and in order (seed ${seed})`, { timeout: 30_000 + seconds * 3_000 }, async () => {
+  it(`get every event once and in order (seed ${seed})`, { timeout: 180_000 + seconds * 3_000 }, async () => {
     await using one = await startTcpProxy(server.endpoint);
     await using other = await startTcpProxy(server.endpoint);
     const proxies = [one, other];

@@ -7,13 +7,10 @@ import { isNightly } from "../support/settings.js";
 
 /** Faults depend on what is under way at that moment, so the nightly run has more rounds. */
 const rounds = isNightly ? 50 : 1;
-/** More than all waits of a round together: each of them says what it waited for. */
-const roundMsMax = 120_000;
 
 onOurCluster("A cluster that is shut down member by member", ({ program, flags }) => {
   it.each(Array.from({ length: rounds }, (_, at) => at + 1))(
     "has a last member that answers alone, and ends when it is told to (round %i)",
-    { timeout: roundMsMax },
     async () => {
       // The members ask each other all the time, so that something is always under way when one of them goes.
       const cluster = await Cluster.create({ program, size: 3, flags: [...flags, "--corrupt-check-time=1s"] });

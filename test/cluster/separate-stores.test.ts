@@ -125,9 +125,7 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     await expect(client.put("key", "value")).rejects.toMatchObject(refused);
   });
 
-  it("are not seen in members with two addresses each, under load and through restarts", {
-    timeout: 60_000,
-  }, async () => {
+  it("are not seen in members with two addresses each, under load and through restarts", async () => {
     cluster = await Cluster.start({ program, size: 3, flags: [...flags, ...quickTicks] });
     const endpoints = [...cluster.endpoints, ...cluster.members.map(alias)];
     const warnings: string[] = [];

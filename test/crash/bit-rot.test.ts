@@ -33,7 +33,7 @@ function summary(outcomes: readonly Outcome[]): string {
 it.each(aims)(
   `answers right or not at all after each of ${count} flipped bits, aimed: %s`,
   {
-    timeout: 60_000 + count * 2000,
+    timeout: 180_000 + count * 2000,
   },
   (aimed) => {
     const dir = mkdtempSync(join(tmpdir(), "litecd-rot-"));

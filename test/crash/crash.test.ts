@@ -36,7 +36,7 @@ describe("a member that is killed under load", () => {
       expect(report.kills).toBeGreaterThanOrEqual(cycles);
       expect(report.revisions).toBeGreaterThan(cycles);
     },
-    20_000 + cycles * 5_000,
+    180_000 + cycles * 15_000,
   );
 
   it("is found out when its disk is put back to an older state", async () => {

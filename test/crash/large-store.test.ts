@@ -40,7 +40,7 @@ interface Keys {
   readonly open: Set<string>;
 }
 
-it("A large store keeps its new keys when it is killed again and again", { timeout: 180_000 }, async () => {
+it("A large store keeps its new keys when it is killed again and again", async () => {
   const dice = new Dice(30);
   await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
   const keys: Keys = { acknowledged: new Set(), open: new Set() };

@@ -49,7 +49,7 @@ function expectWhole(file: string, acknowledged: number): void {
 
 it.skipIf(!canPreload)(
   `takes ${snapshots} consistent snapshots under write load (needs Linux and a C compiler)`,
-  { timeout: 60_000 + snapshots * 2000 },
+  { timeout: 180_000 + snapshots * 2000 },
   async () => {
     const dir = mkdtempSync(join(tmpdir(), "litecd-snapshots-"));
     onTestFinished(() => rmSync(dir, { recursive: true }));

@@ -29,9 +29,7 @@ function start(...args: string[]): Program {
 const jobs = (name: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${name}-${at + 1}`);
 const did = (worker: Program): number => worker.lines.filter((line) => / did: /.test(line)).length;
 
-const polling = { timeout: 60_000 };
-
-it("loses no job and records none twice when a worker and the cluster's leader are killed", polling, async () => {
+it("loses no job and records none twice when a worker and the cluster's leader are killed", async () => {
   const workers = [start("work"), start("work"), start("work")] as const;
   await Promise.all(workers.map((worker) => worker.says(/is ready$/)));
   const early = jobs("early", 12);

@@ -10,8 +10,6 @@ import { type Story, stories } from "./stories.js";
 
 const [etcd, etcdctl] = [etcdIn(realEtcdDirectory), etcdctlIn(realEtcdDirectory)];
 
-const storyMsMax = 60_000;
-
 /** Plays a story on a fresh member and returns its transcript. */
 async function play(story: Story, { tool, server }: { tool: Program; server: Program }): Promise<readonly Exchange[]> {
   await using member = await Member.create(server);
@@ -48,12 +46,12 @@ const otherPairs = [
 ];
 
 describe.each(stories)("interop: $name", (story) => {
-  it("goes as it should between etcdctl and etcd", { timeout: storyMsMax }, async () => {
+  it("goes as it should between etcdctl and etcd", async () => {
     const told = (await original(story)).map(({ stdout, errors }) => [stdout, ...errors].join("\n")).join("");
     for (const text of story.shows) expect(told).toContain(text);
   });
 
-  it.each(otherPairs)("goes the same between $name", { timeout: storyMsMax }, async ({ as35, ...pair }) => {
+  it.each(otherPairs)("goes the same between $name", async ({ as35, ...pair }) => {
     const told = await play(story, pair);
     expect(told.map(as35)).toEqual(await original(story));
   });

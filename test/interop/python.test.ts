@@ -37,7 +37,7 @@ describe.skipIf(missing !== undefined)(title("clients in Python", missing), () =
   it.each([
     ["http_story", ["bad request"]],
     ["grpc_story", ["txn twice", "watch in vain", "compact again"]],
-  ])("%s is the same of litecd as of etcd", { timeout: 60_000 }, async (story, failures) => {
+  ])("%s is the same of litecd as of etcd", async (story, failures) => {
     const [ours, theirs] = await Promise.all([tell(story, litecd), tell(story, etcdIn(realEtcdDirectory))]);
     expect(ours).toEqual(theirs);
     expect(ours.filter(([, result]) => String(result).startsWith("raises")).map(([step]) => step)).toEqual(failures);

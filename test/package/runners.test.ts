@@ -39,7 +39,7 @@ it.each([
     args: ["--experimental-vm-modules", ...inJest, "--transform={}", "key.test.mjs"],
     passed: /Tests: +1 passed/,
   },
-])("the suite for $runner passes", { timeout: 60_000 }, async ({ args, passed }) => {
+])("the suite for $runner passes", async ({ args, passed }) => {
   const none = { VITEST: "", NODE_ENV: "", ETCD_ENDPOINT: "", NO_COLOR: "1" };
   const { stdout, stderr } = await project.command(process.execPath, args, none);
   expect(stdout + stderr).toMatch(passed);

@@ -464,9 +464,7 @@ describe.skipIf(!existsSync(fileURLToPath(new URL("../../dist/server/main.js", i
       expect(existsSync(join(directory, "data", "member", "state-2.db"))).toBe(true);
     });
 
-    it("ends in order when nobody reads its log any more, and not as if the disk was broken", {
-      timeout: 60_000,
-    }, async () => {
+    it("ends in order when nobody reads its log any more, and not as if the disk was broken", async () => {
       const script = `{ "$0" "$@" 2>&1; echo "code $?" >&2; } | head -n 1`;
       const [clients, peers] = await freePorts(2);
       const flags = [

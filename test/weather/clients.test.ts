@@ -48,9 +48,7 @@ describe.each(servers)("%s serves clients of", (server, program) => {
   for (const language of [...languages.quick, ...(isNightly ? languages.compiled : [])]) {
     const { library, missing } = language;
     const title = missing === undefined ? library : `${library} (skipped: ${missing})`;
-    describe.skipIf(missing !== undefined)(title, { timeout: 120_000 }, () =>
-      tellTheDay({ ...language, server }, () => member.endpoint),
-    );
+    describe.skipIf(missing !== undefined)(title, () => tellTheDay({ ...language, server }, () => member.endpoint));
   }
 });
 

@@ -24,7 +24,7 @@ function missing(): string | undefined {
 
 const reason = missing();
 const title = reason === undefined ? "etcd's library for Go" : `etcd's library for Go (skipped: ${reason})`;
-describe.skipIf(reason !== undefined)(title, { timeout: 120_000 }, () => {
+describe.skipIf(reason !== undefined)(title, () => {
   let directory: string;
   let program: string;
 

@@ -12,7 +12,7 @@ const commandCount = isNightly ? 200 : 40;
 const atATime = 4;
 const servers: readonly Program[] = underTest([residentLitecd, etcdIn(realEtcdDirectory)]);
 
-describe("etcdctl", { timeout: 120_000 }, () => {
+describe("etcdctl", () => {
   describe.each(servers)("on a bad line to $name", (program) => {
     let member: Member;
     let links: Links;

@@ -11,7 +11,7 @@ const value = (at: number): string => `value ${at} `.repeat(megabyte).slice(0, m
 /** A dead line is noticed within three seconds; a big message takes longer than that here. */
 const keepAlive = { timeMs: 500, timeoutMs: 2_000 };
 
-describe("over a bad line", { timeout: 120_000 }, () => {
+describe("over a bad line", () => {
   let member: Member;
   let links: Links;
   /** Two ways to the one member, each a line of its own. */

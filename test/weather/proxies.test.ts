@@ -10,7 +10,7 @@ import { cancelledCount, expectCalmInStorm, numbersTo, sharers } from "./storm.j
 
 const large = "0123456789abcdefg".repeat(60_000);
 
-describe("through", { timeout: 180_000 }, () => {
+describe("through", () => {
   let cluster: Cluster;
 
   beforeAll(async () => {

@@ -13,8 +13,6 @@ import { Member, litectl as program } from "../../support/member.js";
 import { listening, litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
-const testMsMax = 60_000;
-
 async function session(endpoint: string, flags: Readonly<Record<string, string>> = {}): Promise<CliSession> {
   const given = new Map<string, string | string[]>([["endpoints", [endpoint]], ...Object.entries(flags)]);
   const printer = new ResultPrinter("simple", await printerOf("simple"), { hex: false });
@@ -33,14 +31,14 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     member = await Member.create(server);
     await member.start();
     client = createClient({ endpoints: member.endpoint });
-  }, testMsMax);
+  });
 
   afterAll(async () => {
     await client.close();
     await member.dispose();
   });
 
-  it("perf writes at its rate, deletes, reclaims and reports", { timeout: testMsMax }, async () => {
+  it("perf writes at its rate, deletes, reclaims and reports", async () => {
     await using cli = await session(member.endpoint);
     const load = { writesPerSecond: 100, clients: 5, durationMs: 1_000 };
     const flags = flagsOf({ "auto-compact": true, "auto-defrag": true });
@@ -65,7 +63,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     await expect(client.count({ prefix: "/check/" })).resolves.toBe(0);
   });
 
-  it("datascale says how much memory the pairs took, and deletes them", { timeout: testMsMax }, async () => {
+  it("datascale says how much memory the pairs took, and deletes them", async () => {
     await using cli = await session(member.endpoint);
     const { result, stdout, stderr } = await listening(() =>
       checkDatascale(cli, { pairs: 300, clients: 10 }, flagsOf()),
@@ -80,7 +78,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     await expect(client.count({ prefix: "/check/" })).resolves.toBe(0);
   });
 
-  it("datascale asks for the memory with the certificates of the flags", { timeout: testMsMax }, async () => {
+  it("datascale asks for the memory with the certificates of the flags", async () => {
     const authority = await Authority.create("house CA");
     try {
       const [served, alice] = [await authority.issue(), await authority.issue({ commonName: "alice" })];
@@ -98,7 +96,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     }
   });
 
-  it("refuses a prefix with keys, which it would delete", { timeout: testMsMax }, async () => {
+  it("refuses a prefix with keys, which it would delete", async () => {
     await client.put("/mine/1", "kept");
     const common = ["--prefix=/mine/", `--endpoints=${member.endpoint}`];
     await expect(litectl(["check", "perf", ...common])).resolves.toEqual({
@@ -117,7 +115,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
   it.each([
     ["perf", "SIGINT"],
     ["datascale", "SIGTERM"],
-  ] as const)("%s deletes its keys when %s comes", { timeout: testMsMax }, async (check, signal) => {
+  ] as const)("%s deletes its keys when %s comes", async (check, signal) => {
     const prefix = `/etcdctl-check-${check}/`;
     const tool = new Session(program, { endpoint: member.endpoint, directory: member.directory });
     try {

@@ -12,8 +12,6 @@ import { waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
-const startMsMax = 60_000;
-
 interface Finding {
   readonly name: string;
   readonly member?: string;
@@ -32,7 +30,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
 
   beforeAll(async () => {
     cluster = await Cluster.start({ program, size: 3, flags: [...quickTicks, "--unsafe-no-fsync"] });
-  }, startMsMax);
+  });
   afterAll(() => cluster.dispose());
 
   it("finds nothing wrong with three members, and says so", async () => {

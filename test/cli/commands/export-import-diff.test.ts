@@ -43,9 +43,7 @@ const directions = [
   { name: "from litecd to etcd", endpoints: () => [ours.endpoint, theirs.endpoint] as const },
 ];
 
-const testMsMax = 60_000;
-
-describe.each(directions)("$name", { timeout: testMsMax }, ({ endpoints }) => {
+describe.each(directions)("$name", ({ endpoints }) => {
   let source: EtcdClient;
   let destination: EtcdClient;
   let from: string;

@@ -19,7 +19,6 @@ import { litectl } from "../captured.js";
 import { header, pair } from "../output/samples.js";
 
 const formats = ["simple", "fields", "json", "protobuf"] as const;
-const setUpMsMax = 60_000;
 
 interface Running extends AsyncDisposable {
   readonly endpoint: string;
@@ -105,7 +104,7 @@ describe.each(targets)("on $name", ({ start, streams }) => {
       Array.from({ length: keys }, (_, at) => `${(at * 11) % 701}.`.repeat(1 + (at % 4))),
     );
     await client.put("l", "behind");
-  }, setUpMsMax);
+  });
 
   afterAll(async () => {
     await client.close();
@@ -198,7 +197,7 @@ describe.each(targets)("on $name", ({ start, streams }) => {
     expect((await get("k/", "--prefix", "-w", "json")).stdout).not.toBe(before.stdout);
   });
 
-  it("says so when its revision is compacted meanwhile, and fails", { timeout: setUpMsMax }, async () => {
+  it("says so when its revision is compacted meanwhile, and fails", async () => {
     // More than all buffers on the way hold, so that the server is still sending when the first part is written.
     await fill(
       client,
@@ -230,7 +229,7 @@ describe.skipIf(!existsSync("/proc/self/status"))("a large range", () => {
     for (let at = 0; at < values; at += 10) {
       await Promise.all(Array.from({ length: 10 }, (_, more) => client.put(`v/${at + more}`, value)));
     }
-  }, setUpMsMax);
+  });
 
   afterAll(async () => {
     await server[Symbol.asyncDispose]();
@@ -261,14 +260,10 @@ describe.skipIf(!existsSync("/proc/self/status"))("a large range", () => {
     return { peakBytes: Number(stderr) * 1024, read };
   }
 
-  it.each(["fast", "slow"] as const)(
-    "takes a bounded amount of memory with a %s reader",
-    { timeout: setUpMsMax },
-    async (reader) => {
-      const { peakBytes: least } = await peak(["nothing"], "fast");
-      const all = await peak(["v/", "--prefix"], reader);
-      expect(all.read).toBeGreaterThan(values * valueBytes);
-      expect(all.peakBytes - least).toBeLessThan(growthMax);
-    },
-  );
+  it.each(["fast", "slow"] as const)("takes a bounded amount of memory with a %s reader", async (reader) => {
+    const { peakBytes: least } = await peak(["nothing"], "fast");
+    const all = await peak(["v/", "--prefix"], reader);
+    expect(all.read).toBeGreaterThan(values * valueBytes);
+    expect(all.peakBytes - least).toBeLessThan(growthMax);
+  });
 });

@@ -45,7 +45,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     await Promise.all(members.map((member) => member.start()));
     source = createClient({ endpoints: members[0].endpoint });
     copy = createClient({ endpoints: members[1].endpoint });
-  }, testMsMax);
+  });
 
   beforeEach(() => {
     tool = new Session(program, { endpoint: members[0].endpoint, directory: members[0].directory });
@@ -70,7 +70,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     throw new Error(`${key} never became ${value}`);
   }
 
-  it("copies one key after the other, and then every revision as one", { timeout: testMsMax }, async () => {
+  it("copies one key after the other, and then every revision as one", async () => {
     await source.put("base/1", "a");
     await source.put("base/2", "b");
     await source.put("other", "c");
@@ -89,7 +89,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(keys).toEqual(["base/2", "base/3", "base/4"]);
   });
 
-  it("splits a revision that has more operations than a transaction may", { timeout: testMsMax }, async () => {
+  it("splits a revision that has more operations than a transaction may", async () => {
     start("--prefix=split/", "--dest-prefix=halves/", "--max-txn-ops=2");
     const names = ["1", "2", "3", "4", "5"];
     await source.put("split/0", "ready");
@@ -101,7 +101,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(revisions.map((revision) => revision - start0)).toEqual([0n, 0n, 1n, 1n, 2n]);
   });
 
-  it("splits a revision that longer names make too large for one request", { timeout: testMsMax }, async () => {
+  it("splits a revision that longer names make too large for one request", async () => {
     start("--prefix=full/", `--dest-prefix=${"longer".repeat(1_000)}/`);
     await source.put("full/0", "ready");
     await arrived(`${"longer".repeat(1_000)}/0`, "ready");
@@ -110,7 +110,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     await arrived(`${"longer".repeat(1_000)}/2`, value);
   });
 
-  it("keeps the prefix when it begins at a revision, and copies nothing older", { timeout: testMsMax }, async () => {
+  it("keeps the prefix when it begins at a revision, and copies nothing older", async () => {
     await source.put("rev/old", "1");
     const { header } = await source.put("rev/new", "2");
     await source.put("rev/newer", "3");
@@ -120,13 +120,13 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(keys).toEqual(["rev/new", "rev/newer"]);
   });
 
-  it("strips the prefix", { timeout: testMsMax }, async () => {
+  it("strips the prefix", async () => {
     await source.put("strip/me", "1");
     start("--prefix=strip/", "--no-dest-prefix");
     await arrived("me", "1");
   });
 
-  it("is rehearsed with --dry-run, which compares and changes nothing", { timeout: testMsMax }, async () => {
+  it("is rehearsed with --dry-run, which compares and changes nothing", async () => {
     const { header } = await source.put("try/old", "1");
     for (const key of ["try/new", "try/other", "try/gone"]) await source.put(key, "1");
     await source.delete("try/gone");
@@ -152,7 +152,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect((await copy.list({ all: true })).header.revision).toBe(before);
   });
 
-  it("ends when the history that it needs is compacted", { timeout: testMsMax }, async () => {
+  it("ends when the history that it needs is compacted", async () => {
     const { header } = await source.put("compact/1", "x");
     await source.compact(header.revision);
     const mirror = start("--rev=2");
@@ -162,9 +162,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     ]);
   });
 
-  it("waits for a destination that is away, and misses nothing of what comes meanwhile", {
-    timeout: testMsMax,
-  }, async () => {
+  it("waits for a destination that is away, and misses nothing of what comes meanwhile", async () => {
     await source.put("away/1", "before");
     start("--prefix=away/");
     await arrived("away/1", "before");
@@ -178,7 +176,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(keys).toEqual(["away/2", "away/3"]);
   });
 
-  it("ends with the error of the destination", { timeout: testMsMax }, async () => {
+  it("ends with the error of the destination", async () => {
     await source.put("whole", "x");
     const mirror = start("--prefix=whole", "--no-dest-prefix");
     await tool.end(mirror);
@@ -189,9 +187,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
 });
 
 describe("a destination that says nothing", () => {
-  it("is written to again when it has taken a write, key by key and in transactions", {
-    timeout: testMsMax,
-  }, async () => {
+  it("is written to again when it has taken a write, key by key and in transactions", async () => {
     await using server = await startTestServer();
     await using source = createClient({ endpoints: server.endpoint });
     const { header } = await source.put("lost/1", "x");
@@ -210,7 +206,7 @@ describe("a destination that says nothing", () => {
     }
   });
 
-  it("names the side that does not answer, after the dial timeout", { timeout: testMsMax }, async () => {
+  it("names the side that does not answer, after the dial timeout", async () => {
     await using server = await startTestServer();
     const { exitCode, stdout, stderr } = await litectl([
       "make-mirror",

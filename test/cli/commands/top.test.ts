@@ -7,12 +7,11 @@ import { litectl } from "../captured.js";
 import { onTerminal } from "../on-terminal.js";
 import { serverTargets } from "../servers.js";
 
-const startMsMax = 60_000;
 let bundled: Bundled;
 
 beforeAll(async () => {
   bundled = await bundledLitectl();
-}, startMsMax);
+});
 afterAll(() => bundled[Symbol.asyncDispose]());
 
 describe.each(serverTargets)("on $name", ({ program }) => {
@@ -21,7 +20,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
   beforeAll(async () => {
     member = await Member.create(program);
     await member.start();
-  }, startMsMax);
+  });
   afterAll(() => member.dispose());
 
   it("counts calls, revisions and the keys that are written", async () => {
@@ -49,7 +48,7 @@ describe("a terminal", () => {
   beforeAll(async () => {
     member = await Member.create(residentLitecd);
     await member.start();
-  }, startMsMax);
+  });
   afterAll(() => member.dispose());
 
   it.each([

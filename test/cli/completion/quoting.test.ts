@@ -88,7 +88,7 @@ function typeInto(argv: readonly string[], setup: string, lines: readonly string
 
 const tabAndEnter = ([typed]: Case): string => `litectl get ${typed}\t\n`;
 
-describe("a completed key reaches litectl unchanged", { timeout: 120_000 }, () => {
+describe("a completed key reaches litectl unchanged", () => {
   it("in bash", async () => {
     const cases = [...posix, ...dollarQuoted];
     const setup = "source <(litectl completion bash); PS1=ready'>'";

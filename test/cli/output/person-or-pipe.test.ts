@@ -9,7 +9,6 @@ import { onTerminal, type Typing } from "../on-terminal.js";
 let bundled: Bundled;
 let server: TestServer;
 let client: EtcdClient;
-const testMsMax = 60_000;
 const ctrlC = "\u0003";
 
 beforeAll(async () => {
@@ -21,7 +20,7 @@ beforeAll(async () => {
   await client.delete("a/object"); // revision 5
   await client.raw.kv.put({ key: Buffer.from("a/object"), value: configMap });
   await client.put("danger\u001b[31m", "\u001b]0;title\u0007");
-}, testMsMax);
+});
 afterAll(async () => {
   await client.close();
   await server.close();
@@ -36,7 +35,7 @@ async function seen(line: string, { colours = false, typings = [] as readonly Ty
 
 const object = `(binary, ${configMap.length} B, Kubernetes ConfigMap shop/web-1)`;
 
-describe("a person", { timeout: testMsMax }, () => {
+describe("a person", () => {
   it("sees the key, and a value that can be read", async () => {
     expect(await seen("get a/ --prefix")).toBe(`a/json\n{\n  "n": 2\n}\na/object\n${object}\n`);
   });

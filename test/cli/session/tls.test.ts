@@ -163,23 +163,19 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       }
     });
 
-    it.skipIf(name !== "etcd")(
-      "as etcdctl itself shows",
-      async () => {
-        const waiting = rows.filter((row) => !(row.mode === "plain" && costly(row)));
-        const work = async (): Promise<void> => {
-          for (let row = waiting.pop(); row !== undefined; row = waiting.pop()) {
-            // With https://, etcdctl ignores the flag if it stands alone, and verifies.
-            const ignored = row.scheme === "https://" && row.set === "skip";
-            const expected = row.served && !ignored ? found : deadline;
-            const line = lineOf(ignored ? { ...row, served: false } : row);
-            expect(words(await etcdctl(placed(line), { env: machine() })), JSON.stringify(row)).toEqual(expected);
-          }
-        };
-        await Promise.all(Array.from({ length: 12 }, work));
-      },
-      60_000,
-    );
+    it.skipIf(name !== "etcd")("as etcdctl itself shows", async () => {
+      const waiting = rows.filter((row) => !(row.mode === "plain" && costly(row)));
+      const work = async (): Promise<void> => {
+        for (let row = waiting.pop(); row !== undefined; row = waiting.pop()) {
+          // With https://, etcdctl ignores the flag if it stands alone, and verifies.
+          const ignored = row.scheme === "https://" && row.set === "skip";
+          const expected = row.served && !ignored ? found : deadline;
+          const line = lineOf(ignored ? { ...row, served: false } : row);
+          expect(words(await etcdctl(placed(line), { env: machine() })), JSON.stringify(row)).toEqual(expected);
+        }
+      };
+      await Promise.all(Array.from({ length: 12 }, work));
+    });
 
     it("takes the files from the environment", async () => {
       const env = { ETCDCTL_CACERT: house.caFile, ETCDCTL_CERT: client.certFile, ETCDCTL_KEY: client.keyFile };

@@ -42,7 +42,7 @@ async function nextSecond(): Promise<string> {
   return new Date(now * 1000).toISOString();
 }
 
-it("is found, dated and attributed, and the whole prefix goes back", { timeout: 120_000 }, async () => {
+it("is found, dated and attributed, and the whole prefix goes back", async () => {
   await root.put("config/web", '{"image":"web:4","replicas":7}');
   await root.put("config/motto", "we sell things");
   const before = await nextSecond();

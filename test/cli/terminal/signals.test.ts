@@ -21,7 +21,6 @@ import { onTerminal, type Typing } from "../on-terminal.js";
 const run = promisify(execFile);
 const ctrlC = "\u0003";
 const wiped = "\r\u001b[J";
-const testMsMax = 60_000;
 let bundled: Bundled;
 let server: TestServer;
 /** Where editors leave what was not written. */
@@ -46,7 +45,7 @@ beforeAll(async () => {
   const all = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
   pairs.push({ key: Buffer.concat([Buffer.from("rnd/"), Buffer.of(0xff), all]), value: all });
   for (const pair of pairs) await client.raw.kv.put(pair);
-}, testMsMax);
+});
 
 afterAll(async () => {
   silent.close();
@@ -96,13 +95,13 @@ describe("a signal", () => {
     ["Ctrl-C while a lock is held", ["lock", "held"], [["held/", ctrlC]], 0],
     ["SIGTERM while leading", ["elect", "leading", "me"], [["leading/", "SIGTERM"]], 0],
     ["Ctrl-C while somebody else is seen leading", ["elect", "-l", "seen"], [["seen/1", ctrlC]], 0],
-  ])("%s ends it", { timeout: testMsMax }, async (_, args, typings, exitCode) => {
+  ])("%s ends it", async (_, args, typings, exitCode) => {
     const ended = await litectl(args, typings);
     expect(ended).toMatchObject({ exitCode, isSane: true });
     if (args[0] === "edit") expect(ended.output).toContain("\u001b[?25h");
   });
 
-  it("ends the waiting for a lock in etcdctl's words", { timeout: testMsMax }, async () => {
+  it("ends the waiting for a lock in etcdctl's words", async () => {
     await client.put("queue/0", "somebody else");
     const lockKeys = { prefix: "queue/" };
     const waiting = spawn(bundled.litectl, ["lock", "queue", "--endpoints", server.endpoint]);
@@ -121,20 +120,16 @@ describe("a signal", () => {
   it.each([
     [ctrlC, 130],
     ["SIGTERM", 143],
-  ])(
-    "%j wipes the progress of a snapshot and leaves the part, as etcdctl does",
-    { timeout: testMsMax },
-    async (signal, exitCode) => {
-      const { port } = silent.address() as { port: number };
-      const path = join(bundled.directory, `snapshot-${exitCode}`);
-      const typings: Typing[] = [["receiving the snapshot: 0 B\r", signal]];
-      const ended = await litectl(["snapshot", "save", path], typings, `127.0.0.1:${port}`);
-      expect(ended).toMatchObject({ exitCode, isSane: true });
-      const drawn = ended.output.replace("^C", "").split(wiped);
-      expect([drawn[0], drawn.at(-1), drawn[1]]).toEqual(["", "", "receiving the snapshot: 0 B\r"]);
-      expect([existsSync(`${path}.part`), existsSync(path)]).toEqual([true, false]);
-    },
-  );
+  ])("%j wipes the progress of a snapshot and leaves the part, as etcdctl does", async (signal, exitCode) => {
+    const { port } = silent.address() as { port: number };
+    const path = join(bundled.directory, `snapshot-${exitCode}`);
+    const typings: Typing[] = [["receiving the snapshot: 0 B\r", signal]];
+    const ended = await litectl(["snapshot", "save", path], typings, `127.0.0.1:${port}`);
+    expect(ended).toMatchObject({ exitCode, isSane: true });
+    const drawn = ended.output.replace("^C", "").split(wiped);
+    expect([drawn[0], drawn.at(-1), drawn[1]]).toEqual(["", "", "receiving the snapshot: 0 B\r"]);
+    expect([existsSync(`${path}.part`), existsSync(path)]).toEqual([true, false]);
+  });
 });
 
 describe("any bytes", () => {
@@ -165,18 +160,14 @@ describe("any bytes", () => {
         ["failure", "\n"],
       ],
     ],
-  ] as [string, string[], Typing[]][])(
-    "of %s reach a terminal spelt out",
-    { timeout: testMsMax },
-    async (_, args, typings) => {
-      const { exitCode, output } = await litectl(args, typings);
-      expect(exitCode).toBe(0);
-      expect(output.length).toBeGreaterThan(65 * 70);
-      expect(steering(output)).toEqual([]);
-    },
-  );
+  ] as [string, string[], Typing[]][])("of %s reach a terminal spelt out", async (_, args, typings) => {
+    const { exitCode, output } = await litectl(args, typings);
+    expect(exitCode).toBe(0);
+    expect(output.length).toBeGreaterThan(65 * 70);
+    expect(steering(output)).toEqual([]);
+  });
 
-  it("of a watch reach a terminal spelt out", { timeout: testMsMax }, async () => {
+  it("of a watch reach a terminal spelt out", async () => {
     const args = ["watch", "rnd/", "--prefix", "--rev", "1", "-w", "simple"];
     const { output } = await litectl(args, [["\\xfe\\xff\r\n", ctrlC]]);
     expect(output.length).toBeGreaterThan(65 * 70);

@@ -130,9 +130,7 @@ describe("a backup of etcd", () => {
     await rm(directory, { recursive: true, force: true });
   });
 
-  it("becomes a litecd cluster of three that answers as etcd did, at older revisions, too, and to every user", {
-    timeout: 60_000,
-  }, async () => {
+  it("becomes a litecd cluster of three that answers as etcd did, at older revisions, too, and to every user", async () => {
     const flags = [...quickTicks, "--unsafe-no-fsync"];
     await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
     const { members } = cluster;

@@ -124,6 +124,6 @@ onTargets("lock model", (stage) => {
       await last.release();
       await expect.poll(() => stage.client.count({ prefix: `${name}/` }), { timeout: 10_000 }).toBe(0);
     },
-    20_000 + turns * 20_000,
+    180_000 + turns * 20_000,
   );
 });

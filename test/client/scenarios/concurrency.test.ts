@@ -51,7 +51,7 @@ class Etcdctl {
   }
 }
 
-onTargets({ name: "the SDK and etcdctl", timeout: 30_000 + rounds * 5_000 }, (target) => {
+onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
   withServer(target, (started) => ({ server, client: direct } = started));

@@ -73,7 +73,7 @@ function manyFields(at: number): Buffer {
   return headers(stream(at), [...grpcFields("/etcdserverpb.KV/Compact"), ...more], flag.endHeaders);
 }
 
-it("is bounded, and free again when the connection is gone", { timeout: 120_000 }, async () => {
+it("is bounded, and free again when the connection is gone", async () => {
   await using server = await startRpc(services);
   const before = usedBytes();
   // No room for answers on any stream.

@@ -219,9 +219,7 @@ describe("a connection with a watch", () => {
     );
   });
 
-  it("outlives 2 000 calls that are given up, before they have asked or while they wait", {
-    timeout: 60_000,
-  }, async () => {
+  it("outlives 2 000 calls that are given up, before they have asked or while they wait", async () => {
     const asRoot = { metadata: root };
     const lock = { name: bytes("door"), lease: waiterLease };
     const ways: readonly ((own: RawClient) => StreamReader<unknown>)[] = [

@@ -34,7 +34,7 @@ function name(churn: boolean): string {
   return churn ? "while its members change" : "with fixed members";
 }
 
-describe("a cluster under a random schedule stays right, and heals", { timeout: 20_000 + runs * 500 }, () => {
+describe("a cluster under a random schedule stays right, and heals", { timeout: 180_000 + runs * 500 }, () => {
   it(name(false), () => {
     const outcomes = run(false);
     expectWorkWasDone(outcomes);

@@ -165,7 +165,7 @@ describe("a random history", () => {
   it.each([
     ["of a small store", undefined],
     ["of a large one, whose new keys are kept apart and moved later", { fromPages: 0, keysMax: 3, movedKeys: 2 }],
-  ])("%s gives the same answers as the model", { timeout: runs * 1000 }, (_what, youngKeys) => {
+  ])("%s gives the same answers as the model", { timeout: 180_000 + runs * 1000 }, (_what, youngKeys) => {
     fc.assert(
       fc.property(fc.array(step, { minLength: 5, maxLength: 80, size: "max" }), (steps) => {
         const world = new World({ youngKeys });

@@ -122,7 +122,7 @@ describe("a history shared with a real etcd", () => {
     }
   }
 
-  it("ends in the same pairs and hashes", { timeout: 120_000 }, async () => {
+  it("ends in the same pairs and hashes", async () => {
     const seed = seedOr(20261120);
     const commands = fc.sample(command, { seed, numRuns: 600 }).filter(isComparable);
     const ranges = fc.sample(rangeRequest, { seed, numRuns: 600 });
