@@ -2,6 +2,7 @@
 /* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, op, TransportError, utf8 } from "../../src/client/index.js";
+import { hourMs } from "../support/timing.js";
 import { FakeCluster } from "./fake-cluster.js";
 import { onTargets, withServer } from "./on-targets.js";
 
@@ -15,6 +16,12 @@ onTargets("a ttl", (target) => {
     await client.put("short", "1", { ttl: 1 });
     expect((await client.get("short"))?.value).toBe("1");
     await expect.poll(() => client.get("short"), { timeout: 20_000 }).toBeUndefined();
+  });
+
+  it("names the whole time limit of a put that runs out of time", async () => {
+    let nowMs = 0;
+    await using own = createClient({ endpoints: [...client.endpoints], clock: { now: () => (nowMs += hourMs) } });
+    await expect(own.put("late", "1", { ttl: 60, timeoutMs: 60_000 })).rejects.toThrow("within 60000 ms");
   });
 
   it("is that of the key's own lease, also if the put is guarded or in a namespace", async () => {

@@ -9,7 +9,7 @@ import { Member, litectl as program } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
-const testMsMax = 60_000;
+const callMsMax = 60_000;
 
 describe("the arguments", () => {
   it.each([
@@ -198,9 +198,9 @@ describe("a destination that says nothing", () => {
       const writer = createClient({ endpoints: stub.endpoint });
       const mirror = new Mirror(source, writer.raw, { prefix, destPrefix: prefix, since, opsMax: 128 });
       const failed = expect(mirror.run()).rejects.toMatchObject({ code: "ClientClosed" });
-      await vi.waitFor(() => expect(calls(method)).toBe(1), testMsMax);
+      await vi.waitFor(() => expect(calls(method)).toBe(1), callMsMax);
       stub.cut();
-      await vi.waitFor(() => expect(calls(method)).toBe(2), testMsMax);
+      await vi.waitFor(() => expect(calls(method)).toBe(2), callMsMax);
       await writer.close();
       await failed;
     }
