@@ -254,7 +254,7 @@ export interface SubscriptionOptions {
   /** The store's revision when it was allowed. */
   readonly revision: number;
   readonly progressNotify?: boolean;
-  /** False if it begins at a feed of its own. */
+  /** False if its start may be compacted: it then reads a feed of its own until the member has served that revision. */
   readonly mayShare?: boolean;
   /** True if it serves a client's watch, which may rely on keys that were read before it began. */
   readonly servesClient?: boolean;
@@ -278,12 +278,12 @@ export class Subscription implements Reader {
   private failure: Failure | undefined;
 
   constructor(feeds: Feeds, options: SubscriptionOptions) {
-    const { shape, caller, start, revision, mayShare = true } = options;
+    const { start, revision } = options;
     this.feeds = feeds;
     this.options = options;
     this.start = start;
     this.next = start === 0 ? revision + 1 : Math.min(start, revision + 1);
-    this.feed = (mayShare ? feeds.best(shape, this.next) : undefined) ?? feeds.open(shape, caller, this.next);
+    this.feed = this.chooseFeed();
     this.feed.readers.add(this);
     this.sample();
   }
@@ -331,7 +331,7 @@ export class Subscription implements Reader {
     if (this.isResuming) return;
     const hasAll = this.next >= own.from && own.since(this.next, 1).length === 0;
     if (hasAll) this.next = Math.max(this.next, own.through + 1);
-    if (feed.from > this.next) return;
+    if (feed.from > this.next || !this.mayShare()) return;
     feed.lineage.join(own.lineage);
     this.attach(feed);
     this.sample();
@@ -351,10 +351,19 @@ export class Subscription implements Reader {
     return this.goOn();
   }
 
-  private goOn(): undefined {
+  private mayShare(): boolean {
+    return this.options.mayShare !== false || this.next > this.start;
+  }
+
+  private chooseFeed(): Feed {
     const { shape, caller } = this.options;
+    const shared = this.mayShare() ? this.feeds.best(shape, this.next) : undefined;
+    return shared ?? this.feeds.open(shape, caller, this.next);
+  }
+
+  private goOn(): undefined {
     this.origin ??= this.feed.lineage;
-    const feed = this.feeds.best(shape, this.next) ?? this.feeds.open(shape, caller, this.next);
+    const feed = this.chooseFeed();
     void this.verify(feed, this.origin);
     this.attach(feed);
     return undefined;
