@@ -104,7 +104,7 @@ async function* documentRecords(
   const document = new ItemReader(bytesMax);
   try {
     for await (const chunk of chunks) {
-      const records = document.take(chunk).flatMap((item) => reader.takeItem(item));
+      const records = Array.from(document.take(chunk), (item) => reader.takeItem(item)).flat();
       if (records.length > 0) yield records;
     }
     document.finish();

@@ -63,27 +63,28 @@ export class ItemReader {
     this.bytesMax = bytesMax;
   }
 
-  take(chunk: Uint8Array): readonly Item[] {
-    const items: Item[] = [];
+  /** Yields each object before it reads on, so that the first error in the input is reported, however the input is chunked. */
+  *take(chunk: Uint8Array): Generator<Item> {
     let start = this.held.length > 0 ? 0 : -1;
     for (let at = 0; at < chunk.length; at++) {
       const byte = chunk[at] ?? 0;
       if (byte === lineFeed) this.line++;
       if (start === -1 && this.beginsItem(byte)) start = at;
       this.step(byte);
-      if (start === -1 || this.depth !== this.listDepth) continue;
+      if (start === -1) continue;
+      if (this.heldBytes + at - start >= this.bytesMax)
+        throw this.refusal(`has an object of more than ${this.bytesMax} bytes`);
+      if (this.depth !== this.listDepth) continue;
       const bytes = Buffer.concat([...this.held, chunk.subarray(start, at + 1)]);
       const container = this.listDepth === 1 ? "array" : "kvs";
-      items.push({ bytes, line: this.line, container, document: this.document });
+      yield { bytes, line: this.line, container, document: this.document };
       [this.held, this.heldBytes, start] = [[], 0, -1];
       this.items++;
     }
     if (start !== -1) {
       this.held.push(Uint8Array.from(chunk.subarray(start)));
       this.heldBytes += chunk.length - start;
-      if (this.heldBytes > this.bytesMax) throw this.refusal(`has an object of more than ${this.bytesMax} bytes`);
     }
-    return items;
   }
 
   /** Throws if the input is incomplete. */

@@ -69,6 +69,8 @@ export const importLines: Target = {
     seed('{"key":"a","value":""}\n{"key":"b","value_base64":""}\n'),
     seed('{"user":"a","roles":[\0[\0\0]\0]}\n'),
     seed('{"key":"a","value":"\0x\0"}\n'),
+    seed('{"header":{"revision":2},"kvs":[{"key":"YQ==","mod_revision":2,"value":"Yg=="}],"count":1}\n'),
+    Buffer.concat([Buffer.of(7), bytes('[{"key":"a","value":"\0x\0"},{"key":"b","value":""}]')]),
   ],
   words: [
     ...Object.keys(Object.assign({}, ...[header, ...content].map((record) => JSON.parse(lineOf(record))))).map(
