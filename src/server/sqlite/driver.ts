@@ -17,6 +17,13 @@ const rebuildAdvice =
   "better-sqlite3 is installed, but was built for another version of Node or another system. " +
   "Build it for this one with `npm rebuild better-sqlite3`.";
 
+/** For a driver that was installed without its install script. */
+const buildAdvice =
+  "better-sqlite3 is installed, but its native part was not built. " +
+  "Build it with `npm rebuild better-sqlite3` (on npm 12 or later, first allow its install script).";
+
+const notBuilt = "Could not locate the bindings";
+
 /** First Node-API version that better-sqlite3 13 needs; loading it on an older one ends the process with SIGSEGV. */
 const napiVersionMin = 10;
 
@@ -103,6 +110,7 @@ function missingDriver(cause: unknown): StorageRefused {
     const reason = text.replace(/ Please try[^]*$/, "").replaceAll("\n", " ");
     return new StorageRefused("missingDriver", `${rebuildAdvice} (${reason})`, { cause });
   }
+  if (text.startsWith(notBuilt)) return new StorageRefused("missingDriver", buildAdvice, { cause });
   return new StorageRefused("missingDriver", `${advice} (${text.split("\n")[0]})`, { cause });
 }
 
@@ -113,9 +121,5 @@ function codeOf(error: unknown): unknown {
 function isLoadError(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const code = codeOf(error);
-  return (
-    code === "ERR_DLOPEN_FAILED" ||
-    code === "MODULE_NOT_FOUND" ||
-    error.message.startsWith("Could not locate the bindings")
-  );
+  return code === "ERR_DLOPEN_FAILED" || code === "MODULE_NOT_FOUND" || error.message.startsWith(notBuilt);
 }

@@ -44,11 +44,11 @@ describe("the driver", () => {
     expect(() => openSqlite("x.db")).toThrow(/npm install better-sqlite3.*Cannot find module/);
   });
 
-  it("whose native part was not built: the same", async () => {
+  it("whose native part was not built: the error says to build it", async () => {
     const { openSqlite } = await loaderWithout(() => {
       throw new Error("Could not locate the bindings file. Tried:\n → /app/build/better_sqlite3.node");
     });
-    expect(() => openSqlite("x.db")).toThrow(/npm install better-sqlite3.*\(Could not locate the bindings file/);
+    expect(() => openSqlite("x.db")).toThrow(/was not built.*`npm rebuild better-sqlite3`/);
   });
 
   it.each([
