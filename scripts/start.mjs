@@ -2,12 +2,14 @@
 /** `npm start`: runs the server of this clone with the given flags, after printing how to use it. */
 import { fileURLToPath } from "node:url";
 
-const hasFlags = process.argv.length > 2;
-console.log(`Starting litecd; Ctrl-C stops it. Try it from another terminal, in this directory:
+const flags = process.argv.slice(2);
+const hasFlags = flags.length > 0;
+const hint = `Starting litecd; Ctrl-C stops it. Try it from another terminal, in this directory:
 
   node bin/litectl.js put greeting hello
   node bin/litectl.js get greeting
-${hasFlags ? "\nIf your flags change the client URLs, as --dev does, set ETCDCTL_ENDPOINTS there first.\n" : ""}`);
+${hasFlags ? "\nIf your flags change the client URLs, as --dev does, set ETCDCTL_ENDPOINTS there first.\n" : ""}`;
+if (!flags.some((flag) => /^--?(?:h|help|version)$/.test(flag))) console.log(hint);
 
 // --dev starts its members with this path.
 process.argv[1] = fileURLToPath(new URL("../bin/litecd.js", import.meta.url));

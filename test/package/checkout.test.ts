@@ -51,6 +51,10 @@ describe("what is fetched to build the package", () => {
   });
 });
 
+it("the lock file copies the node-gyp wrapper as .npmrc asks, so that npm install leaves it unchanged", () => {
+  expect(packages["node_modules/litecd-node-gyp"]).toMatchObject({ resolved: "file:scripts/node-gyp" });
+});
+
 describe("a program that two packages bring", () => {
   /** By its name, the packages that have it. */
   const places = new Map<string, readonly string[]>();

@@ -7,6 +7,11 @@ import { expect, it, onTestFinished } from "vitest";
 import { root } from "./installed.js";
 
 const commandsIn = (text: string) => text.match(/node bin\/litectl\.js .*/g) ?? [];
+const versionOf = (script: string) => String(execFileSync(process.execPath, [script, "--version"], { cwd: root }));
+
+it("prints no hint before the version", () => {
+  expect(versionOf("scripts/start.mjs")).toBe(versionOf("bin/litecd.js"));
+});
 
 it("starts a development cluster, and prints the README's put and get", async () => {
   const server = spawn(process.execPath, ["scripts/start.mjs", "--dev", "3"], { cwd: root });

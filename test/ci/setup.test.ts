@@ -1,0 +1,83 @@
+/** scripts/setup.mjs, in a small clone with a fake npm that records its calls. */
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { afterEach, beforeEach, expect, it } from "vitest";
+import { root } from "../package/installed.js";
+
+const sqlite = "node_modules/better-sqlite3";
+const fakeNpm = `#!/bin/sh
+shift
+echo "$*" | sed 's/ --[a-z=-]*//g' >>calls
+compile() { [ -e no-compiler ] || echo 'module.exports = class {}' >${sqlite}/index.js; }
+case "$*" in
+  install*)
+    if [ -e slow ]; then
+      trap 'sleep 0.5; touch rolled-back; exit 1' INT
+      touch installing
+      while :; do sleep 0.05; done
+    fi
+    [ -e no-compiler ] || { mkdir -p ${sqlite}; echo {} >${sqlite}/package.json; compile; } ;;
+  *better-sqlite3) compile ;;
+  run*) mkdir -p dist/server; touch dist/server/main.js ;;
+esac
+`;
+
+let clone: string;
+const at = (path: string) => join(clone, path);
+const options = () => ({ cwd: clone, env: { PATH: `${at("bin")}:${process.env["PATH"]}` } });
+
+function write(path: string, text = "") {
+  mkdirSync(dirname(at(path)), { recursive: true });
+  writeFileSync(at(path), text, { mode: 0o755 });
+}
+
+function setUp() {
+  write("calls");
+  const { status, stderr } = spawnSync(process.execPath, ["scripts/setup.mjs", "build"], options());
+  return { status, stderr: String(stderr), calls: readFileSync(at("calls"), "utf8").split("\n").slice(0, -1) };
+}
+
+beforeEach(() => {
+  clone = mkdtempSync(join(tmpdir(), "litecd setup "));
+  cpSync(join(root, "scripts/setup.mjs"), at("scripts/setup.mjs"));
+  write("bin/npm", fakeNpm);
+  write("package-lock.json", '{"packages":{"":{}}}');
+  for (const path of ["package.json", "tsconfig.json", "src/main.ts", "proto/kv.proto"]) write(path, "{}");
+  expect(setUp()).toMatchObject({ status: 0, calls: ["install", "rebuild", "run build"] });
+});
+afterEach(() => rmSync(clone, { recursive: true }));
+
+it.each([
+  { change: "nothing", act: () => undefined, calls: [] },
+  { change: "a source file", act: () => write("src/main.ts", "changed"), calls: ["run build"] },
+  { change: "a deleted built file", act: () => rmSync(at("dist/server/main.js")), calls: ["run build"] },
+  { change: "uncompiled SQLite", act: () => rmSync(at(`${sqlite}/index.js`)), calls: ["rebuild better-sqlite3"] },
+])("runs $calls for $change", ({ act, calls }) => {
+  act();
+  expect(setUp()).toMatchObject({ status: 0, calls });
+});
+
+it("names what SQLite needs if it does not compile, and installs it on the next run", () => {
+  rmSync(at(sqlite), { recursive: true });
+  write("no-compiler");
+  expect(setUp()).toMatchObject({ status: 1, stderr: expect.stringContaining("needs a C++ compiler") });
+  rmSync(at("no-compiler"));
+  expect(setUp()).toMatchObject({ status: 0, calls: ["install", "rebuild"] });
+});
+
+it("exits after Ctrl-C only when npm has rolled back", async () => {
+  rmSync(at(sqlite), { recursive: true });
+  write("slow");
+  const setup = spawn(process.execPath, ["scripts/setup.mjs", "build"], { ...options(), detached: true });
+  const exited = once(setup, "exit");
+  try {
+    await expect.poll(() => existsSync(at("installing"))).toBe(true);
+  } finally {
+    process.kill(-Number(setup.pid), "SIGINT");
+  }
+  expect(await exited).toEqual([1, null]);
+  expect(existsSync(at("rolled-back"))).toBe(true);
+});
