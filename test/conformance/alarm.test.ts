@@ -215,7 +215,10 @@ conformance("Alarm NOSPACE", (test) => {
         expect(await alarms(t)).toEqual([`${header?.memberId} ${NOSPACE}`]);
       });
     },
-    { fresh: { "quota-backend-bytes": "40000" } },
+    {
+      fresh: { "quota-backend-bytes": "40000" },
+      oursOnly: "the size of its empty database depends on how fast it starts, and can exceed this quota",
+    },
   );
 
   test(

@@ -1,7 +1,7 @@
 /** Shared watches, with a scripted member, for orders of events that a real one produces only by chance. */
 import { PassThrough } from "node:stream";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { type DeepPartial, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import type { Caller } from "../../src/proxy/callers.js";
 import { shapeOf } from "../../src/proxy/feed.js";
 import { Feeds, Subscription } from "../../src/proxy/feeds.js";
@@ -27,7 +27,7 @@ async function startLateWatch() {
     feeds.close();
     vi.useRealTimers();
   });
-  const respond = async (stream: number, response: Parameters<typeof WatchResponse.create>[0]) => {
+  const respond = async (stream: number, response: DeepPartial<WatchResponse>) => {
     streams[stream]?.write(WatchResponse.create(response));
     await new Promise(setImmediate);
   };

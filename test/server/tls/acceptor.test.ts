@@ -243,7 +243,8 @@ describe("versions and ciphers", () => {
     expect((await shakeHands(tlsPort, old)).error).toBe("ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION");
     for (const ciphers of ["AES128-SHA", "AES256-GCM-SHA384", "ECDHE-RSA-AES128-SHA", "DHE-RSA-AES128-GCM-SHA256"]) {
       const { said, error } = await shakeHands(tlsPort, { maxVersion: "TLSv1.2", ciphers });
-      expect([said, error]).toEqual(["", "ERR_SSL_SSLV3_ALERT_HANDSHAKE_FAILURE"]);
+      // OpenSSL 3.2 renamed the prefix of this code.
+      expect([said, error]).toEqual(["", expect.stringMatching(/^ERR_SSL_.*_ALERT_HANDSHAKE_FAILURE$/)]);
     }
     for (const ciphers of ["ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-CHACHA20-POLY1305"]) {
       expect((await shakeHands(tlsPort, { maxVersion: "TLSv1.2", ciphers })).said).toBe("in");
