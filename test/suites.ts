@@ -1,6 +1,7 @@
 /** The test suites. Each is a vitest project: `npm run test:all -- --project clusters` runs one. */
 import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
+import { isProxied, onlyServer } from "./support/settings.js";
 
 export interface Suite {
   readonly name: string;
@@ -70,18 +71,20 @@ export const nightlyOnly: Suite = {
   files: take("package/runtimes release/service weather/etcd-library"),
 };
 
+/** Without a PATH and an etcd, a test that needs another program fails as it would on a bare machine. The proxy's wrapper is one. */
+const bareMachine = isProxied ? {} : { LITECD_TEST_ETCD: "none", PATH: "none" };
+
 export const suites: readonly Suite[] = [
-  // Without a PATH and an etcd, a test that needs another program fails here as it would on a bare machine.
   {
     name: "quick",
     stage: "quick",
     files: [...quickOnBoth, ...quickOnLitecd],
-    env: { LITECD_TEST_SERVER: "litecd", LITECD_TEST_ETCD: "none", PATH: "none" },
+    env: onlyServer === "etcd" ? { LITECD_TEST_SERVER: "etcd" } : { LITECD_TEST_SERVER: "litecd", ...bareMachine },
   },
   {
     name: "quick-on-etcd",
     stage: "busy",
-    files: quickOnBoth,
+    files: onlyServer === undefined ? quickOnBoth : [],
     env: { LITECD_TEST_SERVER: "etcd" },
   },
   { name: "server", stage: "busy", files: take("server base certificates check") },

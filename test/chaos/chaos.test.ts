@@ -10,9 +10,9 @@ import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { etcdIn, isProxied, litecd } from "../support/member.js";
+import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { isNightly, onlyServer, repeatCommand, seedOr } from "../support/settings.js";
+import { isNightly, isProxied, onlyServer, repeatCommand, seedOr } from "../support/settings.js";
 import { compiler } from "../support/slow-disk.js";
 import { type ChaosReport, runChaos } from "./run.js";
 

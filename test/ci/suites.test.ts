@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { expect, it } from "vitest";
 import { suites } from "../suites.js";
+import { onlyServer } from "../support/settings.js";
 
 const filesOf = (suite: string) => suites.find(({ name }) => name === suite)?.files ?? [];
 
@@ -17,6 +18,6 @@ function choosesServer(file: string, seen = new Set(["test/support/settings.ts"]
   return /\b(?:underTest|onlyServer)\b/.test(text) || imported.some((next) => choosesServer(next, seen));
 }
 
-it("runs the quick tests that are written for both servers against etcd too", () => {
+it.skipIf(onlyServer !== undefined)("runs the quick tests that are written for both servers against etcd too", () => {
   expect(filesOf("quick").filter((file) => choosesServer(file))).toEqual(filesOf("quick-on-etcd"));
 });

@@ -51,8 +51,6 @@ export async function litectl(argv: readonly string[], env: Readonly<Record<stri
 /** {@link litectl}, with the bytes as they are. */
 export async function litectlBytes(argv: readonly string[], env: Readonly<Record<string, string>>) {
   const before = { ...process.env };
-  for (const name of Object.keys(process.env)) if (name.startsWith("ETCDCTL_")) delete process.env[name];
-  delete process.env["LITECTL_CONTEXT"];
   Object.assign(process.env, { XDG_CONFIG_HOME: "/dev/null" }, env);
   const heard = new Map((["SIGINT", "SIGTERM"] as const).map((name) => [name, process.listeners(name)]));
   try {

@@ -2,8 +2,9 @@
  * Defines the cases of the conformance suite: each is written once and runs against every chosen target. Cases of one
  * file share a server per target and keep to their own key prefix; a case that needs a store of its own says `fresh`.
  */
+
 import { afterAll, beforeAll, describe, it } from "vitest";
-import { isProxied } from "../support/member.js";
+import { isProxied } from "../support/settings.js";
 import { type Flags, type Target, type TargetServer, targets } from "../support/targets.js";
 import { Context, type Origin } from "./context.js";
 

@@ -3,7 +3,7 @@
 import { expect } from "vitest";
 import { WatchCreateRequest_FilterType as Filter } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, watchCancelReason } from "../../proto/status.js";
-import { isProxied } from "../support/member.js";
+import { isProxied } from "../support/settings.js";
 import { conformance } from "./harness.js";
 import { bytes, FROM_KEY, headerOf } from "./words.js";
 

@@ -6,17 +6,18 @@
  * - LITECD_GOLDEN_ONLY chooses scenarios by pattern.
  * - LITECD_GOLDEN_RAISE=1 also replays the other scenarios as recorded, and adds those that pass to scenarios.json.
  */
+
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { asAsked, etcdIn, isProxied, isSingleFile, litectl, litecd as ours } from "../support/member.js";
+import { asAsked, etcdIn, isSingleFile, litectl, litecd as ours } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { transcriptsDirectory as folder, isProxied } from "../support/settings.js";
 import { differences } from "./differences.js";
 import { faults, mustPass, type Opponent, passAmended, passAsRecorded, raise } from "./ratchet.js";
 import { type Replay, readVerdicts, replay, type Verdict } from "./replay.js";
 import { type Resident, residentLitecd, residentLitectl } from "./resident.js";
 import { amended, readTranscript, recordedNames, type Transcript } from "./transcripts.js";
 
-const folder = process.env["LITECD_GOLDEN"];
 const only = new RegExp(process.env["LITECD_GOLDEN_ONLY"] ?? "");
 const raising = process.env["LITECD_GOLDEN_RAISE"] === "1";
 

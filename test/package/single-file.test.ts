@@ -2,6 +2,7 @@
  * The single file where there is nothing else: a root folder with a C library. Needs the rights to change the root, and the file that
  * `npm run single-file` makes, which it makes itself unless LITECD_TEST_PROGRAMS says where it is.
  */
+
 import { type ChildProcessByStdio, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { copyFile, mkdir, mkdtemp, readdir, rm, symlink } from "node:fs/promises";
@@ -12,6 +13,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { freePorts } from "../support/free-ports.js";
+import { programsDirectory } from "../support/settings.js";
 
 const run = promisify(execFile);
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -25,8 +27,8 @@ const running = new Set<ChildProcessByStdio<null, Readable, Readable>>();
 
 beforeAll(async () => {
   if (missing !== undefined) return;
-  const folder = process.env["LITECD_TEST_PROGRAMS"] ?? join(root, "dist/single", system);
-  if (process.env["LITECD_TEST_PROGRAMS"] === undefined)
+  const folder = programsDirectory ?? join(root, "dist/single", system);
+  if (programsDirectory === undefined)
     await run(process.execPath, [join(root, "scripts/single-file.mjs")], {
       cwd: root,
       // Optimizing SQLite takes a minute of CPU time.

@@ -1,4 +1,5 @@
 /** The Debian package with the real program on a machine with systemd. */
+
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { debianPackage } from "../../scripts/release/debian.mjs";
 import { isInPath } from "../support/programs.js";
+import { programsDirectory } from "../support/settings.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
@@ -44,9 +46,8 @@ describe.skipIf(reason !== undefined)(title, { timeout: 300_000 }, () => {
   let folder: string;
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), "litecd-service-"));
-    const programs = process.env["LITECD_TEST_PROGRAMS"] ?? join(root, `dist/single/linux-${process.arch}`);
-    if (process.env["LITECD_TEST_PROGRAMS"] === undefined)
-      execFileSync(process.execPath, ["scripts/single-file.mjs"], { cwd: root });
+    const programs = programsDirectory ?? join(root, `dist/single/linux-${process.arch}`);
+    if (programsDirectory === undefined) execFileSync(process.execPath, ["scripts/single-file.mjs"], { cwd: root });
     const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
     const [work, out] = [join(folder, "work"), join(folder, "machine")];
     for (const made of [work, out]) mkdirSync(made);

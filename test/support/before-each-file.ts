@@ -1,6 +1,15 @@
 /** Runs before every test file. */
-import { beforeAll, expect } from "vitest";
+import { randomUUID } from "node:crypto";
+import { rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
+import { isolate } from "./isolation.js";
+
+const userFiles = join(tmpdir(), `litecd-user-${randomUUID()}`);
+isolate(process.env, userFiles);
+afterAll(() => rmSync(userFiles, { recursive: true, force: true }));
 
 // oxlint-disable-next-line no-empty-pattern -- vitest requires a destructured context
 beforeAll(({}, file) => allowRetries(file, quarantine));

@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "./free-ports.js";
 import { type ServerProcess, startResident } from "./resident-litecd.js";
+import { isProxied, programsDirectory } from "./settings.js";
 
 /** What to run in front of the flags. */
 export interface Program {
@@ -20,12 +21,11 @@ export interface Program {
   readonly resident?: true;
 }
 
-const folder = process.env["LITECD_TEST_PROGRAMS"];
 /** Whether they are the single file, which Bun runs: a few things differ there, as docs/guides/operations.md says. */
-export const isSingleFile: boolean = folder !== undefined;
+export const isSingleFile: boolean = programsDirectory !== undefined;
 
 function ours(name: "litecd" | "litectl"): Program {
-  if (folder !== undefined) return { name, command: join(folder, name), args: [] };
+  if (programsDirectory !== undefined) return { name, command: join(programsDirectory, name), args: [] };
   const file = fileURLToPath(new URL(`../../bin/${name}.js`, import.meta.url));
   return { name, command: process.execPath, args: [file] };
 }
@@ -37,9 +37,6 @@ function ours(name: "litecd" | "litectl"): Program {
 export const litecd: Program = ours("litecd");
 export const litectl: Program = ours("litectl");
 
-/** LITECD_TEST_PROXY=1 puts `litecd grpc-proxy` in front of every server that a test starts as a process, litecd or etcd. */
-export const isProxied: boolean = process.env["LITECD_TEST_PROXY"] === "1";
-
 /** The program as tests run it: behind a proxy, if they ask for that. */
 export function asAsked(program: Program): Program {
   if (!isProxied) return program;
@@ -49,7 +46,7 @@ export function asAsked(program: Program): Program {
 }
 
 /** Our server for tests that neither kill it nor measure it: in the process that stays it starts in a tenth of the time. */
-export const residentLitecd: Program = folder === undefined ? { ...litecd, resident: true } : litecd;
+export const residentLitecd: Program = programsDirectory === undefined ? { ...litecd, resident: true } : litecd;
 
 /** A program as the beginning of a line for a shell. */
 export function inShell({ command, args }: Program): string {

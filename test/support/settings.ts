@@ -1,6 +1,7 @@
 /** The environment variables that change a test run. CONTRIBUTING.md lists them. */
+import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 
 const { env } = process;
 
@@ -8,7 +9,29 @@ const { env } = process;
 export const cacheDirectory: string = join(env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "litecd");
 
 /** The nightly run repeats the randomized tests for longer. */
-export const isNightly: boolean = Boolean(env["LITECD_NIGHTLY"]);
+export const isNightly: boolean = isOn("LITECD_NIGHTLY");
+
+/** Whether `litecd grpc-proxy` stands in front of every server that a test starts as a process, litecd or etcd. */
+export const isProxied: boolean = isOn("LITECD_TEST_PROXY");
+
+/** The folder of a standalone binary to test in place of the package's programs. */
+export const programsDirectory: string | undefined = directoryWith("LITECD_TEST_PROGRAMS", "litecd");
+
+/** The folder of etcdctl's recorded transcripts. */
+export const transcriptsDirectory: string | undefined = directoryWith("LITECD_GOLDEN", "replay.py");
+
+function isOn(name: string): boolean {
+  const value = env[name] || "0";
+  if (value !== "0" && value !== "1") throw new Error(`invalid ${name} "${value}": use 1 or 0`);
+  return value === "1";
+}
+
+function directoryWith(name: string, file: string): string | undefined {
+  const value = env[name];
+  if (!value) return undefined;
+  if (!existsSync(join(value, file))) throw new Error(`invalid ${name} "${value}": use a folder that has ${file}`);
+  return resolve(value);
+}
 
 const seed = env["LITECD_TEST_SEED"] || undefined;
 if (seed !== undefined && !/^\d{1,9}$/.test(seed)) {

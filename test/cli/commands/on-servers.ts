@@ -30,8 +30,8 @@ export function onServers(tests: (server: OnServer) => void, fill?: (client: Etc
       await fill?.(client);
     });
     afterAll(async () => {
-      await client.close();
-      await member.dispose();
+      await client?.close();
+      await member?.dispose();
     });
     if (fill === undefined) {
       beforeEach(async () => {

@@ -1,0 +1,55 @@
+/** How the environment changes a test run: the documented variables do, and the developer's own settings do not. */
+import { afterEach, expect, it, vi } from "vitest";
+import { isolate } from "../support/isolation.js";
+
+afterEach(() => vi.unstubAllEnvs());
+
+function setOnly(settings: Record<string, string>) {
+  for (const name of Object.keys(process.env)) if (name.startsWith("LITECD_")) vi.stubEnv(name, undefined);
+  for (const [name, value] of Object.entries(settings)) vi.stubEnv(name, value);
+  vi.resetModules();
+}
+
+it.each([
+  ["LITECD_NIGHTLY", "yes"],
+  ["LITECD_TEST_PROXY", "true"],
+  ["LITECD_TEST_SEED", "abc"],
+  ["LITECD_TEST_SERVER", "foo"],
+  ["LITECD_TEST_PROGRAMS", "/missing"],
+  ["LITECD_GOLDEN", "/missing"],
+])("refuses %s=%s", async (name, value) => {
+  setOnly({ [name]: value });
+  await expect(import("../support/settings.js")).rejects.toThrow(`invalid ${name} "${value}"`);
+});
+
+it("takes 0 and an empty value as off", async () => {
+  setOnly({ LITECD_NIGHTLY: "0", LITECD_TEST_PROXY: "", LITECD_TEST_PROGRAMS: "" });
+  const { isNightly, isProxied, programsDirectory } = await import("../support/settings.js");
+  expect([isNightly, isProxied, programsDirectory]).toEqual([false, false, undefined]);
+});
+
+it.each([
+  { settings: {}, servers: ["litecd", "etcd"], path: "none" },
+  { settings: { LITECD_TEST_SERVER: "litecd" }, servers: ["litecd"], path: "none" },
+  { settings: { LITECD_TEST_SERVER: "etcd" }, servers: ["etcd"], path: undefined },
+  { settings: { LITECD_TEST_PROXY: "1" }, servers: ["litecd", "etcd"], path: undefined },
+])("runs a quick file against $servers with $settings", async ({ settings, servers, path }) => {
+  setOnly(settings);
+  const { suites } = await import("../suites.js");
+  const running = suites.filter(({ files }) => files.includes("test/conformance/kv-put.test.ts"));
+  expect(running.map(({ env }) => env?.["LITECD_TEST_SERVER"])).toEqual(servers);
+  expect(running[0]?.env?.["PATH"]).toBe(path);
+});
+
+it("hides the developer's etcd variables, HTTP proxy and contexts from tests, and leaves the proxy to npm", () => {
+  const mine = { ETCDCTL_ENDPOINTS: "prod:2379", ETCD_NAME: "mine", LITECTL_CONTEXT: "prod", XDG_CONFIG_HOME: "/mine" };
+  const env = { ...mine, HTTP_PROXY: "http://proxy", grpc_proxy: "http://proxy", LITECD_TEST_SEED: "7" };
+  isolate(env, "/empty");
+  expect(env).toEqual({
+    LITECD_TEST_SEED: "7",
+    XDG_CONFIG_HOME: "/empty",
+    XDG_STATE_HOME: "/empty",
+    npm_config_https_proxy: "http://proxy",
+  });
+  expect(process.env["XDG_CONFIG_HOME"]).toContain("litecd-user-");
+});
