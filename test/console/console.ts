@@ -60,7 +60,8 @@ export async function startConsole(
   };
 }
 
-const names = ["chromium", "chromium-browser", "google-chrome"];
+/** The headless shell comes first: it needs less than half the CPU time. */
+const names = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
 
 /** The browser of this machine; undefined if it has none that is known here. */
 export const browserFile = (process.env["PATH"] ?? "")
