@@ -18,9 +18,12 @@ import { JsonProblem, JsonSplitter, parseJson, TooLong } from "./json-text.js";
 import { decodeToJson, encodeJson, LongMessage, type Piece } from "./messages.js";
 import { errorBody, httpStatusOf, streamErrorBody } from "./requests.js";
 
-/** Where answers go. `sent` is called when a piece has left. */
+/** Called when a piece has left, or with the error that prevented it. */
+type Written = (error?: Error | null) => void;
+
+/** Where answers go. */
 export interface Outlet {
-  message(piece: Piece, sent: () => void): void;
+  message(piece: Piece, sent: Written): void;
   end(status: WireStatus, sent: () => void): void;
 }
 
@@ -207,9 +210,14 @@ export class Exchange implements CallStream {
       if (this.over) return written();
       try {
         const { value, done } = pieces.next();
-        if (done === true) written();
-        // A caller that reads quickly must not keep all others waiting.
-        else this.options.outlet.message(value, value.isLast ? writeNext : () => void setImmediate(writeNext));
+        if (done === true) return written();
+        this.options.outlet.message(value, (error) => {
+          // Writes to a dead socket fail without any I/O, so going on would keep its close event from ever arriving.
+          if (error) this.destroy();
+          // A caller that reads quickly must not keep all others waiting.
+          if (value.isLast) writeNext();
+          else setImmediate(writeNext);
+        });
       } catch (error) {
         this.refuse(error);
         written();
@@ -314,7 +322,7 @@ class SingleOutlet implements Outlet {
     this.response = response;
   }
 
-  message({ json, isFirst, isLast }: Piece, sent: () => void): void {
+  message({ json, isFirst, isLast }: Piece, sent: Written): void {
     const { response } = this;
     if (isFirst && isLast) {
       this.answer = json;
@@ -322,7 +330,7 @@ class SingleOutlet implements Outlet {
     }
     if (response.destroyed) return sent();
     if (isFirst) response.writeHead(200, calledType);
-    response.write(json, () => sent());
+    response.write(json, sent);
   }
 
   end(status: WireStatus, sent: () => void): void {
@@ -350,11 +358,11 @@ class LineOutlet implements Outlet {
     this.response = response;
   }
 
-  message({ json, isFirst, isLast }: Piece, sent: () => void): void {
+  message({ json, isFirst, isLast }: Piece, sent: Written): void {
     const { response } = this;
     if (response.destroyed) return sent();
     if (!response.headersSent) response.writeHead(200, calledType);
-    response.write(`${isFirst ? '{"result":' : ""}${json}${isLast ? "}\n" : ""}`, () => sent());
+    response.write(`${isFirst ? '{"result":' : ""}${json}${isLast ? "}\n" : ""}`, sent);
   }
 
   end(status: WireStatus, sent: () => void): void {
@@ -409,7 +417,7 @@ export function socketOutlet(kind: JsonMethod["kind"], socket: WebSocket): Outle
   return {
     message: ({ json, isFirst, isLast }, sent) => {
       const text = streaming ? `${isFirst ? '{"result":' : ""}${json}${isLast ? "}" : ""}` : json;
-      socket.send(text, { fin: isLast }, () => sent());
+      socket.send(text, { fin: isLast }, sent);
     },
     end: (status: WireStatus, sent) => {
       if (status.code !== Code.OK)

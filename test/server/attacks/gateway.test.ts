@@ -202,7 +202,8 @@ describe("answers that nobody reads", () => {
     some.destroy();
     const many = call(ask.repeat(5000));
     many.pause();
-    const closed = once(many, "close");
+    // Closing with unread requests may reset the connection, which `once` would take for a failure.
+    const closed = new Promise((resolve) => many.once("close", resolve));
     many.resume();
     await closed;
     expect(many.heard.split("HTTP/1.1 200").length).toBeLessThan(200);
