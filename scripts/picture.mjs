@@ -3,7 +3,7 @@
  * `npm run picture`: the picture of the console that opens the README, in docs/console.png. Three members, the keys of a small shop, and
  * chromium from the PATH.
  */
-import { spawn } from "node:child_process";
+import { execSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -55,7 +55,8 @@ try {
 }
 
 async function take(address) {
-  const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"] });
+  const executablePath = execSync("command -v chromium", { encoding: "utf8" }).trim();
+  const browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] });
   try {
     const page = await browser.newPage({ viewport: { width: 1180, height: 740 } });
     page.setDefaultTimeout(waitMsMax);
