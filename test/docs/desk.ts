@@ -57,7 +57,9 @@ export class Desk implements AsyncDisposable {
   }
 
   private terminal(name: string): Terminal {
-    const env = { PATH: `${this.directory}:${process.env["PATH"]}`, HOME: this.home };
+    // On Node 22 and later the programs keep a compile cache, which no guide has to remove.
+    const cache = join(this.directory, "cache");
+    const env = { PATH: `${this.directory}:${process.env["PATH"]}`, HOME: this.home, XDG_CACHE_HOME: cache };
     const found = this.terminals.get(name) ?? new Terminal(this.home, env);
     this.terminals.set(name, found);
     return found;
