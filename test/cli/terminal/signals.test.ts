@@ -126,7 +126,8 @@ describe("a signal", () => {
     const typings: Typing[] = [["receiving the snapshot: 0 B\r", signal]];
     const ended = await litectl(["snapshot", "save", path], typings, `127.0.0.1:${port}`);
     expect(ended).toMatchObject({ exitCode, isSane: true });
-    const drawn = ended.output.replace("^C", "").split(wiped);
+    // The notice that the server is silent is due just after the progress line, so it may precede the signal.
+    const drawn = ended.output.replace(/\^C|waiting for .*\n/g, "").split(wiped);
     expect([drawn[0], drawn.at(-1), drawn[1]]).toEqual(["", "", "receiving the snapshot: 0 B\r"]);
     expect([existsSync(`${path}.part`), existsSync(path)]).toEqual([true, false]);
   });
