@@ -3,7 +3,7 @@
  * among 200 000 is selected.
  */
 import type { Browser, Page } from "playwright-core";
-import { fill, levelKeys, putAll, startBrowser, startConsole } from "../test/console/console.js";
+import { fill, fullBrowserFile, levelKeys, putAll, startBrowser, startConsole } from "../test/console/console.js";
 import { Member, type Program } from "../test/support/member.js";
 import { percentile, type Row } from "./report.js";
 
@@ -24,7 +24,7 @@ export async function consoleRows(
   programs: readonly [Program, Program],
   progress: (line: string) => void,
 ): Promise<Row[]> {
-  const browser = await startBrowser();
+  const browser = await startBrowser(fullBrowserFile ?? "chromium");
   try {
     const [ours, theirs] = [await measure(browser, programs[0]), await measure(browser, programs[1])];
     progress(`console: litecd ${JSON.stringify(ours)}, etcd ${JSON.stringify(theirs)}`);

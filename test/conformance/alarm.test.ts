@@ -23,6 +23,19 @@ function lower(t: Context, alarm: AlarmType, memberID = 7n) {
   return t.client.alarm({ action: Action.DEACTIVATE, alarm, memberID });
 }
 
+async function fillsQuota(t: Context, quotaBytes: number): Promise<void> {
+  await t.put("first", "x".repeat(1000));
+  const puts = t.differs({ etcd35: 10_000, ours: 100, why: "etcd learns its size only when it commits, every 100 ms" });
+  const more = async (): Promise<void> => {
+    for (let count = 0; count < puts; count += 1) await t.put(`more/${count}`, "x".repeat(quotaBytes / 40));
+  };
+  await t.rejects(more(), status.NoSpace);
+  const { header } = await t.client.status();
+  await t.eventually(async () => {
+    expect(await alarms(t)).toEqual([`${header?.memberId} ${NOSPACE}`]);
+  });
+}
+
 conformance("Alarm", (test) => {
   test("there are none at first", async (t) => {
     const response = await t.client.alarm();
@@ -202,24 +215,14 @@ conformance("Alarm NOSPACE", (test) => {
     FRESH,
   );
 
-  test(
-    "a small quota takes first puts, and raises it in the end",
-    async (t) => {
-      await t.put("first", "x".repeat(1000));
-      const more = async (): Promise<void> => {
-        for (let count = 0; count < 100; count += 1) await t.put(`more/${count}`, "x".repeat(1000));
-      };
-      await t.rejects(more(), status.NoSpace);
-      const { header } = await t.client.status();
-      await t.eventually(async () => {
-        expect(await alarms(t)).toEqual([`${header?.memberId} ${NOSPACE}`]);
-      });
-    },
-    {
-      fresh: { "quota-backend-bytes": "40000" },
-      oursOnly: "the size of its empty database depends on how fast it starts, and can exceed this quota",
-    },
-  );
+  test("a small quota takes first puts, and raises it in the end", (t) => fillsQuota(t, 100_000), {
+    fresh: { "quota-backend-bytes": "100000" },
+  });
+
+  test("a quota of ten pages does too", (t) => fillsQuota(t, 40_000), {
+    fresh: { "quota-backend-bytes": "40000" },
+    oursOnly: "the size of its empty database depends on how fast it starts, and can exceed this quota",
+  });
 
   test(
     "the quota raises it for this member; delete, compact, defragment and disarm bring the member back",

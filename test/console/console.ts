@@ -60,14 +60,18 @@ export async function startConsole(
   };
 }
 
-/** The headless shell comes first: it needs less than half the CPU time. */
-const names = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
+/** A browser as people use it, which the benchmark measures; undefined if this machine has none that is known here. */
+export const fullBrowserFile = findProgram(["chromium", "chromium-browser", "google-chrome"]);
 
-/** The browser of this machine; undefined if it has none that is known here. */
-export const browserFile = (process.env["PATH"] ?? "")
-  .split(delimiter)
-  .flatMap((folder) => names.map((name) => join(folder, name)))
-  .find(isProgram);
+/** Tests prefer the headless shell, which needs less than half the CPU time. */
+export const browserFile = findProgram(["chromium-headless-shell"]) ?? fullBrowserFile;
+
+function findProgram(names: readonly string[]): string | undefined {
+  return (process.env["PATH"] ?? "")
+    .split(delimiter)
+    .flatMap((folder) => names.map((name) => join(folder, name)))
+    .find(isProgram);
+}
 
 function isProgram(file: string): boolean {
   try {
@@ -79,8 +83,8 @@ function isProgram(file: string): boolean {
 }
 
 /** The caller closes it. Root may not have its sandbox, and all that it loads is ours. */
-export function startBrowser(): Promise<Browser> {
-  return chromium.launch({ executablePath: browserFile ?? "chromium", args: ["--no-sandbox"] });
+export function startBrowser(file = browserFile): Promise<Browser> {
+  return chromium.launch({ executablePath: file ?? "chromium", args: ["--no-sandbox"] });
 }
 
 export const levelKeys = 50_000;
