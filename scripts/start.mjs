@@ -4,7 +4,8 @@ import { fileURLToPath } from "node:url";
 
 const flags = process.argv.slice(2);
 const hasFlags = flags.length > 0;
-const hint = `Starting litecd; Ctrl-C stops it. Try it from another terminal, in this directory:
+const hint = `Starting litecd; Ctrl-C stops it. In this directory, litectl is bin/litectl.js.
+Once the server is ready, try this in another terminal:
 
   node bin/litectl.js put greeting hello
   node bin/litectl.js get greeting

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
 import { decodeText } from "../base/text.js";
 import { litecdVersion } from "../base/versions.js";
+import { adviceOn, readyText } from "./config/advice.js";
 import type { LogConfig, ServerConfig } from "./config/config.js";
 import { type DevConfig, memberEnvironment } from "./config/dev.js";
 import { type ParsedConfig, parseConfig } from "./config/parse.js";
@@ -143,17 +144,15 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
     const server = await program.startServer({ config, logger, onFatal, signal });
     world.send?.("ready");
     await tellServiceManager("ready", { env: world.env, logger });
-    await tellPerson(world, ({ readyText }) => readyText(config));
+    if (world.stderr.isTTY === true) world.stderr.write(readyText(config));
     const why = await Promise.race([aborted(signal), server.removed.then(() => "removed" as const)]);
     if (why === "removed") await warnOfRemoval(logger, config);
     await Promise.all([tellServiceManager("stopping", { env: world.env, logger }), server.close()]);
   } catch (error) {
     // An aborted start is no failure.
     if (!signal.aborted || error !== signal.reason) {
-      const text = explain(error);
       if (isRemoval(error)) await warnOfRemoval(logger, config);
-      else logger.error("the member ends with an error", { error: text, ...(await hintOn(text)) });
-      await tellPerson(world, ({ adviceOn }) => adviceOn(error, config));
+      else await reportFailure(world, { config, logger }, error);
       world.exit(exitCodeOf(error));
       return;
     }
@@ -162,12 +161,17 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
   world.exit(unread.aborted ? exitUnread : 0);
 }
 
-/** Writes below the log, if that is at a terminal. */
-async function tellPerson(
+/** The advice stands below the log at a terminal, and in the log line otherwise. */
+async function reportFailure(
   { stderr }: World,
-  text: (words: typeof import("./config/at-terminal.js")) => string,
+  { config, logger }: Pick<Start, "config" | "logger">,
+  error: unknown,
 ): Promise<void> {
-  if (stderr.isTTY === true) stderr.write(text(await import("./config/at-terminal.js")));
+  const text = explain(error);
+  const advice = adviceOn(error, config);
+  const hint = advice === "" || stderr.isTTY === true ? await hintOn(text) : { hint: advice.trim() };
+  logger.error("the member ends with an error", { error: text, ...hint });
+  if (stderr.isTTY === true) stderr.write(advice);
 }
 
 /** Runs the members of a development cluster (dev/run.ts). */

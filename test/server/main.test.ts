@@ -211,10 +211,13 @@ describe("at a terminal", () => {
       { code: "EADDRINUSE", port: 2380 },
       "choose another port with --listen-peer-urls, --initial-advertise-peer-urls and",
     ],
-    [{ reason: "inUse" }, "Another litecd works in default.etcd: end it, or choose another directory with --data-dir."],
-    [{ reason: "unusable", flag: "--wal-dir" }, "Mend that, or choose another directory with --wal-dir."],
+    [{ reason: "inUse" }, "Another litecd uses default.etcd: stop it, or choose another directory with --data-dir."],
+    [{ reason: "unusable", flag: "--wal-dir" }, "Fix that, or choose another directory with --wal-dir."],
   ])("what it cannot have, %j, comes with the flag that helps", async (error, advice) => {
     expect(await typed("", failing(error))).toContain(advice);
+    const piped = new FakeWorld("");
+    await main(piped, failing(error));
+    expect(piped.log.at(-1)).toMatchObject({ level: "error", hint: expect.stringContaining(advice) as string });
   });
 });
 

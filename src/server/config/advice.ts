@@ -1,4 +1,4 @@
-/** What litecd tells a person who has started it at a terminal: what to type next, and which flag helps when it cannot start. */
+/** Advice at startup: the commands to try next, and the flag that helps if the start fails. */
 import { join, resolve } from "node:path";
 import type { ServerConfig } from "./config.js";
 
@@ -37,15 +37,15 @@ const generatedCertificate = "fixtures/client/cert.pem";
 export function adviceOn(error: unknown, config: ServerConfig): string {
   const { code, port, reason, flag } = error as Readonly<Record<"code" | "port" | "reason" | "flag", unknown>>;
   if (reason === "inUse") {
-    return `Another litecd works in ${config.dataDir}: end it, or choose another directory with --data-dir.\n`;
+    return `Another litecd uses ${config.dataDir}: stop it, or choose another directory with --data-dir.\n`;
   }
   if (reason === "unusable") {
-    return `Mend that, or choose another directory with ${flag === "--wal-dir" ? flag : "--data-dir"}.\n`;
+    return `Fix that, or choose another directory with ${flag === "--wal-dir" ? flag : "--data-dir"}.\n`;
   }
   if (code !== "EADDRINUSE") return "";
   const on = flagsOfPorts(config).find(({ urls }) => urls.some((url) => url.endsWith(`:${String(port)}`)));
   const where = on === undefined ? "another port" : `another port with ${on.flags}`;
-  return `Another program listens there: end it, or choose ${where}.\n`;
+  return `Another program listens there: stop it, or choose ${where}.\n`;
 }
 
 function flagsOfPorts({ listenClientUrls, listenPeerUrls, listenMetricsUrls }: ServerConfig) {
