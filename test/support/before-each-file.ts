@@ -6,6 +6,11 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
 import { isolate } from "./isolation.js";
+import { isNightly } from "./settings.js";
+import { killIfBlocked } from "./watchdog.js";
+
+// The nightly property tests compute for many minutes without yielding.
+killIfBlocked(expect.getState().testPath ?? "a test", isNightly ? 3600 : 300);
 
 const userFiles = join(tmpdir(), `litecd-user-${randomUUID()}`);
 isolate(process.env, userFiles);
