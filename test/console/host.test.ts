@@ -159,13 +159,26 @@ it("of a lock and an election, those who have it stand before those who wait", a
 });
 
 it("a branch that a user may read in parts is counted whole, also where an answer ends", async () => {
-  for (const key of ["parts/a", "parts/b", "parts/c"]) await client.put(key, "");
-  const readable = ["parts/a", "parts/c"].map((key) => ({ start: key, end: `${key}\0` }));
+  for (const key of ["parts", "parts/a", "parts/b", "parts/c"]) await client.put(key, "");
+  const readable = ["parts", "parts/a", "parts/c"].map((key) => ({ start: key, end: `${key}\0` }));
   const asking = { scope: { readable, separator: "/" }, client, options: {} } as unknown as Asking;
   // Every branch takes longer than an answer may.
   let ms = performance.now();
   using _ = vi.spyOn(performance, "now").mockImplementation(() => (ms += 100));
-  expect(await levelOf(asking, { prefix: "" })).toMatchObject({ branches: [{ name: "parts/", keys: 2 }] });
+  const { branches } = await levelOf(asking, { prefix: "" });
+  expect(branches).toMatchObject([{ name: "parts" }, { name: "parts/", keys: 2 }]);
+});
+
+it("a selected key comes with its neighbour, however slow the console is", async () => {
+  for (const key of ["slow/a", "slow/b", "slow/c", "slow/d"]) await client.put(key, "");
+  const scope = { readable: [{ start: "\0", end: undefined }], separator: "/" };
+  const asking = { scope, client, options: {} } as unknown as Asking;
+  let ms = performance.now();
+  using _ = vi.spyOn(performance, "now").mockImplementation(() => (ms += 100));
+  expect(await levelOf(asking, { prefix: "slow/", from: "slow/b", isAwaited: true })).toMatchObject({
+    branches: [{ name: "slow/b" }, { name: "slow/c" }],
+    next: "slow/c\0",
+  });
 });
 
 it("who may read nothing is told of no news", async () => {

@@ -17,7 +17,11 @@ it.skipIf(!hasBrowser)("a level of 50 000 keys is opened, and gone through to it
     await linked.route("**/level", async (route) => {
       if (route.request().postDataJSON().isAwaited === true) await route.continue();
     });
+    const neighbours = linked.waitForResponse((response) => {
+      return response.url().endsWith("/level") && response.request().postDataJSON().from === "all/040000";
+    });
     await linked.goto(`${running.address}/keys/all/040000`);
+    expect(await (await neighbours).text()).toContain('"all/040001"');
     await linked.getByRole("treeitem", { name: "040000", selected: true }).waitFor();
     await linked.getByRole("treeitem", { name: "040001" }).waitFor();
     await linked.close();

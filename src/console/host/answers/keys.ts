@@ -33,7 +33,8 @@ export async function levelOf({ scope, client, options }: Asking, span: Asked<"l
       endMs ??= performance.now() + patienceMs;
       if (branch.kind === "rest") continue; // which only other orders have
       add(branches, { kind: branch.kind, name: asByteText(branch.name), keys: branch.keys });
-      if (branches.length < limits.branches && performance.now() < endMs) continue;
+      // A key that a link selects comes with a neighbour even if this process was paused.
+      if (branches.length === 1 || (branches.length < limits.branches && performance.now() < endMs)) continue;
       const next = branch.kind === "key" ? keyAfter(branch.name) : intervalBelow(branch.name).end;
       const following = intervals[at + 1]?.start;
       if (following !== undefined && (next === undefined || following < next)) continue; // it goes on there
