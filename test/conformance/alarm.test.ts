@@ -221,7 +221,7 @@ conformance("Alarm NOSPACE", (test) => {
 
   test("a quota of ten pages does too", (t) => fillsQuota(t, 40_000), {
     fresh: { "quota-backend-bytes": "40000" },
-    oursOnly: "the size of its empty database depends on how fast it starts, and can exceed this quota",
+    oursOnly: "after a slow start its empty database can take ten pages too",
   });
 
   test(

@@ -4,6 +4,7 @@ import { expect } from "vitest";
 import type { WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
+import type { Watch } from "./watch.js";
 import { deleteOp, headerOf, putOp } from "./words.js";
 
 const MESSAGE_BYTES_MAX = 1_572_864 + 524_288;
@@ -142,6 +143,19 @@ conformance("Watch fragments", (test) => {
     }
   }
 
+  async function expectSmallPieces(watch: Watch, eventCount: number): Promise<void> {
+    let left = eventCount;
+    while (left > 0) {
+      const { events } = await watch.next();
+      left -= events.length;
+      const size = events.reduce(
+        (sum, { kv, prevKv }) => sum + (kv?.value.length ?? 0) + (prevKv?.value.length ?? 0),
+        0,
+      );
+      if (events.length > 1) expect(size).toBeLessThan(MESSAGE_BYTES_MAX);
+    }
+  }
+
   test("without fragment a large revision is one large message", async (t) => {
     await twoRevisionsOfTwo(t);
     const watch = await t.watch({ startRevision: t.base + 2n, prevKv: true });
@@ -152,8 +166,8 @@ conformance("Watch fragments", (test) => {
   });
 
   test("with fragment it comes in pieces, all but the last marked, under one id and header", async (t) => {
-    await twoRevisionsOfTwo(t);
     const watch = await t.watch({ startRevision: t.base + 2n, prevKv: true, fragment: true, watchId: 3 });
+    await twoRevisionsOfTwo(t);
     const pieces: WatchResponse[] = [];
     do pieces.push(await watch.next());
     while (pieces.at(-1)?.fragment === true);
@@ -163,7 +177,7 @@ conformance("Watch fragments", (test) => {
     for (const piece of pieces) expect(piece.header).toEqual(pieces[0]?.header);
   });
 
-  test("a live event is cut the same way", async (t) => {
+  test("only the revision that exceeds the limit is cut", async (t) => {
     const watch = await t.watch({ prevKv: true, fragment: true });
     await twoRevisionsOfTwo(t);
     expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 2 } });
@@ -185,16 +199,23 @@ conformance("Watch fragments", (test) => {
   });
 
   test("no piece of several events reaches the limit", async (t) => {
-    for (let turn = 0; turn < 2; turn += 1) await twoRevisionsOfTwo(t);
-    const watch = await t.watch({ startRevision: t.base + 1n, fragment: true });
-    let left = 8;
-    while (left > 0) {
-      const { events } = await watch.next();
-      left -= events.length;
-      const size = events.reduce((sum, { kv }) => sum + (kv?.value.length ?? 0), 0);
-      if (events.length > 1) expect(size).toBeLessThan(MESSAGE_BYTES_MAX);
-    }
+    for (const name of "abcdefgh") await t.put(name, value);
+    const watch = await t.watch({ prevKv: true, fragment: true });
+    await t.client.txn({ success: [deleteOp(t.everything.key, t.everything)] });
+    await expectSmallPieces(watch, 8);
   });
+
+  test(
+    "history is cut the same way",
+    async (t) => {
+      for (let turn = 0; turn < 2; turn += 1) await twoRevisionsOfTwo(t);
+      await expectSmallPieces(await t.watch({ startRevision: t.base + 1n, fragment: true }), 8);
+      const watch = await t.watch({ startRevision: t.base + 4n, prevKv: true, fragment: true });
+      expect(await watch.next()).toMatchObject({ fragment: true, events: { length: 1 } });
+      expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 1 } });
+    },
+    { oursOnly: "it sends history uncut if it has read it before it confirms the watch" },
+  );
 
   test("fragment leaves small messages whole", async (t) => {
     const watch = await t.watch({ fragment: true });
