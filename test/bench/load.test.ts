@@ -1,6 +1,6 @@
 /** The benchmark's loads against a server that answers when and what a test wants. */
 import { createServer, type Http2Server, type ServerHttp2Stream } from "node:http2";
-import type { AddressInfo } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { Call } from "../../bench/connection.js";
 import { load, openConnections, SteadyLoad, sendAll } from "../../bench/load.js";
@@ -77,7 +77,10 @@ describe("a load", () => {
   });
 
   it("fails when the server goes away", async () => {
-    answer = (stream) => stream.session?.destroy();
+    server.on("connection", (socket: Socket) => {
+      // Node 22 aborts if a session is destroyed while it delivers received data (nodejs/node#64850).
+      answer = () => void setImmediate(() => socket.destroy());
+    });
     await expect(load({ ...options, endpoint })).rejects.toThrow(
       /the other side ended the connection|closed the connection|ECONNRESET/,
     );

@@ -100,8 +100,11 @@ async function expectOneCluster({ members, client, load }: Scene): Promise<void>
 /** Whether it is known when a revision was made, which needs a cluster without older members. */
 async function isDated({ client, members: [first] }: Scene): Promise<boolean> {
   const { header } = await client.put("dated", "x", at(first));
-  const moments = await client.moments("dated", [header.revision], at(first)).catch((error: unknown) => {
-    if (!isEtcdError(error, "Unsupported")) throw error;
+  const options = { ...at(first), retry: "none" } as const;
+  const moments = await client.moments("dated", [header.revision], options).catch((error: unknown) => {
+    // 2caef0a resets the stream right after refusing an unknown method, and Node 22.24 then drops the refusal.
+    const isRefusalLost = first.program !== litecd && String(error).includes("reset with NO_ERROR");
+    if (!isEtcdError(error, "Unsupported") && !isRefusalLost) throw error;
     return new Map<bigint, Moment>();
   });
   return moments.get(header.revision)?.time !== undefined;
