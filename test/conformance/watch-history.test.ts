@@ -133,6 +133,16 @@ conformance("Watch batches", (test) => {
   });
 });
 
+async function expectSmallPieces(watch: Watch, eventCount: number): Promise<void> {
+  let left = eventCount;
+  while (left > 0) {
+    const { events } = await watch.next();
+    left -= events.length;
+    const size = events.reduce((sum, { kv, prevKv }) => sum + (kv?.value.length ?? 0) + (prevKv?.value.length ?? 0), 0);
+    if (events.length > 1) expect(size).toBeLessThan(MESSAGE_BYTES_MAX);
+  }
+}
+
 conformance("Watch fragments", (test) => {
   const value = "x".repeat(700_000);
 
@@ -140,19 +150,6 @@ conformance("Watch fragments", (test) => {
   async function twoRevisionsOfTwo(t: Context): Promise<void> {
     for (let turn = 0; turn < 2; turn += 1) {
       await t.client.txn({ success: [putOp(t.key("a"), value), putOp(t.key("b"), value)] });
-    }
-  }
-
-  async function expectSmallPieces(watch: Watch, eventCount: number): Promise<void> {
-    let left = eventCount;
-    while (left > 0) {
-      const { events } = await watch.next();
-      left -= events.length;
-      const size = events.reduce(
-        (sum, { kv, prevKv }) => sum + (kv?.value.length ?? 0) + (prevKv?.value.length ?? 0),
-        0,
-      );
-      if (events.length > 1) expect(size).toBeLessThan(MESSAGE_BYTES_MAX);
     }
   }
 
