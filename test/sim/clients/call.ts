@@ -45,7 +45,11 @@ export function call<T>(
         const context = contextOf(state.controller.signal);
         attempt(work, open.services, context).then(
           (value) => world.after(delayMs(random), () => state.end({ kind: "ok", value })),
-          (error: unknown) => world.after(delayMs(random), () => state.failed(error)),
+          (error: unknown) => {
+            // Unlike a real process, one that dies here still runs its settled promises, and they find its files closed.
+            const isLost = !open.process.alive && !(error instanceof WireError);
+            world.after(delayMs(random), () => (isLost ? state.end({ kind: "lost" }) : state.failed(error)));
+          },
         );
       };
       // A connection of its own: it may overtake what others sent before.
