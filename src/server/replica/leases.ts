@@ -80,7 +80,7 @@ export class ReplicaLeases implements LeaseClock {
 
   renewAtOnce(id: bigint): number | undefined {
     if (!this.isAlone || this.expiry.standingCheckpoints(id) !== undefined) return undefined;
-    return this.expiry.renewRunning(id);
+    return this.isStored(id) ? this.expiry.renewRunning(id) : undefined;
   }
 
   async timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined> {
@@ -195,9 +195,15 @@ export class ReplicaLeases implements LeaseClock {
     }
   }
 
+  /** A learner counts: it can apply a revocation before this member does. */
   private get isAlone(): boolean {
-    const { voters } = this.options.core.membership;
-    return voters.length === 1 && voters[0] === this.options.memberId;
+    const { voters, learners } = this.options.core.membership;
+    return voters.length === 1 && voters[0] === this.options.memberId && learners.length === 0;
+  }
+
+  /** Reads see a revocation once the state has committed it, which is before its result reaches the expiry heap. */
+  private isStored(id: bigint): boolean {
+    return this.options.state.lease(id) !== undefined;
   }
 
   /** Resolves when a quorum has confirmed that this member leads, and all that was acknowledged is applied here. */
@@ -219,7 +225,7 @@ export class ReplicaLeases implements LeaseClock {
       standing = this.expiry.standingCheckpoints(id);
     }
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-    return this.expiry.renew(id);
+    return this.isStored(id) ? this.expiry.renew(id) : undefined;
   }
 
   private checkpoint(): void {

@@ -1,9 +1,9 @@
 /** Leases in a cluster: the leader keeps their time, every member answers for it, and no leader change shortens it. */
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
 import type { Message } from "../../../src/server/raft/types.js";
 import { decodeCommand } from "../../../src/server/state/command.js";
-import { ClusterWorld, type Life, patient } from "./cluster-world.js";
+import { ClusterWorld, type Life, patient, urlOf } from "./cluster-world.js";
 
 let world = new ClusterWorld();
 
@@ -198,6 +198,49 @@ describe("a lease in a cluster", () => {
     await world.run(3000);
     await expect(renew(follower, 7n)).rejects.toMatchObject(status.NoLeader);
     expect(leader.alive).toBe(false);
+  });
+});
+
+async function voterWithLease(): Promise<Life> {
+  world = new ClusterWorld();
+  world.found(1);
+  const leader = await world.leader();
+  await grant(leader, 7n, 60n);
+  expect(leader.replica.leases.renewAtOnce(7n)).toBe(60);
+  return leader;
+}
+
+describe("a revoked lease in a cluster with one voter", () => {
+  const revoke = { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } } as const;
+
+  it("is not renewed between the state's commit and the arrival of its result", async () => {
+    const { replica, stores } = await voterWithLease();
+    const apply = stores.state.apply.bind(stores.state);
+    const renewals: unknown[] = [];
+    vi.spyOn(stores.state, "apply").mockImplementationOnce((entries) => {
+      const batch = apply(entries);
+      renewals.push(replica.leases.renewAtOnce(7n), replica.leases.renew(7n, patient()));
+      return batch;
+    });
+    await world.settle(replica.propose(revoke));
+    expect(await world.settle(Promise.all(renewals))).toEqual([undefined, 0]);
+  });
+
+  it("is not renewed once a learner has applied the revocation", async () => {
+    const { replica } = await voterWithLease();
+    const { id } = await world.settle(replica.members.add({ peerUrls: [urlOf(9n)], learner: true }, patient()));
+    const learner = world.join(id).replica;
+    await world.until(() => learner.state.lease(7n) !== undefined, "the learner has the lease");
+    world.hangingState = 1n;
+    const revoked = replica.propose(revoke);
+    await world.until(() => learner.state.lease(7n) === undefined, "the learner has revoked it");
+    expect(replica.state.lease(7n)).toBeDefined();
+    expect(replica.leases.renewAtOnce(7n)).toBeUndefined();
+    const renewal = replica.leases.renew(7n, patient());
+    await world.run(100);
+    world.hangingState = undefined;
+    await world.settle(revoked);
+    expect(await world.settle(renewal)).toBe(0);
   });
 });
 
