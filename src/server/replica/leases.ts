@@ -26,6 +26,8 @@ export interface ReplicaLeasesOptions {
   /** Proposes only while this member leads, and in its present term. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
   readonly linearizableRead: () => Promise<void>;
+  /** Whether the state may be ahead of what `follow` has received. */
+  readonly isApplying: () => boolean;
   readonly observer?: Pick<ReplicaObserver, "leaseExpired"> | undefined;
 }
 
@@ -80,7 +82,7 @@ export class ReplicaLeases implements LeaseClock {
 
   renewAtOnce(id: bigint): number | undefined {
     if (!this.isAlone || this.expiry.standingCheckpoints(id) !== undefined) return undefined;
-    return this.isStored(id) ? this.expiry.renewRunning(id) : undefined;
+    return this.isRevoked(id) ? undefined : this.expiry.renewRunning(id);
   }
 
   async timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined> {
@@ -202,8 +204,8 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /** Reads see a revocation once the state has committed it, which is before its result reaches the expiry heap. */
-  private isStored(id: bigint): boolean {
-    return this.options.state.lease(id) !== undefined;
+  private isRevoked(id: bigint): boolean {
+    return this.options.isApplying() && this.options.state.lease(id) === undefined;
   }
 
   /** Resolves when a quorum has confirmed that this member leads, and all that was acknowledged is applied here. */
@@ -225,7 +227,7 @@ export class ReplicaLeases implements LeaseClock {
       standing = this.expiry.standingCheckpoints(id);
     }
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-    return this.isStored(id) ? this.expiry.renew(id) : undefined;
+    return this.isRevoked(id) ? undefined : this.expiry.renew(id);
   }
 
   private checkpoint(): void {
