@@ -103,7 +103,8 @@ async function isDated({ client, members: [first] }: Scene): Promise<boolean> {
   const options = { ...at(first), retry: "none" } as const;
   const moments = await client.moments("dated", [header.revision], options).catch((error: unknown) => {
     // 2caef0a resets the stream right after refusing an unknown method, and Node 22.24 then drops the refusal.
-    const isRefusalLost = first.program !== litecd && String(error).includes("reset with NO_ERROR");
+    const isRefusalLost =
+      process.version.startsWith("v22.") && first.program !== litecd && String(error).includes("reset with NO_ERROR");
     if (!isEtcdError(error, "Unsupported") && !isRefusalLost) throw error;
     return new Map<bigint, Moment>();
   });
