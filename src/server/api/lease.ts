@@ -89,10 +89,12 @@ async function timeToLive(
   return { header, ID, TTL: BigInt(time.remainingSeconds), grantedTTL: BigInt(time.grantedSeconds), keys };
 }
 
-/** Ordered by remaining time on the leader; other members, which do not know it, list the leases as stored. */
+/**
+ * Lists the stored leases. The leader orders them by remaining time; its expiry heap can lag behind the state, so the
+ * heap decides the order only.
+ */
 async function leases({ replica, guard }: GuardedDependencies, context: CallContext): Promise<rpc.LeaseLeasesResponse> {
-  const stored = replica.state.leases(await guard.caller(context));
-  const timed = replica.leases.ordered();
-  const ids = timed.length > 0 ? timed : stored.map(({ id }) => id);
-  return { header: headerNow(replica), leases: ids.map((ID) => ({ ID })) };
+  const stored = new Set(replica.state.leases(await guard.caller(context)).map(({ id }) => id));
+  const ids = new Set([...replica.leases.ordered().filter((id) => stored.has(id)), ...stored]);
+  return { header: headerNow(replica), leases: [...ids].map((ID) => ({ ID })) };
 }

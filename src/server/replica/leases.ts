@@ -9,12 +9,13 @@ import type { Logger } from "../runtime/logger.js";
 import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
 import { LeaseExpiry } from "./lease-expiry.js";
 import type { ReplicaObserver } from "./options.js";
+import type { AppliedWait } from "./proposals.js";
 import type { LeaderCalls } from "./questions.js";
 import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 
 export interface ReplicaLeasesOptions {
   readonly memberId: bigint;
-  readonly core: Pick<RaftCore, "term" | "membership">;
+  readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly electionMs: number;
@@ -26,8 +27,7 @@ export interface ReplicaLeasesOptions {
   /** Proposes only while this member leads, and in its present term. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
   readonly linearizableRead: () => Promise<void>;
-  /** Whether the state may be ahead of what `follow` has received. */
-  readonly isApplying: () => boolean;
+  readonly appliedWait: Pick<AppliedWait, "reached">;
   readonly observer?: Pick<ReplicaObserver, "leaseExpired"> | undefined;
 }
 
@@ -81,8 +81,8 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   renewAtOnce(id: bigint): number | undefined {
-    if (!this.isAlone || this.expiry.standingCheckpoints(id) !== undefined) return undefined;
-    return this.isRevoked(id) ? undefined : this.expiry.renewRunning(id);
+    if (!this.isHeapCurrent || this.expiry.standingCheckpoints(id) !== undefined) return undefined;
+    return this.expiry.renewRunning(id);
   }
 
   async timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined> {
@@ -108,7 +108,7 @@ export class ReplicaLeases implements LeaseClock {
   async renewHere(id: bigint): Promise<number> {
     const release = this.expiry.arrive(id);
     try {
-      if (this.isAlone && this.expiry.primary) {
+      if (this.isHeapCurrent) {
         const renewed = await this.renewTimed(id);
         if (renewed !== undefined) return renewed;
       }
@@ -197,23 +197,26 @@ export class ReplicaLeases implements LeaseClock {
     }
   }
 
-  /** A learner counts: it can apply a revocation before this member does. */
-  private get isAlone(): boolean {
-    const { voters, learners } = this.options.core.membership;
-    return voters.length === 1 && voters[0] === this.options.memberId && learners.length === 0;
+  /**
+   * Whether the expiry heap holds every change that a client can have seen. Any other member, a learner too, can apply
+   * a change first. And reads see the state's commit before its result reaches the heap.
+   */
+  private get isHeapCurrent(): boolean {
+    const { core, state, memberId } = this.options;
+    const { voters, learners } = core.membership;
+    const isAlone = voters.length === 1 && voters[0] === memberId && learners.length === 0;
+    return isAlone && this.expiry.primary && state.appliedIndex() <= core.appliedIndex;
   }
 
-  /** Reads see a revocation once the state has committed it, which is before its result reaches the expiry heap. */
-  private isRevoked(id: bigint): boolean {
-    return this.options.isApplying() && this.options.state.lease(id) === undefined;
-  }
-
-  /** Resolves when a quorum has confirmed that this member leads, and all that was acknowledged is applied here. */
+  /**
+   * Resolves when a quorum has confirmed that this member leads, and the expiry heap holds every change that a client
+   * can have seen. The read index alone does not cover them: a sole voter applies entries before the core commits them.
+   */
   private async confirmPrimary(): Promise<void> {
-    const { core } = this.options;
+    const { core, state, appliedWait } = this.options;
     const { term } = core;
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-    await this.options.linearizableRead();
+    await Promise.all([this.options.linearizableRead(), appliedWait.reached(state.appliedIndex())]);
     if (!this.expiry.primary || core.term !== term) throw new WireError(status.NotPrimaryLessor);
   }
 
@@ -227,7 +230,7 @@ export class ReplicaLeases implements LeaseClock {
       standing = this.expiry.standingCheckpoints(id);
     }
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-    return this.isRevoked(id) ? undefined : this.expiry.renew(id);
+    return this.expiry.renew(id);
   }
 
   private checkpoint(): void {

@@ -28,7 +28,6 @@ interface ReplicaHooks {
   /** Returns the number of the request. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
   readonly pauseApplying: () => Promise<() => void>;
-  readonly isApplying: () => boolean;
 }
 
 /** Commands kept while there is no leader. */

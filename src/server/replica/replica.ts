@@ -45,7 +45,6 @@ export class LocalReplica implements Replica {
       linearizableRead: () => this.linearizableRead(),
       proposeAsLeader: (body) => this.proposeAsLeader(body),
       proposeChange: (change, body) => this.proposeChange(change, body),
-      isApplying: () => this.turn.isApplying,
       pauseApplying: () => this.turn.pauseApplying(),
     });
     this.state = state.reader;

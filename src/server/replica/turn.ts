@@ -67,11 +67,6 @@ export class Turn {
     this.given = options.core.appliedIndex;
   }
 
-  /** Whether the state may hold changes that `onApplied` has not reported yet. */
-  get isApplying(): boolean {
-    return this.applying > 0;
-  }
-
   /** Feeds the core one event and makes sure that a turn follows. */
   step(event: RaftEvent): void {
     if (this.stopped) return;

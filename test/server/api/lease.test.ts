@@ -140,3 +140,10 @@ it("leases are listed as stored by a member that keeps no time", async () => {
   Object.assign(replica.leases, { ordered: () => [] });
   expect((await services.lease.leaseLeases({}, context())).leases).toEqual([{ ID: 7n }]);
 });
+
+it("the list of leases follows the state while the leader's expiry heap lags behind", async () => {
+  const { services, context, replica } = world();
+  for (const ID of [1n, 2n, 3n]) await services.lease.leaseGrant({ ID, TTL: 10n }, context());
+  Object.assign(replica.leases, { ordered: () => [3n, 9n, 1n] });
+  expect((await services.lease.leaseLeases({}, context())).leases).toEqual([{ ID: 3n }, { ID: 1n }, { ID: 2n }]);
+});

@@ -1,7 +1,7 @@
 /** Leases in a cluster: the leader keeps their time, every member answers for it, and no leader change shortens it. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
-import type { Message } from "../../../src/server/raft/types.js";
+import type { Message, RaftEvent } from "../../../src/server/raft/types.js";
 import { decodeCommand } from "../../../src/server/state/command.js";
 import { ClusterWorld, type Life, patient, urlOf } from "./cluster-world.js";
 
@@ -210,10 +210,36 @@ async function voterWithLease(): Promise<Life> {
   return leader;
 }
 
-describe("a revoked lease in a cluster with one voter", () => {
+describe("a lease in a cluster with one voter", () => {
   const revoke = { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } } as const;
 
-  it("is not renewed between the state's commit and the arrival of its result", async () => {
+  it.each([
+    ["grant", 8n, [{ $case: "leaseGrant", value: { id: 8n, ttlSeconds: 30n } }], 30],
+    ["revocation", 7n, [revoke], undefined],
+    ["second grant", 7n, [revoke, { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 30n } }], 30],
+  ] as const)("follows a %s that reads show before the core commits it", async (_name, id, bodies, ttlSeconds) => {
+    const { replica, core } = await voterWithLease();
+    const step = core.step.bind(core);
+    const held: RaftEvent[] = [];
+    const holding = vi.spyOn(core, "step").mockImplementation((event) => {
+      if (event.kind === "durable") held.push(event);
+      else step(event);
+    });
+    const proposed = Promise.all(bodies.map((body) => replica.propose(body)));
+    await world.until(() => replica.state.lease(id)?.ttlSeconds === ttlSeconds, "reads show the change");
+    expect(replica.leases.renewAtOnce(id)).toBeUndefined();
+    const calls = Promise.all([replica.leases.renew(id, patient()), replica.leases.timeToLive(id, patient())]);
+    await world.run(50);
+    holding.mockRestore();
+    for (const event of held) step(event);
+    await world.settle(proposed);
+    const [renewed, time] = await world.settle(calls);
+    expect(renewed).toBe(ttlSeconds ?? 0);
+    expect(time?.grantedSeconds).toBe(ttlSeconds);
+    expect(time?.remainingSeconds ?? 0).toBeLessThanOrEqual(ttlSeconds ?? 0);
+  });
+
+  it("is not renewed between the commit of its revocation and the arrival of the result", async () => {
     const { replica, stores } = await voterWithLease();
     const apply = stores.state.apply.bind(stores.state);
     const renewals: unknown[] = [];
