@@ -75,7 +75,7 @@ export class SpaceWatch {
    * etcd.
    */
   applied(batch: readonly Applied[]): void {
-    this.grown ||= batch.some(({ changes }) => changes?.changes.some(({ kind }) => kind === "put"));
+    this.grown ||= batch.some(({ changes }) => changes !== undefined && changes.counts.puts > 0);
   }
 
   /** Has to hear when another state has replaced all of it. */

@@ -43,11 +43,11 @@ function perMember<Instrument>(create: (id: string) => Instrument): (id: bigint)
 /** Counts what was applied, whichever member the request came to. */
 export function countApplied(metrics: Metrics, batch: readonly Applied[]): void {
   for (const { changes, leases } of batch) {
-    for (const { kind, kv } of changes?.changes ?? []) {
-      if (kind === "put") {
-        metrics.mvccPutTotal.inc();
-        metrics.debuggingMvccTotalPutSizeBytes.add(kv.key.length + kv.value.length);
-      } else metrics.mvccDeleteTotal.inc();
+    if (changes !== undefined) {
+      const { puts, putBytes, deletes } = changes.counts;
+      metrics.mvccPutTotal.inc(puts);
+      metrics.debuggingMvccTotalPutSizeBytes.add(putBytes);
+      metrics.mvccDeleteTotal.inc(deletes);
     }
     for (const change of leases) {
       if (change.kind === "revoked") metrics.debuggingLeaseRevokedTotal.inc();
@@ -180,10 +180,7 @@ export class KeyCount {
     if (this.known === undefined) return;
     for (const { changes } of batch) {
       if (changes === undefined || changes.revision <= this.known.revision) continue;
-      for (const { kind, kv } of changes.changes) {
-        if (kind === "delete") this.known.count -= 1;
-        else if (kv.version === 1n) this.known.count += 1;
-      }
+      this.known.count += changes.counts.creations - changes.counts.deletes;
     }
   }
 

@@ -31,7 +31,7 @@ export interface Applied {
   readonly request: RequestId | undefined;
   readonly result: CommandResult;
   /** The changes of one revision, in the order they happened; undefined if the revision did not move. */
-  readonly changes: RevisionChanges | undefined;
+  readonly changes: AppliedChanges | undefined;
   /** Leases that came, went or were checkpointed by this entry, so that the expiry clock can follow. */
   readonly leases: readonly LeaseChange[];
   /** What a `change` entry did to the membership; absent for every other entry. */
@@ -69,6 +69,24 @@ export type CommandResponse =
   | { readonly kind: "none" };
 
 export type TxnOutcome = TxnResponse;
+
+/** A revision can hold a million changes, and iterating may unpack them: use `counts` where that is enough. */
+export interface AppliedChanges {
+  readonly revision: number;
+  readonly counts: ChangeCounts;
+  readonly changes: Iterable<Change>;
+}
+
+export interface ChangeCounts {
+  readonly puts: number;
+  /** Puts of keys that did not exist. */
+  readonly creations: number;
+  readonly deletes: number;
+  /** Keys and values of the puts. */
+  readonly putBytes: number;
+  /** Keys of the deletes. */
+  readonly deleteBytes: number;
+}
 
 export interface RevisionChanges {
   readonly revision: number;

@@ -10,7 +10,7 @@ import type { KeyRef } from "./keys.js";
 import { intervalOf, range } from "./range.js";
 import { revisionChangesMax, revisionId } from "./revisions.js";
 import type { StateSource, StateStore } from "./store.js";
-import type { Change, RangeResult, RevisionChanges } from "./types.js";
+import type { AppliedChanges, Change, ChangeCounts, RangeResult } from "./types.js";
 
 /** Reads the pair that the change `id` replaced; undefined if it is unknown or compacted. See {@link Change.previous}. */
 export type PreviousReader = (id: bigint) => KeyValue | undefined;
@@ -51,9 +51,9 @@ export class RevisionWriter {
     return this.#changes.length === 0 ? this.#base : this.#base + 1;
   }
 
-  get changes(): RevisionChanges | undefined {
+  get changes(): AppliedChanges | undefined {
     if (this.#changes.length === 0) return undefined;
-    return { revision: this.#base + 1, changes: this.#changes };
+    return { revision: this.#base + 1, counts: countChanges(this.#changes), changes: this.#changes };
   }
 
   /** `current` is what is stored of the key, read in this transaction. */
@@ -86,6 +86,21 @@ export class RevisionWriter {
     this.#changes.push(new StoredChange(kind, toKeyValue(pair), id, this.#previous));
     return id;
   }
+}
+
+export function countChanges(changes: readonly Change[]): ChangeCounts {
+  const counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+  for (const { kind, kv } of changes) {
+    if (kind === "delete") {
+      counts.deletes += 1;
+      counts.deleteBytes += kv.key.length;
+      continue;
+    }
+    counts.puts += 1;
+    counts.putBytes += kv.key.length + kv.value.length;
+    if (kv.version === 1n) counts.creations += 1;
+  }
+  return counts;
 }
 
 /** A change that can look up what it replaced, as long as that is not compacted. */

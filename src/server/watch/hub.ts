@@ -4,7 +4,7 @@
  */
 import { invariant } from "../../base/invariant.js";
 import { contains, type Interval, isSingleKey, type KeyText } from "../../base/keys.js";
-import type { Applied, RevisionChanges } from "../state/types.js";
+import type { Applied, AppliedChanges } from "../state/types.js";
 import { CatchUpReader, type WatchSource } from "./catch-up.js";
 import { type StreamHost, WatchStream, type WatchTally } from "./stream.js";
 import { defaultWatchLimits, WatchedChange, type Watcher, type WatchLimits } from "./watcher.js";
@@ -107,7 +107,7 @@ export class WatchHub {
   }
 
   /** Returns how many events found a watcher. */
-  private deliver({ revision, changes }: RevisionChanges): number {
+  private deliver({ revision, changes }: AppliedChanges): number {
     invariant(revision > this.lastDelivered, "revisions reach the hub in order", {
       revision,
       last: this.lastDelivered,

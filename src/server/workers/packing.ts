@@ -2,14 +2,14 @@
  * Entries, and what was applied, on their way between threads: one buffer a batch, which is handed over and not copied.
  * A batch as an array of objects would cost the sender several times as much.
  */
-import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { ResponseOp } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
 import type { Entry, EntryKind } from "../raft/types.js";
-import { revisionId } from "../state/revisions.js";
 import { headerInTxn } from "../state/txn.js";
-import type { Applied, Change, CommandResponse, CommandResult, RequestId } from "../state/types.js";
-import { type PreviousReader, StoredChange } from "../state/write.js";
+import type { Applied, CommandResponse, CommandResult, RequestId } from "../state/types.js";
+import type { PreviousReader } from "../state/write.js";
+import { packedSize, readChanges, writeChanges } from "./packed-changes.js";
+import { SlotReader, SlotWriter } from "./slots.js";
 
 const kinds: readonly EntryKind[] = ["noop", "command", "change"];
 const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
@@ -105,26 +105,21 @@ const resultCodes = {
   txnOfPuts: 7,
 } as const;
 
-/** index, term, origin, boot, sequence (-1: no request), result code, its count, revision, changes (-1: none). */
-const entrySlots = 9;
-/** 1 for a deletion, bytes of the key, bytes of the value, create revision, version, lease. */
-const changeSlots = 6;
-const slotBytes = 8;
-/** From a larger buffer pairs are copied, or one event that waits for a slow watcher would keep all of it in memory. */
-const sharedBytesMax = 64 * 1024;
+/** index, term, origin, boot, sequence (-1: no request), result code, its count, revision. The changes follow. */
+const entrySlots = 8;
 
 /** With `own`, the answers to all other calls go without the pairs that only their caller needs. */
 export function packApplied(applied: readonly Applied[], own?: RequestOrigin): PackedApplied {
-  const changes = applied.flatMap((entry) => entry.changes?.changes ?? []);
-  const slots = applied.length * entrySlots + changes.length * changeSlots;
-  const bytes = changes.reduce((sum, { kv }) => sum + kv.key.length + kv.value.length, 0);
+  const sizes = applied.map(({ changes }) => packedSize(changes));
+  const slots = sizes.reduce((sum, size) => sum + entrySlots + size.slots, 0);
+  const bytes = sizes.reduce((sum, size) => sum + size.bytes, 0);
   const writer = new SlotWriter(slots, bytes);
   const extras: PackedExtra[] = [];
   for (const [at, entry] of applied.entries()) {
     const result = own === undefined || isOf(entry, own) ? entry.result : withoutPairs(entry.result);
     const [code, count] = codeOf(result);
     writeEntry(writer, entry, code, count);
-    for (const change of entry.changes?.changes ?? []) writeChange(writer, change);
+    writeChanges(writer, entry.changes);
     const { leases, membership, auth, compaction } = entry;
     const inSlots = code !== resultCodes.extra;
     const isBare = leases.length === 0 && (membership ?? auth ?? compaction) === undefined;
@@ -139,7 +134,7 @@ export function unpackApplied(
   packed: PackedApplied,
   source: { readonly previous: PreviousReader },
 ): readonly Applied[] {
-  const reader = new SlotReader(packed);
+  const reader = SlotReader.of(packed.buffer, packed.slots);
   let extraAt = 0;
   return Array.from({ length: packed.entries }, (_, at): Applied => {
     const next = packed.extras[extraAt];
@@ -238,7 +233,7 @@ function responseOf(code: number, count: number, revision: number): CommandRespo
 }
 
 function writeEntry(writer: SlotWriter, entry: Applied, code: number, count: number): void {
-  const { index, term, request, result, changes } = entry;
+  const { index, term, request, result } = entry;
   writer.number(index);
   writer.number(term);
   writer.id(request?.origin ?? 0n);
@@ -247,7 +242,6 @@ function writeEntry(writer: SlotWriter, entry: Applied, code: number, count: num
   writer.number(code);
   writer.number(count);
   writer.number(result.revision);
-  writer.number(changes?.changes.length ?? -1);
 }
 
 const noRequest = -1;
@@ -261,12 +255,7 @@ function readEntry(reader: SlotReader, extra: PackedExtra | undefined, previous:
   const code = reader.number();
   const count = reader.number();
   const revision = reader.number();
-  const changeCount = reader.number();
   const result = extra?.result ?? { kind: "ok", revision, response: responseOf(code, count, revision) };
-  const changes = Array.from({ length: Math.max(changeCount, 0) }, (_, position) => {
-    const id = revisionId(revision, position);
-    return readChange(reader, { id, modRevision: BigInt(revision), previous });
-  });
   const membership = extra?.membership;
   const auth = extra?.auth;
   const compaction = extra?.compaction;
@@ -275,100 +264,10 @@ function readEntry(reader: SlotReader, extra: PackedExtra | undefined, previous:
     term,
     request: sequence === noRequest ? undefined : { origin, boot, sequence },
     result,
-    changes: changeCount < 0 ? undefined : { revision, changes },
+    changes: readChanges(reader, revision, previous),
     leases: extra?.leases ?? [],
     ...(membership === undefined ? {} : { membership }),
     ...(auth === undefined ? {} : { auth }),
     ...(compaction === undefined ? {} : { compaction }),
   };
-}
-
-function writeChange(writer: SlotWriter, { kind, kv }: Change): void {
-  writer.number(kind === "delete" ? 1 : 0);
-  writer.number(kv.key.length);
-  writer.number(kv.value.length);
-  writer.id(kv.createRevision);
-  writer.id(kv.version);
-  writer.id(kv.lease);
-  writer.bytes(kv.key);
-  writer.bytes(kv.value);
-}
-
-interface ChangeContext {
-  readonly id: bigint;
-  readonly modRevision: bigint;
-  readonly previous: PreviousReader;
-}
-
-function readChange(reader: SlotReader, { id, modRevision, previous }: ChangeContext): Change {
-  const kind = reader.number() === 1 ? "delete" : "put";
-  const keyBytes = reader.number();
-  const valueBytes = reader.number();
-  const createRevision = reader.id();
-  const version = reader.id();
-  const lease = reader.id();
-  const key = reader.bytes(keyBytes);
-  const kv: KeyValue = { key, createRevision, modRevision, version, value: reader.bytes(valueBytes), lease };
-  return new StoredChange(kind, kv, id, previous);
-}
-
-class SlotWriter {
-  readonly buffer: ArrayBuffer;
-  readonly #numbers: Float64Array;
-  readonly #ids: BigInt64Array;
-  readonly #bytes: Uint8Array;
-  #slot = 0;
-  #byte = 0;
-
-  constructor(slots: number, bytes: number) {
-    this.buffer = new ArrayBuffer(slots * slotBytes + bytes);
-    this.#numbers = new Float64Array(this.buffer, 0, slots);
-    this.#ids = new BigInt64Array(this.buffer, 0, slots);
-    this.#bytes = new Uint8Array(this.buffer, slots * slotBytes);
-  }
-
-  number(value: number): void {
-    this.#numbers[this.#slot++] = value;
-  }
-
-  /** Any 64 bits. */
-  id(value: bigint): void {
-    this.#ids[this.#slot++] = value;
-  }
-
-  bytes(value: Uint8Array): void {
-    this.#bytes.set(value, this.#byte);
-    this.#byte += value.length;
-  }
-}
-
-class SlotReader {
-  readonly #numbers: Float64Array;
-  readonly #ids: BigInt64Array;
-  readonly #bytes: Uint8Array;
-  readonly #shares: boolean;
-  #slot = 0;
-  #byte = 0;
-
-  constructor({ buffer, slots }: PackedApplied) {
-    this.#numbers = new Float64Array(buffer, 0, slots);
-    this.#ids = new BigInt64Array(buffer, 0, slots);
-    this.#bytes = new Uint8Array(buffer, slots * slotBytes);
-    this.#shares = buffer.byteLength <= sharedBytesMax;
-  }
-
-  number(): number {
-    return this.#numbers[this.#slot++] ?? 0;
-  }
-
-  /** As a signed number. */
-  id(): bigint {
-    return this.#ids[this.#slot++] ?? 0n;
-  }
-
-  bytes(length: number): Uint8Array {
-    const start = this.#byte;
-    this.#byte += length;
-    return this.#shares ? this.#bytes.subarray(start, this.#byte) : this.#bytes.slice(start, this.#byte);
-  }
 }

@@ -101,7 +101,11 @@ export function resultsOf(applied: readonly Applied[]): Answers {
   return new Map(
     applied.map(({ index, result, changes, leases }) => [
       `entry ${index}`,
-      asText([result, leases, changes?.changes.map((change) => [change.kind, change.kv, change.previous()])]),
+      asText([
+        result,
+        leases,
+        Array.from(changes?.changes ?? [], (change) => [change.kind, change.kv, change.previous()]),
+      ]),
     ]),
   );
 }

@@ -88,12 +88,12 @@ describe("revoking", () => {
     world.put("d", "1");
     const applied = revoke(7n);
     expect(applied.result).toEqual({ kind: "ok", revision: 6, response: { kind: "leaseRevoke" } });
-    expect(applied.changes?.changes.map(({ kind, kv }) => `${kind} ${text(kv.key)}`)).toEqual([
+    expect(Array.from(applied.changes?.changes ?? [], ({ kind, kv }) => `${kind} ${text(kv.key)}`)).toEqual([
       "delete a",
       "delete b",
       "delete c",
     ]);
-    expect(applied.changes?.changes[0]?.previous()?.lease).toBe(7n);
+    expect([...(applied.changes?.changes ?? [])][0]?.previous()?.lease).toBe(7n);
     expect(applied.leases).toEqual([{ kind: "revoked", id: 7n }]);
     expect(world.list("\0", toEnd)).toEqual(["d=1"]);
     expect(world.reader.lease(7n)).toBeUndefined();

@@ -48,6 +48,6 @@ describe("applying", () => {
   it("runs a transaction with one revision and headers that follow it", () => {
     const applied = world.txn({ success: [op.range("a"), op.put("a", "1"), op.put("b", "2"), op.range("a", "c")] });
     expect(applied.result.revision).toBe(2);
-    expect(applied.changes?.changes.map(({ kv }) => text(kv.key))).toEqual(["a", "b"]);
+    expect(Array.from(applied.changes?.changes ?? [], ({ kv }) => text(kv.key))).toEqual(["a", "b"]);
   });
 });

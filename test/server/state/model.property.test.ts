@@ -57,7 +57,7 @@ function showChange(change: Change): string {
 }
 
 function outcome(applied: Applied): ModelOutcome {
-  const events = applied.changes?.changes.map(showChange) ?? [];
+  const events = Array.from(applied.changes?.changes ?? [], showChange);
   return { failure: failure(applied), revision: applied.result.revision, events, answer: showAnswer(applied.result) };
 }
 

@@ -41,7 +41,7 @@ describe("running", () => {
   it("takes one revision for all its changes", () => {
     const applied = world.txn({ success: [op.put("a", "1"), op.put("b", "2"), op.del("a", "c")] });
     expect(applied.result.revision).toBe(2);
-    expect(applied.changes?.changes.map(({ kind, kv }) => `${kind} ${text(kv.key)}`)).toEqual([
+    expect(Array.from(applied.changes?.changes ?? [], ({ kind, kv }) => `${kind} ${text(kv.key)}`)).toEqual([
       "put a",
       "put b",
       "delete a",

@@ -1,7 +1,7 @@
 /** Puts and deletions, what they answer and what watchers are told. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import type { Change, RevisionChanges } from "../../../src/server/state/types.js";
+import type { AppliedChanges, Change } from "../../../src/server/state/types.js";
 import { show as showPair } from "./model.js";
 import { bytes, del, failure, none, op, put, range, text, toEnd, World } from "./world.js";
 
@@ -19,16 +19,19 @@ function show(change: Change): string {
   return `${kind} ${text(kv.key)}=${text(kv.value)}${former === undefined ? "" : ` was ${text(former.value)}`}`;
 }
 
-function shown(revisions: readonly RevisionChanges[]): [number, string[]][] {
-  return revisions.map(({ revision, changes }) => [revision, changes.map(show)]);
+function shown(revisions: readonly Omit<AppliedChanges, "counts">[]): [number, string[]][] {
+  return revisions.map(({ revision, changes }) => [revision, Array.from(changes, show)]);
 }
 
 /** Kind and pair of each change, without what it replaced. */
-function plain(revisions: readonly RevisionChanges[]): unknown {
-  return revisions.map(({ revision, changes }) => [revision, changes.map(({ kind, kv }) => `${kind} ${showPair(kv)}`)]);
+function plain(revisions: readonly Omit<AppliedChanges, "counts">[]): unknown {
+  return revisions.map(({ revision, changes }) => [
+    revision,
+    Array.from(changes, ({ kind, kv }) => `${kind} ${showPair(kv)}`),
+  ]);
 }
 
-function numbers(revisions: readonly RevisionChanges[]): number[] {
+function numbers(revisions: readonly Omit<AppliedChanges, "counts">[]): number[] {
   return revisions.map(({ revision }) => revision);
 }
 
@@ -158,7 +161,7 @@ describe("what watchers are told", () => {
 
   it("has no pair before if that is compacted by then, whether it is still in the file or not", () => {
     world.put("a", "1"); // 2
-    const change = world.apply({ $case: "put", value: put("a", "2") }).changes?.changes[0]; // 3
+    const [change] = world.apply({ $case: "put", value: put("a", "2") }).changes?.changes ?? []; // 3
     world.put("a", "3"); // 4
     expect(change?.previous()?.modRevision).toBe(2n);
     world.compact(2);

@@ -3,6 +3,7 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { Applied, Change, RevisionChanges } from "../../../src/server/state/types.js";
+import { countChanges } from "../../../src/server/state/write.js";
 import type { WatchSource } from "../../../src/server/watch/catch-up.js";
 
 export type Write =
@@ -54,7 +55,8 @@ export class NaiveStore {
     if (entries.length > 0) this.currentRevision = revision;
     this.history.push(...entries);
     this.index += 1;
-    const changes = entries.length > 0 ? { revision, changes: entries.map((entry) => this.change(entry)) } : undefined;
+    const all = entries.map((entry) => this.change(entry));
+    const changes = all.length > 0 ? { revision, counts: countChanges(all), changes: all } : undefined;
     const result = { kind: "ok", revision: this.currentRevision, response: { kind: "none" } } as const;
     return { index: this.index, term: 2, request: undefined, result, changes, leases: [] };
   }

@@ -36,7 +36,7 @@ function send(packed: PackedApplied): PackedApplied {
 /** Everything about applied entries in a form that can be compared: bytes as text, and what changes replaced. */
 function plain(applied: readonly Applied[]): unknown {
   const seen = applied.map((entry) => {
-    const changes = entry.changes?.changes.map((change) => [change.kind, change.kv, change.previous()]);
+    const changes = Array.from(entry.changes?.changes ?? [], (change) => [change.kind, change.kv, change.previous()]);
     return { ...entry, changes: entry.changes && { ...entry.changes, changes } };
   });
   return JSON.parse(
@@ -65,7 +65,7 @@ describe("applied entries", () => {
     for (let at = 0; at < bodies.length; at += 10) {
       const applied = world.applyBatch(bodies.slice(at, at + 10));
       expect(plain(trip(applied))).toEqual(plain(applied));
-      changes += applied.reduce((sum, entry) => sum + (entry.changes?.changes.length ?? 0), 0);
+      changes += applied.reduce((sum, entry) => sum + [...(entry.changes?.changes ?? [])].length, 0);
     }
     expect(changes).toBeGreaterThan(100);
   });
@@ -121,7 +121,7 @@ describe("applied entries", () => {
       { $case: "put", value: put("large", "x".repeat(100_000)) },
       { $case: "put", value: put("small", "1") },
     ]);
-    const small = trip(large)[1]?.changes?.changes[0]?.kv;
+    const [small] = Array.from(trip(large)[1]?.changes?.changes ?? [], ({ kv }) => kv);
     expect(small?.value.buffer.byteLength).toBe(1);
   });
 
@@ -129,7 +129,7 @@ describe("applied entries", () => {
     world.put("a", "1");
     const [applied] = trip(world.applyBatch([{ $case: "put", value: put("a", "2") }]));
     const previous = (): string | undefined => {
-      const pair = applied?.changes?.changes[0]?.previous();
+      const pair = [...(applied?.changes?.changes ?? [])][0]?.previous();
       return pair && Buffer.from(pair.value).toString();
     };
     world.put("a", "3");

@@ -100,8 +100,13 @@ function valueOf({ state }: Durable, key: string): string | undefined {
 function seen(applied: readonly Applied[]): string {
   const plain = applied.map(({ changes, ...others }) => ({
     ...others,
-    changes: changes?.changes.map((change) => ({ kind: change.kind, kv: change.kv, previous: change.previous() })),
+    changes: Array.from(changes?.changes ?? [], (change) => ({
+      kind: change.kind,
+      kv: change.kv,
+      previous: change.previous(),
+    })),
     at: changes?.revision,
+    counts: changes?.counts,
   }));
   return JSON.stringify(plain, (_key, value: unknown) => readable(value), 1);
 }

@@ -128,7 +128,7 @@ export class HistoryChecks {
         `${name(id)} says ${got} to entry ${index}, the model ${expected.failure ?? "ok"} at ${expected.revision}`,
       );
     }
-    const found = changes?.changes ?? [];
+    const found = [...(changes?.changes ?? [])];
     const same =
       found.length === expected.changes.length && found.every((change, at) => sameChange(change, expected.changes[at]));
     if (!same)

@@ -1,0 +1,93 @@
+/**
+ * The changes of one revision, packed for another thread. They are unpacked only while they are iterated, so a deletion of a million
+ * keys costs the main thread nothing unless there are watchers.
+ */
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import { revisionId } from "../state/revisions.js";
+import type { AppliedChanges, Change, ChangeCounts } from "../state/types.js";
+import { type PreviousReader, StoredChange } from "../state/write.js";
+import type { SlotReader, SlotSize, SlotWriter } from "./slots.js";
+
+/** The fields of {@link ChangeCounts}. */
+const countSlots = 5;
+/** 1 for a deletion, bytes of the key, bytes of the value, create revision, version, lease. */
+const changeSlots = 6;
+
+const noChanges: ChangeCounts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+
+export function packedSize(changes: AppliedChanges | undefined): SlotSize {
+  const { slots, bytes } = sizeOfChanges(changes?.counts ?? noChanges);
+  return { slots: countSlots + slots, bytes };
+}
+
+function sizeOfChanges({ puts, deletes, putBytes, deleteBytes }: ChangeCounts): SlotSize {
+  return { slots: (puts + deletes) * changeSlots, bytes: putBytes + deleteBytes };
+}
+
+export function writeChanges(writer: SlotWriter, changes: AppliedChanges | undefined): void {
+  const { puts, creations, deletes, putBytes, deleteBytes } = changes?.counts ?? noChanges;
+  for (const count of [puts, creations, deletes, putBytes, deleteBytes]) writer.number(count);
+  for (const { kind, kv } of changes?.changes ?? []) {
+    writer.number(kind === "delete" ? 1 : 0);
+    writer.number(kv.key.length);
+    writer.number(kv.value.length);
+    writer.id(kv.createRevision);
+    writer.id(kv.version);
+    writer.id(kv.lease);
+    writer.bytes(kv.key);
+    writer.bytes(kv.value);
+  }
+}
+
+/** Moves the reader past the changes. `previous` belongs to this thread. */
+export function readChanges(
+  reader: SlotReader,
+  revision: number,
+  previous: PreviousReader,
+): AppliedChanges | undefined {
+  const counts: ChangeCounts = {
+    puts: reader.number(),
+    creations: reader.number(),
+    deletes: reader.number(),
+    putBytes: reader.number(),
+    deleteBytes: reader.number(),
+  };
+  const length = counts.puts + counts.deletes;
+  if (length === 0) return undefined;
+  const changes = new PackedChanges(reader.clone(), { revision, length, previous });
+  reader.skip(sizeOfChanges(counts));
+  return { revision, counts, changes };
+}
+
+interface PackedRevision {
+  readonly revision: number;
+  readonly length: number;
+  readonly previous: PreviousReader;
+}
+
+class PackedChanges implements Iterable<Change> {
+  readonly #start: SlotReader;
+  readonly #revision: PackedRevision;
+
+  constructor(start: SlotReader, revision: PackedRevision) {
+    this.#start = start;
+    this.#revision = revision;
+  }
+
+  *[Symbol.iterator](): Iterator<Change> {
+    const { revision, length, previous } = this.#revision;
+    const reader = this.#start.clone();
+    const modRevision = BigInt(revision);
+    for (let position = 0; position < length; position += 1) {
+      const kind = reader.number() === 1 ? "delete" : "put";
+      const keyBytes = reader.number();
+      const valueBytes = reader.number();
+      const createRevision = reader.id();
+      const version = reader.id();
+      const lease = reader.id();
+      const key = reader.bytes(keyBytes);
+      const kv: KeyValue = { key, createRevision, modRevision, version, value: reader.bytes(valueBytes), lease };
+      yield new StoredChange(kind, kv, revisionId(revision, position), previous);
+    }
+  }
+}

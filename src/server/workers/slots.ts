@@ -1,0 +1,95 @@
+/** A buffer that is transferred between threads: first numbers in slots of 8 bytes, then byte strings. */
+
+const slotBytes = 8;
+/** Byte strings are copied out of a larger buffer, or one event that waits for a slow watcher would keep all of it in memory. */
+const sharedBytesMax = 64 * 1024;
+
+/** A length, or a position, in both parts of the buffer. */
+export interface SlotSize {
+  readonly slots: number;
+  readonly bytes: number;
+}
+
+interface Views {
+  readonly numbers: Float64Array;
+  readonly ids: BigInt64Array;
+  readonly bytes: Uint8Array;
+}
+
+function createViews(buffer: ArrayBuffer, slots: number): Views {
+  return {
+    numbers: new Float64Array(buffer, 0, slots),
+    ids: new BigInt64Array(buffer, 0, slots),
+    bytes: new Uint8Array(buffer, slots * slotBytes),
+  };
+}
+
+export class SlotWriter {
+  readonly buffer: ArrayBuffer;
+  readonly #views: Views;
+  #slot = 0;
+  #byte = 0;
+
+  constructor(slots: number, bytes: number) {
+    this.buffer = new ArrayBuffer(slots * slotBytes + bytes);
+    this.#views = createViews(this.buffer, slots);
+  }
+
+  number(value: number): void {
+    this.#views.numbers[this.#slot++] = value;
+  }
+
+  /** Any 64 bits. */
+  id(value: bigint): void {
+    this.#views.ids[this.#slot++] = value;
+  }
+
+  bytes(value: Uint8Array): void {
+    this.#views.bytes.set(value, this.#byte);
+    this.#byte += value.length;
+  }
+}
+
+export class SlotReader {
+  readonly #views: Views;
+  readonly #shares: boolean;
+  #slot = 0;
+  #byte = 0;
+
+  private constructor(views: Views, shares: boolean) {
+    this.#views = views;
+    this.#shares = shares;
+  }
+
+  static of(buffer: ArrayBuffer, slots: number): SlotReader {
+    return new SlotReader(createViews(buffer, slots), buffer.byteLength <= sharedBytesMax);
+  }
+
+  /** An independent reader at the same position. */
+  clone(): SlotReader {
+    const clone = new SlotReader(this.#views, this.#shares);
+    clone.skip({ slots: this.#slot, bytes: this.#byte });
+    return clone;
+  }
+
+  skip({ slots, bytes }: SlotSize): void {
+    this.#slot += slots;
+    this.#byte += bytes;
+  }
+
+  number(): number {
+    return this.#views.numbers[this.#slot++] ?? 0;
+  }
+
+  /** As a signed number. */
+  id(): bigint {
+    return this.#views.ids[this.#slot++] ?? 0n;
+  }
+
+  bytes(length: number): Uint8Array {
+    const { bytes } = this.#views;
+    const start = this.#byte;
+    this.#byte += length;
+    return this.#shares ? bytes.subarray(start, this.#byte) : bytes.slice(start, this.#byte);
+  }
+}
