@@ -63,7 +63,7 @@ async function* keepAlive(
     // Sampled before the renewal: by the time the lease lives on, the store may have moved.
     const header = headerNow(replica);
     const caller = await guard.caller(context);
-    if (replica.state.auth().guards(caller)) replica.state.leaseKeys(ID, { caller, right: "write" });
+    if (replica.state.auth().guards(caller)) replica.state.assertLeaseAllowed({ caller, right: "write" }, ID);
     const ttlSeconds = replica.leases.renewAtOnce(ID) ?? (await replica.leases.renew(ID, context));
     if (ttlSeconds > 0) onCall?.("leaseRenew");
     yield { header, ID, TTL: BigInt(ttlSeconds) };
@@ -81,7 +81,7 @@ async function timeToLive(
 ): Promise<rpc.LeaseTimeToLiveResponse> {
   const header = headerNow(replica);
   const caller = await (withKeys ? guard.caller(context) : guard.user(context));
-  if (withKeys) replica.state.leaseKeys(ID, { caller, right: "read" });
+  if (withKeys) replica.state.assertLeaseAllowed({ caller, right: "read" }, ID);
   const time = await replica.leases.timeToLive(ID, context);
   if (time === undefined) return { header, ID, TTL: -1n, grantedTTL: 0n, keys: [] };
   if (withKeys) await replica.linearizableRead(context);

@@ -32,6 +32,8 @@ export interface Role {
 export interface Access {
   /** Throws WireError PermissionDenied unless all keys of the range are covered. */
   assert(right: Right, range: KeyRange): void;
+  /** The first key at or after `from` for which the caller lacks the permission; undefined if there is none. */
+  firstDenied(right: Right, from: Uint8Array): Uint8Array | undefined;
 }
 
 /** What an entry did to the auth store, for what keeps copies of it, or tokens; absent where it did nothing. */

@@ -16,7 +16,7 @@ const firstRevision = 1;
 export const permissionTypes: readonly (readonly Right[])[] = [["read"], ["write"], ["read", "write"]];
 
 /** What holders of the role root may do with keys. */
-const everything: Access = { assert: () => undefined };
+const everything: Access = { assert: () => undefined, firstDenied: () => undefined };
 
 /** A copy of the tables, as of the last {@link load}. */
 export class Auth implements AuthView {
@@ -137,6 +137,10 @@ class GrantedAccess implements Access {
 
   assert(right: Right, range: KeyRange): void {
     if (!this.#sets[right].covers(range)) throw new WireError(status.PermissionDenied);
+  }
+
+  firstDenied(right: Right, from: Uint8Array): Uint8Array | undefined {
+    return this.#sets[right].firstOutside(from);
   }
 }
 

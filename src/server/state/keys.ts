@@ -131,6 +131,7 @@ export class KeyTable {
   readonly #after: Statement<[Uint8Array, Uint8Array, number], StoredKeyRow>;
   readonly #ofLease: Statement<[bigint, bigint], AttachedRow>;
   readonly #besideLease: Statement<bigint[], AttachedRow>;
+  readonly #aroundInLease: Statement<(bigint | Uint8Array)[], AttachedRow>;
   readonly #isAttached: Statement<[bigint, Uint8Array, bigint, Uint8Array], [bigint]>;
   readonly #countYoung: Statement<[], [bigint]>;
   readonly #nextYoung: Statement<[Uint8Array, number], StoredKeyRow>;
@@ -146,6 +147,7 @@ export class KeyTable {
     this.#after = database.rawStatement(keySql.after);
     this.#ofLease = database.rawStatement(keySql.ofLease);
     this.#besideLease = database.rawStatement(keySql.besideLease);
+    this.#aroundInLease = database.rawStatement(keySql.aroundInLease);
     this.#isAttached = database.rawStatement(keySql.isAttached);
     this.#curRows = new KeyRows(database, "cur");
     this.#youngRows = new KeyRows(database, "young");
@@ -275,6 +277,20 @@ export class KeyTable {
     return this.#ofLease.all(lease, lease).map((row) => this.#attached(row));
   }
 
+  /**
+   * The first key of a lease at or after `from`. A damaged index row that misleads the seek is next to where the seek ends, so the
+   * rows on both sides are verified. Throws StorageFailure `corrupt`.
+   */
+  firstOfLease(lease: bigint, from: Uint8Array): Uint8Array | undefined {
+    let first: Uint8Array | undefined;
+    for (const row of this.#aroundInLease.all(lease, from, lease, from, lease, from, lease, from)) {
+      const { key } = this.#attached(row);
+      if (row[0] !== lease || Buffer.compare(key, from) < 0) continue;
+      if (first === undefined || Buffer.compare(key, first) < 0) first = key;
+    }
+    return first;
+  }
+
   /** The key that a row of the index names, if it is attached to this lease; else StorageFailure `corrupt`. */
   #attached([lease, key]: AttachedRow): KeyRef {
     const row = this.get(key);
@@ -325,6 +341,11 @@ export const keySql = {
     ) => `SELECT * FROM (SELECT lease, key FROM ${table} WHERE lease < ? AND lease <> 0 ORDER BY lease DESC, key DESC LIMIT 1)
       UNION ALL SELECT * FROM (SELECT lease, key FROM ${table} WHERE lease > ? AND lease <> 0 ORDER BY lease, key LIMIT 1)`,
   ),
+  aroundInLease: ofBothTables((table) => {
+    const select = `SELECT lease, key FROM ${table} WHERE lease <> 0 AND (lease, key)`;
+    return `SELECT * FROM (${select} < (+?, +?) ORDER BY lease DESC, key DESC LIMIT 1)
+      UNION ALL SELECT * FROM (${select} >= (+?, +?) ORDER BY lease, key LIMIT 1)`;
+  }),
   isAttached: ofBothTables(
     (table) => `SELECT 1 FROM ${table} INDEXED BY ${table}_lease WHERE lease = ? AND lease <> 0 AND key = ?`,
   ),

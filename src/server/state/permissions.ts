@@ -80,14 +80,20 @@ export function authorizeLeases(
   leases: readonly { readonly id: bigint }[],
 ): void {
   if (auth.isAdmin(caller)) return;
-  const attached = leases.filter(({ id }) => store.tables.keys.ofLease(id).length > 0);
+  const attached = leases.filter(({ id }) => store.tables.keys.firstOfLease(id, noBytes) !== undefined);
   if (attached.length === 0) return auth.assertUser(caller);
   const access = auth.access(caller);
   for (const { id } of attached) assertLeaseKeys(store, access, right, id);
 }
 
+/** Skips the permitted ranges: at most one index seek per gap between them, however many keys the lease has. */
 function assertLeaseKeys(store: StateSource, access: Access, right: Right, id: bigint): void {
-  for (const { key } of store.tables.keys.ofLease(id)) access.assert(right, { key, rangeEnd: noBytes });
+  for (let from = access.firstDenied(right, noBytes); from !== undefined; ) {
+    const key = store.tables.keys.firstOfLease(id, from);
+    if (key === undefined) return;
+    access.assert(right, { key, rangeEnd: noBytes });
+    from = access.firstDenied(right, key);
+  }
 }
 
 class Checker {
@@ -168,6 +174,12 @@ export class KeySet {
     if (isEmpty(span)) return false;
     const holder = this.#lastFrom(span.from);
     return holder !== undefined && compareEnds(span.to, holder.to) <= 0;
+  }
+
+  /** The first key at or after `from` that is not in the set; undefined if the set holds all of them. */
+  firstOutside(from: Uint8Array): Uint8Array | undefined {
+    const holder = this.#lastFrom(from);
+    return holder !== undefined && compareEnds(from, holder.to) < 0 ? holder.to : from;
   }
 
   /** The last interval that begins at `key` or before it. */

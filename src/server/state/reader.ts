@@ -145,9 +145,13 @@ export class LocalReader implements StateReader {
 
   leaseKeys(id: bigint, demand: Demand = { caller: theServer, right: "read" }): readonly Uint8Array[] {
     return this.#store.read(() => {
-      authorizeLeases({ store: this.#store, auth: this.#auth.current() }, demand, [{ id }]);
+      this.assertLeaseAllowed(demand, id);
       return this.#store.tables.keys.ofLease(id).map(({ key }) => key);
     });
+  }
+
+  assertLeaseAllowed(demand: Demand, id: bigint): void {
+    this.#store.read(() => authorizeLeases({ store: this.#store, auth: this.#auth.current() }, demand, [{ id }]));
   }
 
   auth(): AuthView {

@@ -230,6 +230,8 @@ export interface StateReader {
   lease(id: bigint): Lease | undefined;
   /** The caller needs the right to each of the keys. */
   leaseKeys(id: bigint, demand?: Demand): readonly Uint8Array[];
+  /** Throws WireError unless the caller has the permission for every key of the lease. Does not read all of its keys. */
+  assertLeaseAllowed(demand: Demand, id: bigint): void;
   /** The auth store as of the last entry that this thread was told of, or later; it moves on by itself. */
   auth(): AuthView;
   /** Throws WireError unless the caller has the right to every key of the range. */

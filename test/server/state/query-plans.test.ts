@@ -132,6 +132,14 @@ describe("reading the newest state", () => {
     );
   });
 
+  it("seeks to a key inside a lease, without sorting", () => {
+    expect(plan(keySql.aroundInLease).filter((line) => /^(SEARCH|SCAN) (cur|young)|TEMP/.test(line))).toEqual(
+      ["cur", "young"].flatMap((table) =>
+        ["<", ">"].map((side) => `SEARCH ${table} USING COVERING INDEX ${table}_lease ((lease,key)${side}(?,?))`),
+      ),
+    );
+  });
+
   it("finds the young keys that are to be moved by their order", () => {
     expect(plan(keySql.nextYoung)).toEqual([fromKey]);
     expect(plan(keySql.move)).toEqual(["SEARCH young USING PRIMARY KEY (key>? AND key<?)"]);
