@@ -4,7 +4,7 @@ import type { Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Caller } from "../state/auth-types.js";
-import type { RangePiece, RangeResult, StateReader, WholeRange } from "../state/types.js";
+import type { EncodedRead, RangePiece, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { Guard } from "./auth.js";
 import type { Passwords } from "./passwords.js";
@@ -38,9 +38,9 @@ export type ObservedRead =
   | {
       readonly kind: "range";
       readonly request: RangeRequest;
-      readonly result: RangeResult | RangePiece | WholeRange | "known" | undefined;
+      readonly result: RangeResult | RangePiece | EncodedRead | "known" | undefined;
     }
-  | { readonly kind: "txn"; readonly request: TxnRequest; readonly result: ReadTxnResult | undefined };
+  | { readonly kind: "txn"; readonly request: TxnRequest; readonly result: ReadTxnResult | EncodedRead | undefined };
 
 type ReadTxnResult = ReturnType<StateReader["readTxn"]>;
 type ReadDependencies = Pick<ApiDependencies, "replica" | "clock" | "onRead">;

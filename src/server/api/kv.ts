@@ -1,5 +1,5 @@
 /** The KV service: validate, read behind a barrier or propose, add the header. */
-import type * as rpc from "../../../proto/gen/etcd/rpc.js";
+import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { CallOptions } from "../replica/waiting.js";
 import { type GuardedDependencies, readTxn } from "./dependencies.js";
 import {
@@ -10,27 +10,30 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
+import { type LongReadDependencies, readIfLong, Turns } from "./long-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { range, rangeEncoded, rangeStream } from "./range.js";
 import { NewestAnswers } from "./range-answers.js";
-import { type CallContext, headerAt, type KvHandlers } from "./types.js";
-import { Turns } from "./whole-range.js";
+import { type CallContext, decoded, type Encoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
   const newestAnswers = new NewestAnswers(dependencies.replica);
-  const deps = { ...dependencies, quota, longReads: new Turns(), wholeRanges: new Turns(), newestAnswers };
+  const deps = { ...dependencies, quota, longReads: new Turns(), wholeReads: new Turns(), newestAnswers };
   return {
     range: (request, context) => range(deps, request, context),
     rangeEncoded: (request, context) => rangeEncoded(deps, request, context),
     rangeStream: (request, context) => rangeStream(deps, request, context),
     put: (request, context) => put(deps, request, context),
-    deleteRange: (request, context) => deleteRange(deps, request, context),
-    txn: (request, context) => txn(deps, request, context),
+    deleteRange: async (request, context) =>
+      decoded(rpc.DeleteRangeResponse, await deleteRange(deps, request, context)),
+    deleteRangeEncoded: (request, context) => deleteRange(deps, request, context),
+    txn: async (request, context) => decoded(rpc.TxnResponse, await txn(deps, request, context)),
+    txnEncoded: (request, context) => txn(deps, request, context),
     compact: (request, context) => compact(deps, request, context),
   };
 }
 
-interface KvDependencies extends GuardedDependencies {
+interface KvDependencies extends LongReadDependencies {
   readonly quota: Quota;
 }
 
@@ -47,50 +50,49 @@ async function deleteRange(
   { replica, guard, onCall }: GuardedDependencies,
   request: rpc.DeleteRangeRequest,
   context: CallContext,
-): Promise<rpc.DeleteRangeResponse> {
+): Promise<rpc.DeleteRangeResponse | Encoded> {
   validateDeleteRange(request);
   const body = { $case: "deleteRange", value: request } as const;
   const options = new CallOptions(context, await guard.caller(context));
   const { revision, response } = await replica.propose<"deleteRange">(body, options);
   onCall?.("deleteRange");
   const { deleted, previous } = response;
-  return { header: headerAt(replica, revision), deleted: BigInt(deleted), prevKvs: [...previous] };
+  const fields = { header: headerAt(replica, revision), deleted: BigInt(deleted), prevKvs: [...previous] };
+  return withEncoded(rpc.DeleteRangeResponse, fields, response);
 }
 
-async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<rpc.TxnResponse> {
-  const { replica, limits } = deps;
+type TxnResult = rpc.TxnResponse | Encoded;
+
+async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
+  const { limits } = deps;
   await deps.quota.check(txnCostBytes(request, limits.txnOpsMax), context);
   validateTxn(request, limits.txnOpsMax);
-  const { revision, response } = isReadOnly(request)
-    ? await readOnlyTxn(deps, request, context)
-    : await writeTxn(deps, request, context);
+  const response = await (isReadOnly(request) ? readOnlyTxn : writeTxn)(deps, request, context);
   deps.onCall?.("txn");
-  return { ...response, header: headerAt(replica, revision) };
-}
-
-interface TxnResult {
-  readonly revision: number;
-  readonly response: rpc.TxnResponse;
+  return response;
 }
 
 /** A transaction that only compares is linearizable too, while etcd answers it from local state. */
-async function readOnlyTxn(
-  deps: GuardedDependencies,
-  request: rpc.TxnRequest,
-  context: CallContext,
-): Promise<TxnResult> {
-  if (!isSerializable(request)) await deps.replica.linearizableRead(context);
-  return readTxn(deps, request, await deps.guard.caller(context));
+async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
+  const { replica, guard } = deps;
+  if (!isSerializable(request)) await replica.linearizableRead(context);
+  const caller = await guard.caller(context);
+  const long = await readIfLong({ deps, context, caller }, { kind: "txn", request });
+  if (long !== undefined) {
+    return withEncoded(rpc.TxnResponse, rpc.TxnResponse.create({ header: headerAt(replica, long.revision) }), long);
+  }
+  const { revision, response } = readTxn(deps, request, caller);
+  return { ...response, header: headerAt(replica, revision) };
 }
 
 async function writeTxn(
-  { replica, guard }: GuardedDependencies,
+  { replica, guard }: KvDependencies,
   request: rpc.TxnRequest,
   context: CallContext,
 ): Promise<TxnResult> {
   const options = new CallOptions(context, await guard.caller(context));
   const { revision, response } = await replica.propose<"txn">({ $case: "txn", value: request }, options);
-  return { revision, response: response.response };
+  return withEncoded(rpc.TxnResponse, { ...response.response, header: headerAt(replica, revision) }, response);
 }
 
 async function compact(

@@ -1,11 +1,22 @@
 /** The Lease service: grants and revocations go through the log, renewals and times come from the lease clock. */
-import type * as rpc from "../../../proto/gen/etcd/rpc.js";
+import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { CallOptions } from "../replica/waiting.js";
+import { orderLeases } from "../state/long-reads.js";
 import type { GuardedDependencies } from "./dependencies.js";
+import { type LongReadDependencies, readIfLong, Turns } from "./long-reads.js";
 import { leaseGrantCostBytes, type Quota } from "./quota.js";
-import { type CallContext, headerAt, headerNow, type LeaseHandlers } from "./types.js";
+import {
+  type CallContext,
+  decoded,
+  type Encoded,
+  headerAt,
+  headerNow,
+  type LeaseHandlers,
+  withEncoded,
+} from "./types.js";
 
-export function createLease(deps: GuardedDependencies, quota: Quota): LeaseHandlers {
+export function createLease(dependencies: GuardedDependencies, quota: Quota): LeaseHandlers {
+  const deps = { ...dependencies, wholeReads: new Turns() };
   return {
     leaseGrant: async (request, context) => {
       await quota.check(leaseGrantCostBytes, context);
@@ -13,8 +24,11 @@ export function createLease(deps: GuardedDependencies, quota: Quota): LeaseHandl
     },
     leaseRevoke: (request, context) => revoke(deps, request, context),
     leaseKeepAlive: (requests, context) => keepAlive(deps, requests, context),
-    leaseTimeToLive: (request, context) => timeToLive(deps, request, context),
-    leaseLeases: (_request, context) => leases(deps, context),
+    leaseTimeToLive: async (request, context) =>
+      decoded(rpc.LeaseTimeToLiveResponse, await timeToLive(deps, request, context)),
+    leaseTimeToLiveEncoded: (request, context) => timeToLive(deps, request, context),
+    leaseLeases: async (_request, context) => decoded(rpc.LeaseLeasesResponse, await leases(deps, context)),
+    leaseLeasesEncoded: (_request, context) => leases(deps, context),
   };
 }
 
@@ -75,26 +89,41 @@ async function* keepAlive(
  * was acknowledged before the call; the caller needs the right to read them.
  */
 async function timeToLive(
-  { replica, guard }: GuardedDependencies,
+  deps: LongReadDependencies,
   { ID, keys: withKeys }: rpc.LeaseTimeToLiveRequest,
   context: CallContext,
-): Promise<rpc.LeaseTimeToLiveResponse> {
+): Promise<rpc.LeaseTimeToLiveResponse | Encoded> {
+  const { replica, guard } = deps;
   const header = headerNow(replica);
   const caller = await (withKeys ? guard.caller(context) : guard.user(context));
   if (withKeys) replica.state.assertLeaseAllowed({ caller, right: "read" }, ID);
   const time = await replica.leases.timeToLive(ID, context);
   if (time === undefined) return { header, ID, TTL: -1n, grantedTTL: 0n, keys: [] };
-  if (withKeys) await replica.linearizableRead(context);
-  const keys = withKeys ? [...replica.state.leaseKeys(ID, { caller, right: "read" })] : [];
-  return { header, ID, TTL: BigInt(time.remainingSeconds), grantedTTL: BigInt(time.grantedSeconds), keys };
+  const response = {
+    header,
+    ID,
+    TTL: BigInt(time.remainingSeconds),
+    grantedTTL: BigInt(time.grantedSeconds),
+    keys: [],
+  };
+  if (!withKeys) return response;
+  await replica.linearizableRead(context);
+  const long = await readIfLong({ deps, context, caller }, { kind: "leaseKeys", id: ID });
+  if (long !== undefined) return withEncoded(rpc.LeaseTimeToLiveResponse, response, long);
+  return { ...response, keys: [...replica.state.leaseKeys(ID, { caller, right: "read" })] };
 }
 
 /**
  * Lists the stored leases. The leader orders them by remaining time; its expiry heap can lag behind the state, so the
  * heap decides the order only.
  */
-async function leases({ replica, guard }: GuardedDependencies, context: CallContext): Promise<rpc.LeaseLeasesResponse> {
-  const stored = new Set(replica.state.leases(await guard.caller(context)).map(({ id }) => id));
-  const ids = new Set([...replica.leases.ordered().filter((id) => stored.has(id)), ...stored]);
-  return { header: headerNow(replica), leases: [...ids].map((ID) => ({ ID })) };
+async function leases(deps: LongReadDependencies, context: CallContext): Promise<rpc.LeaseLeasesResponse | Encoded> {
+  const { replica, guard } = deps;
+  const caller = await guard.caller(context);
+  // Before the leases are sorted, which takes time that an unauthenticated client must not cause.
+  if (caller.kind === "nobody") replica.state.auth().assertUser(caller);
+  const order = new BigInt64Array(replica.leases.ordered());
+  const long = await readIfLong({ deps, context, caller }, { kind: "leases", order });
+  if (long !== undefined) return withEncoded(rpc.LeaseLeasesResponse, { header: headerNow(replica), leases: [] }, long);
+  return { header: headerNow(replica), leases: orderLeases(replica.state.leases(caller), order) };
 }

@@ -1,7 +1,6 @@
 /**
  * Range, also of a million keys: it is read in pieces, all at one revision, with the event loop free in between. Reading them in
- * one go would block it for seconds, and cost a leader its leadership. For those that need all keys at once see whole-range.ts; those
- * inside of transactions are read in one go.
+ * one go would block it for seconds, and cost a leader its leadership. For those that need all keys at once see whole-range.ts.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import {
@@ -15,19 +14,24 @@ import { status, WireError } from "../../../proto/status.js";
 import type { Replica } from "../replica/types.js";
 import { abortErrorOr, nextTurn } from "../replica/waiting.js";
 import { decodePair } from "../state/key-value.js";
-import { bytesOf, isDone, lastKeyOf, nextKeys, nextPiece, type Progress, readOn } from "../state/range-pieces.js";
-import type { PieceAside, RangePiece, RangeResult, RangeTurn, WholeRange } from "../state/types.js";
-import { readKnown, readRange } from "./dependencies.js";
-import { validateRange } from "./kv-validate.js";
-import { encodeAnswer, type NewestAnswers } from "./range-answers.js";
-import { type CallContext, Encoded, headerAt } from "./types.js";
+import { isFarBack, scannedKeysMax } from "../state/long-reads.js";
 import {
-  type Reading as AnyReading,
-  readFirst,
-  readWhole,
-  type Turns,
-  type WholeRangeDependencies,
-} from "./whole-range.js";
+  bytesOf,
+  decodePairs,
+  isDone,
+  lastKeyOf,
+  nextKeys,
+  nextPiece,
+  type Progress,
+  readOn,
+} from "../state/range-pieces.js";
+import type { PieceAside, RangePiece, RangeResult, RangeTurn } from "../state/types.js";
+import { readKnown } from "./dependencies.js";
+import { validateRange } from "./kv-validate.js";
+import type { LongReadDependencies, Turns } from "./long-reads.js";
+import { encodeAnswer, type NewestAnswers } from "./range-answers.js";
+import { type CallContext, decoded, Encoded, headerAt } from "./types.js";
+import { type Reading as AnyReading, readFirst, readWhole, type WholeRange } from "./whole-range.js";
 
 /** Keys of the first piece: enough for many ranges, and few enough that each may be large. */
 const firstKeys = 32;
@@ -36,7 +40,7 @@ const turnMs = 5;
 /** How often a read starts again because its revision was compacted. */
 const attemptsMax = 3;
 
-export interface RangeDependencies extends WholeRangeDependencies {
+export interface RangeDependencies extends LongReadDependencies {
   readonly longReads: Turns;
   readonly newestAnswers: NewestAnswers;
 }
@@ -49,8 +53,7 @@ export async function range(
   request: RangeRequest,
   context: CallContext,
 ): Promise<RangeResponse> {
-  const answer = await rangeEncoded(deps, request, context);
-  return answer instanceof Encoded ? RangeResponse.decode(Buffer.concat(answer.pieces)) : answer;
+  return decoded(RangeResponse, await rangeEncoded(deps, request, context));
 }
 
 /** The answer to send: already encoded if it was read in pieces. */
@@ -63,15 +66,26 @@ export async function rangeEncoded(
   if (!request.serializable) await deps.replica.linearizableRead(context);
   const caller = await deps.guard.caller(context);
   const reading = { deps, request, context, caller };
-  const answer = comesInPieces(request)
-    ? await encodedAnswer(reading)
-    : wholeAnswer(deps.replica, await readWhole(reading));
+  const answer =
+    comesInPieces(request) && !followsLongHistory(reading)
+      ? await encodedAnswer(reading)
+      : wholeAnswer(deps.replica, await readWhole(reading));
   deps.onCall?.("range");
   return answer;
 }
 
 function comesInPieces(request: RangeRequest): boolean {
   return !request.countOnly && isInKeyOrder(request) && !hasFilter(request);
+}
+
+/**
+ * One key with a million newer versions takes a second to read, which pieces cannot split. The range thread reads it instead, unless
+ * the response could be so long that it should not be decoded in one go.
+ */
+function followsLongHistory({ deps: { replica }, request }: Reading): boolean {
+  const { state } = replica;
+  if (request.revision <= 0n || state.wholeAside === undefined || !isFarBack(request, state.revision())) return false;
+  return (request.limit > 0n && request.limit <= scannedKeysMax) || !state.hasMoreKeys(request, scannedKeysMax);
 }
 
 function responseOf(replica: Replica, { kvs, count, more, revision }: RangeResult): RangeResponse {
@@ -100,7 +114,7 @@ async function encodedAnswer(reading: Reading): Promise<RangeResponse | Encoded>
       if (!overtaken || request.revision > 0n) throw error;
     }
   }
-  return responseOf(deps.replica, readRange(deps, request, caller));
+  return wholeAnswer(deps.replica, await readWhole(reading));
 }
 
 interface ReadAnswer {
@@ -192,7 +206,7 @@ const firstChunkKeys = 10;
  * messages merged give the answer of a unary call.
  */
 export async function* rangeStream(
-  deps: WholeRangeDependencies,
+  deps: LongReadDependencies,
   request: RangeRequest,
   context: CallContext,
 ): AsyncGenerator<RangeStreamResponse> {
@@ -225,27 +239,27 @@ export async function* rangeStream(
 
 /** Streams a result that had to be sorted, and so was read in one go. */
 async function* inChunks(
-  { replica, clock, limits }: WholeRangeDependencies,
+  { replica, clock, limits }: LongReadDependencies,
   whole: RangeResult | WholeRange,
   { signal }: CallContext,
 ): AsyncGenerator<RangeStreamResponse> {
   const { count, more, revision } = whole;
-  const kvs = "kvs" in whole ? whole.kvs : RangeResponse.decode(whole.pairs).kvs;
+  let chunk: KeyValue[] = [];
   let chunkKeys = firstChunkKeys;
-  let at = 0;
-  while (at + chunkKeys < kvs.length) {
-    const chunk = kvs.slice(at, at + chunkKeys);
-    yield part(chunk);
-    await nextTurn(clock);
-    if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
-    at += chunkKeys;
-    chunkKeys = nextKeys(messageBytes(chunk), chunkKeys, limits.requestBytesMax);
+  let bytes = 0;
+  for (const kv of "kvs" in whole ? whole.kvs : decodePairs(whole.pairs)) {
+    if (chunk.length >= chunkKeys || bytes > 2 * limits.requestBytesMax) {
+      yield part(chunk);
+      await nextTurn(clock);
+      if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
+      chunkKeys = nextKeys(bytes, chunkKeys, limits.requestBytesMax);
+      chunk = [];
+      bytes = 0;
+    }
+    chunk.push(kv);
+    bytes += kv.key.length + kv.value.length;
   }
-  yield { rangeResponse: { header: headerAt(replica, revision), count: BigInt(count), more, kvs: kvs.slice(at) } };
-}
-
-function messageBytes(kvs: readonly KeyValue[]): number {
-  return kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0);
+  yield { rangeResponse: { header: headerAt(replica, revision), count: BigInt(count), more, kvs: chunk } };
 }
 
 /** Any message but the last. */

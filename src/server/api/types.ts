@@ -8,6 +8,7 @@ import type * as lock from "../../../proto/gen/etcd/lock.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
+import { noBytes } from "../../../proto/no-bytes.js";
 import type { Replica } from "../replica/types.js";
 
 /** What a handler knows of its caller. */
@@ -37,14 +38,30 @@ export class Encoded {
   }
 }
 
+/** A response as a message object, for callers inside the server. */
+export function decoded<Response>(type: rpc.MessageFns<Response>, response: Response | Encoded): Response {
+  return response instanceof Encoded ? type.decode(Buffer.concat(response.pieces)) : response;
+}
+
+/** The response followed by fields that another thread has encoded, if there are any. The first piece has all but the list. */
+export function withEncoded<Response>(
+  type: rpc.MessageFns<Response>,
+  response: Response,
+  { head = noBytes, list }: { readonly head?: Uint8Array; readonly list?: Uint8Array } = {},
+): Response | Encoded {
+  return list === undefined ? response : new Encoded([Buffer.concat([type.encode(response).finish(), head]), list]);
+}
+
 export interface KvHandlers {
   range: Unary<rpc.RangeRequest, rpc.RangeResponse>;
-  /** The same for a transport that sends bytes. */
+  /** Each `…Encoded` handler is the same call for a transport that sends bytes. */
   rangeEncoded: Unary<rpc.RangeRequest, rpc.RangeResponse | Encoded>;
   rangeStream: ServerStream<rpc.RangeRequest, rpc.RangeStreamResponse>;
   put: Unary<rpc.PutRequest, rpc.PutResponse>;
   deleteRange: Unary<rpc.DeleteRangeRequest, rpc.DeleteRangeResponse>;
+  deleteRangeEncoded: Unary<rpc.DeleteRangeRequest, rpc.DeleteRangeResponse | Encoded>;
   txn: Unary<rpc.TxnRequest, rpc.TxnResponse>;
+  txnEncoded: Unary<rpc.TxnRequest, rpc.TxnResponse | Encoded>;
   compact: Unary<rpc.CompactionRequest, rpc.CompactionResponse>;
 }
 
@@ -59,7 +76,9 @@ export interface LeaseHandlers {
   leaseRevoke: Unary<rpc.LeaseRevokeRequest, rpc.LeaseRevokeResponse>;
   leaseKeepAlive: Duplex<rpc.LeaseKeepAliveRequest, rpc.LeaseKeepAliveResponse>;
   leaseTimeToLive: Unary<rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse>;
+  leaseTimeToLiveEncoded: Unary<rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse | Encoded>;
   leaseLeases: Unary<rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse>;
+  leaseLeasesEncoded: Unary<rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse | Encoded>;
 }
 
 export interface ClusterHandlers {

@@ -1,52 +1,26 @@
-/**
- * Ranges that look at all their keys in one go, to count, sort or filter them. Another thread reads the long ones: here they would hold
- * the event loop for seconds, and cost a leader its leadership.
- */
-import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { status } from "../../../proto/status.js";
-import { abortErrorOr } from "../replica/waiting.js";
-import type { Caller } from "../state/auth-types.js";
+/** Ranges that need all their keys at once, to count, sort or filter them. */
+import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { firstPiece } from "../state/range-pieces.js";
-import type { RangePiece, RangeResult, WholeRange } from "../state/types.js";
-import { type GuardedDependencies, readPiece, readRange } from "./dependencies.js";
-import type { CallContext } from "./types.js";
+import type { EncodedList, RangePiece, RangeResult } from "../state/types.js";
+import { readPiece, readRange } from "./dependencies.js";
+import { type LongReadDependencies, type ReadCall, readIfLong } from "./long-reads.js";
 
-/** To look at so many takes about a millisecond. */
-const fewKeys = 10_000;
-
-export interface WholeRangeDependencies extends GuardedDependencies {
-  readonly wholeRanges: Turns;
+export interface Reading<Dependencies extends LongReadDependencies = LongReadDependencies>
+  extends ReadCall<Dependencies> {
+  readonly request: RangeRequest;
 }
 
-export interface Reading<Dependencies extends WholeRangeDependencies = WholeRangeDependencies> {
-  readonly deps: Dependencies;
-  readonly request: RangeRequest;
-  readonly context: CallContext;
-  readonly caller: Caller;
+/** A range that the range thread has read. */
+export interface WholeRange extends Omit<RangeResult, "kvs"> {
+  readonly pairs: EncodedList;
 }
 
 export async function readWhole(reading: Reading): Promise<RangeResult | WholeRange> {
   const { deps, request, caller } = reading;
-  return (await readAside(reading)) ?? readRange(deps, request, caller);
-}
-
-/** Undefined if the range is to be read here. */
-async function readAside({ deps, request, context, caller }: Reading): Promise<WholeRange | undefined> {
-  const { replica, wholeRanges, clock, onRead } = deps;
-  const { state } = replica;
-  const { wholeAside } = state;
-  const assertAllowed = (): void => state.assertAllowed({ caller, right: "read" }, request);
-  if (wholeAside === undefined || !state.hasMoreKeys(request, fewKeys)) return undefined;
-  assertAllowed();
-  return await wholeRanges.take(async () => {
-    if (context.signal.aborted) throw abortErrorOr(context.signal, status.Canceled);
-    const startedMs = clock.monotonicMs();
-    const result = await new Promise<WholeRange | undefined>((resolve) => wholeAside(request, resolve));
-    // The caller's rights may have changed up to the commit that was read.
-    assertAllowed();
-    if (result !== undefined) onRead?.({ kind: "range", request, result }, clock.monotonicMs() - startedMs);
-    return result;
-  });
+  const long = await readIfLong(reading, { kind: "range", request });
+  if (long === undefined) return readRange(deps, request, caller);
+  const { count, more } = RangeResponse.decode(long.head);
+  return { pairs: long.list, count: Number(count), more, revision: long.revision };
 }
 
 /** The first piece of a range, and how many keys the range has at the same revision, if that is asked for and others follow. */
@@ -62,16 +36,4 @@ export async function readFirst(
   if (request.revision > 0n || revision === first.revision) return { first, count };
   const sameRevision = firstPiece({ ...request, revision: BigInt(revision) }, keys);
   return { first: { ...readPiece(deps, sameRevision, caller), revision }, count };
-}
-
-/** Runs long reads one after the other: many unfinished answers at once would fill the memory. */
-export class Turns {
-  private last: Promise<unknown> = Promise.resolve();
-
-  /** Does the work when all earlier work is done. */
-  async take<T>(work: () => Promise<T>): Promise<T> {
-    const mine = this.last.then(work);
-    this.last = mine.catch(() => undefined);
-    return mine;
-  }
 }

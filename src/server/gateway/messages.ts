@@ -138,8 +138,7 @@ function readMessage(reader: BinaryReader, end: number, typeName: string | undef
     const tag = reader.uint32();
     const field = byNumber.get(tag >>> 3);
     invariant(field !== undefined, "every field is in the generated table", { message: name, tag });
-    const packed = (tag & 7) === lengthDelimited && !delimitedKinds.has(field.kind);
-    const value = packed ? readPacked(reader, field) : readValue(reader, field);
+    const value = readAny(reader, field, tag);
     if (field === list) text += `,${value}`;
     else {
       const before = `${list === undefined ? "" : "]"}${text === "" ? "" : ","}`;
@@ -148,6 +147,11 @@ function readMessage(reader: BinaryReader, end: number, typeName: string | undef
     }
   }
   return `{${text}${list === undefined ? "" : "]"}}`;
+}
+
+function readAny(reader: BinaryReader, field: JsonField, tag: number): string {
+  const packed = (tag & 7) === lengthDelimited && !delimitedKinds.has(field.kind);
+  return packed ? readPacked(reader, field) : readValue(reader, field);
 }
 
 /** Reads a list of numbers that are packed into one field. */
@@ -198,64 +202,83 @@ export interface PiecePosition {
   readonly isLast: boolean;
 }
 
-/** A piece ends with the item that makes it this long. */
+/** A piece ends with the value that makes it this long. A nested message of more bytes is translated field by field. */
 const pieceCharacters = 256 * 1024;
 
 /**
  * A long answer, translated piece by piece: other callers have their turn in between, and the whole text, which can be
- * longer than a string may be, never exists. The message may itself arrive in parts, each of whole fields. Its list
- * comes last in the text, since more of it may follow.
+ * longer than a string may be, never exists. The message may itself arrive in parts, each of whole fields.
  */
 export class LongMessage {
-  private readonly type: MessageType;
-  private list: JsonField | undefined;
+  private readonly object: ObjectText;
 
   constructor(typeName: string) {
-    this.type = messageType(typeName);
+    this.object = new ObjectText(typeName);
   }
 
   *pieces(part: Uint8Array, { isFirst, isLast }: PiecePosition): Generator<Piece, void> {
-    const reader = new BinaryReader(part);
-    const { singles, itemsAt } = this.scan(reader, part.length);
-    invariant(isFirst || singles.length === 0, "only a list goes on", { message: this.type.name });
-    const listed = this.list === undefined ? [] : [`"${this.list.name}":[`];
-    let text = isFirst ? `{${[...singles, ...listed].join(",")}` : "";
+    let text = isFirst ? "{" : "";
     let begins = isFirst;
-    for (const [index, at] of itemsAt.entries()) {
-      reader.pos = at;
-      text += `${isFirst && index === 0 ? "" : ","}${this.item(reader)}`;
+    for (const fragment of this.object.fields(new BinaryReader(part), part.length)) {
+      text += fragment;
       if (text.length < pieceCharacters) continue;
       yield { json: text, isFirst: begins, isLast: false };
       text = "";
       begins = false;
     }
-    const end = this.list === undefined ? "}" : "]}";
-    yield { json: isLast ? text + end : text, isFirst: begins, isLast };
+    yield { json: isLast ? text + this.object.end() : text, isFirst: begins, isLast };
+  }
+}
+
+/** The JSON of one message after its opening brace, in fragments. A list stays open, since a later part may continue it. */
+class ObjectText {
+  private readonly type: MessageType;
+  private list: JsonField | undefined;
+  private isEmpty = true;
+  /** Single fields that arrived while a list was open. */
+  private deferred = "";
+
+  constructor(typeName: string | undefined) {
+    this.type = messageType(typeName);
   }
 
-  /** Finds the fields with one value, as text, and where the items of the list are. */
-  private scan(reader: BinaryReader, end: number) {
-    const singles: string[] = [];
-    const itemsAt: number[] = [];
+  *fields(reader: BinaryReader, end: number): Generator<string, void> {
     while (reader.pos < end) {
-      const [number, wireType] = reader.tag();
-      const field = this.type.byNumber.get(number);
-      invariant(field !== undefined, "every field is in the generated table", { message: this.type.name, number });
-      if (field.repeated !== true) singles.push(`"${field.name}":${readValue(reader, field)}`);
-      else {
-        invariant(this.list === undefined || this.list === field, "long answers have one list", { field: field.name });
-        this.list = field;
-        itemsAt.push(reader.pos);
-        reader.skip(wireType, number);
+      const tag = reader.uint32();
+      const field = this.type.byNumber.get(tag >>> 3);
+      invariant(field !== undefined, "every field is in the generated table", { message: this.type.name, tag });
+      if (field.repeated !== true && this.list !== undefined) {
+        this.deferred += `,"${field.name}":${readValue(reader, field)}`;
+      } else if (field.kind === "message") {
+        yield* nestedMessage(reader, field, this.begin(field));
+      } else {
+        yield this.begin(field) + readAny(reader, field, tag);
       }
     }
-    return { singles, itemsAt };
   }
 
-  private item(reader: BinaryReader): string {
-    invariant(this.list !== undefined, "items are those of a list", { message: this.type.name });
-    return readValue(reader, this.list);
+  end(): string {
+    return `${this.list === undefined ? "" : "]"}${this.deferred}}`;
   }
+
+  /** The text before a value of the field. */
+  private begin(field: JsonField): string {
+    if (field === this.list) return ",";
+    const before = `${this.list === undefined ? "" : "]"}${this.isEmpty ? "" : ","}`;
+    this.isEmpty = false;
+    this.list = field.repeated === true ? field : undefined;
+    return `${before}"${field.name}":${this.list === undefined ? "" : "["}`;
+  }
+}
+
+function* nestedMessage(reader: BinaryReader, { type }: JsonField, before: string): Generator<string, void> {
+  const length = reader.uint32();
+  const end = reader.pos + length;
+  if (length <= pieceCharacters) return yield before + readMessage(reader, end, type);
+  const object = new ObjectText(type);
+  yield `${before}{`;
+  yield* object.fields(reader, end);
+  yield object.end();
 }
 
 /** A message of the generated table, by field number and by the names that a field has in JSON. */

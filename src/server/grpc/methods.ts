@@ -40,8 +40,8 @@ function kvMethods({ kv }: Services): readonly Method[] {
     unary(kvService.range, kv.range, kv.rangeEncoded),
     serverStream(kvService.rangeStream, kv.rangeStream),
     unary(kvService.put, kv.put),
-    unary(kvService.deleteRange, kv.deleteRange),
-    unary(kvService.txn, kv.txn),
+    unary(kvService.deleteRange, kv.deleteRange, kv.deleteRangeEncoded),
+    unary(kvService.txn, kv.txn, kv.txnEncoded),
     unary(kvService.compact, kv.compact),
   ];
 }
@@ -52,8 +52,8 @@ function watchAndLeaseMethods({ watch, lease }: Services): readonly Method[] {
     unary(leaseService.leaseGrant, lease.leaseGrant),
     unary(leaseService.leaseRevoke, lease.leaseRevoke),
     duplex(leaseService.leaseKeepAlive, lease.leaseKeepAlive),
-    unary(leaseService.leaseTimeToLive, lease.leaseTimeToLive),
-    unary(leaseService.leaseLeases, lease.leaseLeases),
+    unary(leaseService.leaseTimeToLive, lease.leaseTimeToLive, lease.leaseTimeToLiveEncoded),
+    unary(leaseService.leaseLeases, lease.leaseLeases, lease.leaseLeasesEncoded),
   ];
 }
 

@@ -91,14 +91,9 @@ export function aroundCalls(services: Services, around: Around): Services {
   return Object.fromEntries(wrapped) as Services;
 }
 
-/** gRPC's names of the methods whose handler's name with a capital would differ. */
-const methodNames: ReadonlyMap<string, string> = new Map([
-  ["hashKv", "HashKV"],
-  ["rangeEncoded", "Range"],
-]);
-
+/** gRPC's name of a handler's method. */
 function methodName(handler: string): string {
-  return methodNames.get(handler) ?? withCapital(handler);
+  return handler === "hashKv" ? "HashKV" : withCapital(handler.replace(/Encoded$/, ""));
 }
 
 /** Calls that reach the log or the state are timed by type; the others have no histogram. */
@@ -146,22 +141,21 @@ const undescribed: CallStats = { requests: -1, requestBytes: -1, responses: -1, 
 
 function statsOf({ path, request, response }: SlowCall): CallStats {
   switch (path) {
-    case "/etcdserverpb.KV/Range":
-      return rangeStats(request as rpc.RangeRequest, response as rpc.RangeResponse | Encoded | undefined);
+    case "/etcdserverpb.KV/Range": {
+      const { asked, done, sizes } = measure([rpc.RangeRequest, rpc.RangeResponse], request, response);
+      return { requests: 0, responses: Number(done?.count ?? 0), ...sizes, content: describeRange(asked) };
+    }
     case "/etcdserverpb.KV/Put": {
-      const [asked, done] = [request as rpc.PutRequest, response as rpc.PutResponse | undefined];
-      const sizes = sizesOf([rpc.PutRequest, rpc.PutResponse], asked, done);
+      const { asked, sizes } = measure([rpc.PutRequest, rpc.PutResponse], request, response);
       return { requests: 1, responses: 0, ...sizes, content: describePut(asked) };
     }
     case "/etcdserverpb.KV/DeleteRange": {
-      const [asked, done] = [request as rpc.DeleteRangeRequest, response as rpc.DeleteRangeResponse | undefined];
-      const sizes = sizesOf([rpc.DeleteRangeRequest, rpc.DeleteRangeResponse], asked, done);
+      const { asked, done, sizes } = measure([rpc.DeleteRangeRequest, rpc.DeleteRangeResponse], request, response);
       return { requests: 0, responses: Number(done?.deleted ?? 0), ...sizes, content: describeKeys(asked) };
     }
     case "/etcdserverpb.KV/Txn": {
-      const [asked, done] = [request as rpc.TxnRequest, response as rpc.TxnResponse | undefined];
+      const { asked, done, sizes } = measure([rpc.TxnRequest, rpc.TxnResponse], request, response);
       const requests = done?.succeeded === true ? asked.success.length : asked.failure.length;
-      const sizes = sizesOf([rpc.TxnRequest, rpc.TxnResponse], asked, done);
       return { requests, responses: 0, ...sizes, content: describeTxn(asked) };
     }
     default:
@@ -169,30 +163,27 @@ function statsOf({ path, request, response }: SlowCall): CallStats {
   }
 }
 
-function rangeStats(request: rpc.RangeRequest, response: rpc.RangeResponse | Encoded | undefined): CallStats {
-  const content = describeRange(request);
+interface Measured<Req, Res> {
+  readonly asked: Req;
+  /** Of an encoded response only the first piece, which has every field but the list. */
+  readonly done: Res | undefined;
+  readonly sizes: Pick<CallStats, "requestBytes" | "responseBytes">;
+}
+
+/** Long responses are already encoded, so only short ones are encoded a second time. */
+function measure<Req, Res>(
+  [requests, responses]: readonly [rpc.MessageFns<Req>, rpc.MessageFns<Res>],
+  request: unknown,
+  response: unknown,
+): Measured<Req, Res> {
+  const asked = request as Req;
+  const requestBytes = requests.encode(asked).finish().length;
   if (response instanceof Encoded) {
     const [head = new Uint8Array()] = response.pieces;
-    const { requestBytes } = sizesOf([rpc.RangeRequest, rpc.RangeResponse], request, undefined);
     const responseBytes = response.pieces.reduce((sum, { length }) => sum + length, 0);
-    const responses = Number(rpc.RangeResponse.decode(head).count);
-    return { requests: 0, responses, requestBytes, responseBytes, content };
+    return { asked, done: responses.decode(head), sizes: { requestBytes, responseBytes } };
   }
-  const sizes = sizesOf([rpc.RangeRequest, rpc.RangeResponse], request, response);
-  return { requests: 0, responses: Number(response?.count ?? 0), ...sizes, content };
-}
-
-interface Encoder<Message> {
-  encode(message: Message): { finish(): Uint8Array };
-}
-
-function sizesOf<Req, Res>(
-  [requests, responses]: readonly [Encoder<Req>, Encoder<Res>],
-  request: Req,
-  response: Res | undefined,
-): Pick<CallStats, "requestBytes" | "responseBytes"> {
-  return {
-    requestBytes: requests.encode(request).finish().length,
-    responseBytes: response === undefined ? 0 : responses.encode(response).finish().length,
-  };
+  const done = response as Res | undefined;
+  const responseBytes = done === undefined ? 0 : responses.encode(done).finish().length;
+  return { asked, done, sizes: { requestBytes, responseBytes } };
 }

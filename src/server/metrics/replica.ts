@@ -4,7 +4,7 @@ import type { ObservedRead } from "../api/dependencies.js";
 import type { ReplicaObserver } from "../replica/options.js";
 import type { Logger } from "../runtime/logger.js";
 import { decodePair } from "../state/key-value.js";
-import type { RangePiece, RangeResult, WholeRange } from "../state/types.js";
+import type { RangePiece, RangeResult } from "../state/types.js";
 import { type AppliedBatch, type AppliedCommand, commandsIn } from "../workers/types.js";
 import type { Metrics } from "./definitions.js";
 import { describeEntry, describeRange, describeTxn, durationText, withCapital } from "./describe-requests.js";
@@ -141,15 +141,16 @@ function operationName(operation: string): string {
 function responseText({ kind, result }: ObservedRead): string {
   if (result === undefined || result === "known") return "";
   if (kind === "txn") {
+    if ("list" in result) return `size:${result.list.length}`;
     const response = TxnResponse.fromPartial({ responses: result.response.responses });
     return `size:${TxnResponse.encode(response).finish().length}`;
   }
+  if ("list" in result) return `range_response_count:${result.items} size:${result.head.length + result.list.length}`;
   const { kvs, more, count } = "pairs" in result ? decoded(result) : result;
   const bytes = RangeResponse.encode(RangeResponse.fromPartial({ kvs: [...kvs], more, count: BigInt(count) })).finish();
   return `range_response_count:${kvs.length} size:${bytes.length}`;
 }
 
-function decoded(range: RangePiece | WholeRange): Omit<RangeResult, "revision"> {
-  if ("count" in range) return { ...range, kvs: RangeResponse.decode(range.pairs).kvs };
-  return { kvs: range.pairs.map(decodePair), more: range.more, count: range.pairs.length };
+function decoded({ pairs, more }: RangePiece): Omit<RangeResult, "revision"> {
+  return { kvs: pairs.map(decodePair), more, count: pairs.length };
 }

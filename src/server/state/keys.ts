@@ -132,6 +132,7 @@ export class KeyTable {
   readonly #ofLease: Statement<[bigint, bigint], AttachedRow>;
   readonly #besideLease: Statement<bigint[], AttachedRow>;
   readonly #aroundInLease: Statement<(bigint | Uint8Array)[], AttachedRow>;
+  readonly #measureLease: Statement<[bigint, bigint, number], [keys: bigint, bytes: bigint]>;
   readonly #isAttached: Statement<[bigint, Uint8Array, bigint, Uint8Array], [bigint]>;
   readonly #countYoung: Statement<[], [bigint]>;
   readonly #nextYoung: Statement<[Uint8Array, number], StoredKeyRow>;
@@ -148,6 +149,7 @@ export class KeyTable {
     this.#ofLease = database.rawStatement(keySql.ofLease);
     this.#besideLease = database.rawStatement(keySql.besideLease);
     this.#aroundInLease = database.rawStatement(keySql.aroundInLease);
+    this.#measureLease = database.rawStatement(keySql.measureLease);
     this.#isAttached = database.rawStatement(keySql.isAttached);
     this.#curRows = new KeyRows(database, "cur");
     this.#youngRows = new KeyRows(database, "young");
@@ -291,6 +293,12 @@ export class KeyTable {
     return first;
   }
 
+  /** Number and total size of a lease's keys, up to `keysMax` of them. */
+  measureLease(lease: bigint, keysMax: number): { readonly keys: number; readonly bytes: number } {
+    const [keys, bytes] = this.#measureLease.get(lease, lease, keysMax) ?? [0n, 0n];
+    return { keys: Number(keys), bytes: Number(bytes) };
+  }
+
   /** The key that a row of the index names, if it is attached to this lease; else StorageFailure `corrupt`. */
   #attached([lease, key]: AttachedRow): KeyRef {
     const row = this.get(key);
@@ -346,6 +354,9 @@ export const keySql = {
     return `SELECT * FROM (${select} < (+?, +?) ORDER BY lease DESC, key DESC LIMIT 1)
       UNION ALL SELECT * FROM (${select} >= (+?, +?) ORDER BY lease, key LIMIT 1)`;
   }),
+  measureLease: `SELECT count(*), coalesce(sum(bytes), 0) FROM (${ofBothTables(
+    (table) => `SELECT octet_length(key) AS bytes FROM ${table} WHERE lease = ? AND lease <> 0`,
+  )} LIMIT +?)`,
   isAttached: ofBothTables(
     (table) => `SELECT 1 FROM ${table} INDEXED BY ${table}_lease WHERE lease = ? AND lease <> 0 AND key = ?`,
   ),

@@ -1,8 +1,10 @@
 /** Ranges that are read piece by piece: where each piece begins, how many keys it has, and how its pairs are encoded. */
+
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../base/keys.js";
-import { keyOf } from "./key-value.js";
+import { decodePair, keyFieldBytes, keyOf } from "./key-value.js";
 import type { RangePiece, StateReader } from "./types.js";
 
 /** Also for small keys: a client makes objects of them, which take many times their size on the wire. */
@@ -105,6 +107,16 @@ export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = n
     at += pair.length;
   }
   return bytes;
+}
+
+/** The pairs of an encoded field `kvs`, decoded one at a time. */
+export function* decodePairs(field: Uint8Array): Generator<KeyValue> {
+  for (let start = 0; start < field.length; ) {
+    // A pair in this field has the same layout as the key in a pair: a tag, a length and the bytes.
+    const rest = field.subarray(start);
+    yield decodePair(keyOf(rest));
+    start += keyFieldBytes(rest);
+  }
 }
 
 function varintBytes(value: number): number {

@@ -39,9 +39,26 @@ export function range(store: StateSource, point: ReadPoint, request: RangeReques
 export function rangePiece(store: StateSource, point: ReadPoint, request: RangeRequest): RangePiece {
   assertReadable(request.revision, point);
   const limit = limitOf(request);
-  const pairs = sourceOf(store, point, request).pairs(limit === limitMax ? -1 : limit + 1);
-  const more = pairs.length > limit;
-  return { pairs: more ? pairs.slice(0, limit) : pairs, more, revision: point.revision };
+  return { ...sourceOf(store, point, request).piece(limit), revision: point.revision };
+}
+
+/** The number of keys in a piece follows from the piece before it, which says nothing about the size of the next values. */
+const pieceBytesMax = 4 * 2 ** 20;
+
+function pieceScan(interval: Interval, limit: number): Scan {
+  const rowsMax = limit === limitMax ? -1 : limit + 1;
+  return { interval, order: "keyAscending", filter: undefined, rowsMax, bytesMax: pieceBytesMax };
+}
+
+type Piece = Omit<RangePiece, "revision">;
+
+/** Cuts the result of a {@link pieceScan}, which has one pair too many if others follow. */
+function cutPiece(found: readonly Uint8Array[], limit: number): Piece {
+  const length = Math.min(found.length, limit);
+  let taken = 0;
+  for (let bytes = 0; taken < length && bytes < pieceBytesMax; taken += 1) bytes += found[taken]?.length ?? 0;
+  const more = taken < found.length;
+  return { pairs: more ? found.slice(0, taken) : found, more };
 }
 
 function isNewest({ revision }: RangeRequest, point: ReadPoint): boolean {
@@ -110,8 +127,8 @@ interface Source {
   readonly sorts: boolean;
   /** Whether `fetch` leaves out what the filters exclude. */
   readonly filters: boolean;
-  /** In the order of keys and in wire form; as many as `fetch` gives. */
-  pairs(rowsMax: number): readonly Uint8Array[];
+  /** At most `limit` pairs, in the order of keys and in wire form. */
+  piece(limit: number): Piece;
   count(): number;
 }
 
@@ -131,12 +148,12 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
       const scan = { interval, order, filter, rowsMax };
       return values ? latest(scan).map(decode) : scanner.latestKeys(scan).map(fromKeyOnly);
     },
-    pairs: (rowsMax) => {
-      const scan = { interval, order: "keyAscending", filter: undefined, rowsMax } as const;
-      if (!values) return scanner.latestKeys(scan).map(fromKeyOnly).map(encode);
-      if (interval.kind !== "one") return latest(scan).map(({ kv }) => kv);
+    piece: (limit) => {
+      const scan = pieceScan(interval, limit);
+      if (!values) return cutPiece(scanner.latestKeys(scan).map(fromKeyOnly).map(encode), limit);
+      if (interval.kind !== "one") return cutPiece(latest(scan).map(wireForm), limit);
       const found = scanner.latestOne(interval.key);
-      return found === undefined ? [] : [found.kv];
+      return { pairs: found === undefined ? [] : [found.kv], more: false };
     },
     count: () => scanner.countLatest(interval),
   };
@@ -146,18 +163,16 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest)
   const interval: Interval = intervalOf(request);
   const bound = revisionId(Number(request.revision) + 1, 0);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
-  const past = (order: ScanOrder, rowsMax: number): readonly StoredRevision[] =>
-    scanner.past({ interval, order, filter: undefined, rowsMax }, bound);
   return {
     sorts: false,
     filters: false,
     fetch: (order, rowsMax) => {
-      const kvs = past(order, rowsMax).map(decode);
+      const kvs = scanner.past({ interval, order, filter: undefined, rowsMax }, bound).map(decode);
       return values ? kvs : kvs.map(withoutValue);
     },
-    pairs: (rowsMax) => {
-      const found = past("keyAscending", rowsMax);
-      return values ? found.map(({ kv }) => kv) : found.map(decode).map(withoutValue).map(encode);
+    piece: (limit) => {
+      const { pairs, more } = cutPiece(scanner.past(pieceScan(interval, limit), bound).map(wireForm), limit);
+      return { pairs: values ? pairs : pairs.map(decodePair).map(withoutValue).map(encode), more };
     },
     count: () => scanner.countPast(interval, bound),
   };
@@ -253,6 +268,10 @@ function applyFilter(kvs: readonly KeyValue[], { modMin, modMax, createMin, crea
 
 function limitOf({ limit }: RangeRequest): number {
   return limit <= 0n || limit > BigInt(limitMax) ? limitMax : Number(limit);
+}
+
+function wireForm({ kv }: StoredRevision): Uint8Array {
+  return kv;
 }
 
 function decode({ kv }: StoredRevision): KeyValue {

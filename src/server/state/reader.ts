@@ -14,6 +14,7 @@ import { type AuthView, type Caller, theServer } from "./auth-types.js";
 import { Counters, type CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { changesSince, previousReader } from "./history.js";
+import { isLongRead } from "./long-reads.js";
 import { authorizeLeases, authorizeReads, type Demand, type KeyRange, rangeToAuthorize } from "./permissions.js";
 import { intervalOf, range, rangePiece } from "./range.js";
 import { stateSchema } from "./schema.js";
@@ -38,6 +39,7 @@ import type {
   StateSize,
   TxnOutcome,
   WholeAside,
+  WholeRead,
 } from "./types.js";
 import type { PreviousReader } from "./write.js";
 
@@ -111,7 +113,13 @@ export class LocalReader implements StateReader {
 
   hasMoreKeys(request: RangeRequest, than: number): boolean {
     const interval = intervalOf(request);
-    return interval.kind !== "one" && this.#store.read(() => this.#store.tables.scanner.hasMore(interval, than));
+    return (
+      interval.kind !== "one" && this.#store.read(() => this.#store.tables.scanner.countUpTo(interval, than + 1)) > than
+    );
+  }
+
+  isLongRead(read: WholeRead): boolean {
+    return this.#store.read(() => isLongRead(this.#store, this.#counters, read));
   }
 
   readTxn(

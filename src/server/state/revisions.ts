@@ -200,6 +200,12 @@ export const revisionSql = {
 
 /** Longer pairs are worth an object of their own. */
 const packedBytesMax = 16 * 1024;
+/**
+ * {@link revisionColumns} for a select inside {@link packed}. SQLite loads every column of a subquery with a limit, so a long pair is
+ * replaced by a placeholder of its length, which takes no memory.
+ */
+export const packedColumns: string = `r.id, r.prev, r.del, r.crc,
+  CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;
 /** More changes than that do not go into one row: SQLite can not make a value of a gigabyte. */
 export const packedRowsMax = 32 * 1024;
 
@@ -218,19 +224,25 @@ export function packed(select: string): string {
 /** Length, id, former id, checksum and tombstone flag; the id is 0 where a change is missing. */
 const recordBytes = 29;
 
-/** The changes of a row. Throws StorageFailure `corrupt` if one is missing or its checksum is wrong. */
+/**
+ * The changes of a row; once their pairs have `bytesMax`, only one more. Throws StorageFailure `corrupt` if one is missing or its
+ * checksum is wrong.
+ */
 export function unpacked(
   revisions: RevisionTable,
   [pairs, records]: PackedRow = [null, null],
+  bytesMax: number = Number.POSITIVE_INFINITY,
 ): readonly StoredRevision[] {
   if (records === null) return [];
   const view = new DataView(records.buffer, records.byteOffset, records.length);
   const found: StoredRevision[] = [];
   let start = 0;
-  for (let at = 0; at < records.length; at += recordBytes) {
+  for (let at = 0, bytes = 0, isLast = false; at < records.length && !isLast; at += recordBytes) {
     const id = view.getBigInt64(at + 4);
     if (id === 0n) revisions.missing();
     const length = view.getUint32(at);
+    isLast = bytes >= bytesMax;
+    bytes += length;
     if (length > packedBytesMax || pairs === null) {
       found.push(revisions.get(id));
       continue;

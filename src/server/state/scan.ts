@@ -14,6 +14,7 @@ import {
   type MissingRow,
   type PackedRow,
   packed,
+  packedColumns,
   packedRowsMax,
   type RevisionRow,
   type RevisionTable,
@@ -47,6 +48,8 @@ export interface Scan {
   readonly filter: Filter | undefined;
   /** -1: no limit. */
   readonly rowsMax: number;
+  /** In key order, a scan with a small `rowsMax` may end early: one row after its pairs have reached this size. */
+  readonly bytesMax?: number;
 }
 
 /** A key without its value. */
@@ -90,7 +93,7 @@ export class Scanner {
   /** Living keys with their newest change. */
   latest(scan: Scan): readonly StoredRevision[] {
     if (needsSort(scan.order)) return this.#sorted(scan);
-    return this.#rows(scanSql.latest(scan), parametersOf(scan), scan.rowsMax);
+    return this.#rows(scanSql.latest, scan, parametersOf(scan));
   }
 
   /** Sorts small rows first: SQLite promises no order for a join over a sorted subquery. */
@@ -117,19 +120,22 @@ export class Scanner {
     return this.#count(scanSql.countLatest(interval), twice(intervalParameters(interval)));
   }
 
-  /** Whether an interval has more keys than so many, dead ones as well. */
-  hasMore(interval: Interval, keys: number): boolean {
-    const parameters = twice<Uint8Array | number>([...intervalParameters(interval), keys + 1]);
-    return this.#count(scanSql.countUpTo(interval), parameters) > keys;
+  /** Keys of an interval, dead ones as well. The count is exact below `keysMax`, and stops soon after it. */
+  countUpTo(interval: Interval, keysMax: number): number {
+    const parameters = twice<Uint8Array | number>([...intervalParameters(interval), keysMax]);
+    return this.#count(scanSql.countUpTo(interval), parameters);
+  }
+
+  /** Total size of an interval's pairs, now or before the change `bound`. Does not load their values. */
+  bytes(interval: Interval, bound: bigint | undefined): number {
+    const parameters = twice(intervalParameters(interval));
+    if (bound === undefined) return this.#count(scanSql.bytesLatest(interval), parameters);
+    return this.#count(scanSql.bytesPast(interval), [...parameters, { bound }]);
   }
 
   /** Keys as they were before the change `bound`, in key order; `filter` is not looked at. */
   past(scan: Scan, bound: bigint): readonly StoredRevision[] {
-    return this.#rows(
-      scanSql.past(scan),
-      [...twice(intervalParameters(scan.interval)), scan.rowsMax, { bound }],
-      scan.rowsMax,
-    );
+    return this.#rows(scanSql.past, scan, [...twice(intervalParameters(scan.interval)), scan.rowsMax, { bound }]);
   }
 
   countPast(interval: Interval, bound: bigint): number {
@@ -141,12 +147,15 @@ export class Scanner {
     return this.#database.rawStatement<Parameters, RevisionRow>(scanSql.pastChanges).iterate({ bound, olderThan });
   }
 
-  #rows(sql: string, parameters: Parameters, rowsMax: number): readonly StoredRevision[] {
+  #rows(select: typeof scanSql.latest, scan: Scan, parameters: Parameters): readonly StoredRevision[] {
+    const { rowsMax, bytesMax } = scan;
     if (rowsMax >= 0 && rowsMax <= packedRowsMax) {
-      const row = this.#database.rawStatement<Parameters, PackedRow>(packed(sql)).get(...parameters);
-      return unpacked(this.#revisions, row);
+      const row = this.#database
+        .rawStatement<Parameters, PackedRow>(packed(select(scan, packedColumns)))
+        .get(...parameters);
+      return unpacked(this.#revisions, row, bytesMax);
     }
-    const rows = this.#database.rawStatement<Parameters, RevisionRow | MissingRow>(sql).all(...parameters);
+    const rows = this.#database.rawStatement<Parameters, RevisionRow | MissingRow>(select(scan)).all(...parameters);
     return rows.map((row) => (row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row)));
   }
 
@@ -180,6 +189,8 @@ const idBeforeSql = `CASE WHEN c.id < @bound THEN c.id ELSE (
       SELECT o.prev FROM chain CROSS JOIN rev o ON o.id = chain.id WHERE chain.id >= @bound
     ) SELECT id FROM chain WHERE id < @bound LIMIT 1) END`;
 
+const pairBytesSql = "coalesce(sum(octet_length(r.kv)), 0)";
+
 const changeColumns = "id, prev, del, crc, kv";
 
 /**
@@ -194,11 +205,10 @@ export const scanSql = {
     (table) =>
       `SELECT ${placeColumns}, ${revisionColumns} FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE c.key = +?`,
   ),
-  latest: (scan: Scan): string =>
+  latest: (scan: Scan, columns: string = revisionColumns): string =>
     inKeyOrder(
       scan.order,
-      (table) =>
-        `SELECT ${revisionColumns}, c.key FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE ${living(scan)}`,
+      (table) => `SELECT ${columns}, c.key FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE ${living(scan)}`,
     ),
   latestIds: (scan: Scan): string => `SELECT id FROM (${livingKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
   latestKeys: (scan: Scan): string => `SELECT * FROM (${livingKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
@@ -207,8 +217,15 @@ export const scanSql = {
     sumOfBoth((table) => `SELECT count(*) FROM ${table} c WHERE ${living({ interval, filter: undefined })}`),
   countUpTo: (interval: Interval): string =>
     sumOfBoth((table) => `SELECT count(*) FROM (SELECT 1 FROM ${table} c WHERE ${intervalSql(interval)} LIMIT +?)`),
-  past: ({ interval, order }: Scan): string =>
-    inKeyOrder(order, (table) => `SELECT ${revisionColumns}, c.key FROM ${pastOf(table)} AND ${intervalSql(interval)}`),
+  bytesLatest: (interval: Interval): string =>
+    sumOfBoth(
+      (table) =>
+        `SELECT ${pairBytesSql} FROM ${table} c CROSS JOIN rev r ON r.id = c.id WHERE ${intervalSql(interval)}`,
+    ),
+  bytesPast: (interval: Interval): string =>
+    sumOfBoth((table) => `SELECT ${pairBytesSql} FROM ${pastOf(table)} AND ${intervalSql(interval)}`),
+  past: ({ interval, order }: Scan, columns: string = revisionColumns): string =>
+    inKeyOrder(order, (table) => `SELECT ${columns}, c.key FROM ${pastOf(table)} AND ${intervalSql(interval)}`),
   countPast: (interval: Interval): string =>
     sumOfBoth((table) => `SELECT count(*) FROM ${pastOf(table)} AND ${intervalSql(interval)}`),
   pastChanges: `SELECT ${changeColumns} FROM (${ofBothTables(

@@ -199,6 +199,7 @@ export class LeaseTable {
   readonly #get: Statement<[bigint], LeaseRow>;
   readonly #beside: Statement<[bigint, bigint], LeaseRow>;
   readonly #all: Statement<[], LeaseRow>;
+  readonly #atOffset: Statement<[number], [bigint]>;
   readonly #insert: Statement<[bigint, number, number, number]>;
   readonly #checkpoint: Statement<[number, number, bigint]>;
   readonly #remove: Statement<[bigint]>;
@@ -208,6 +209,7 @@ export class LeaseTable {
     this.#get = database.rawStatement(leaseSql.get);
     this.#beside = database.rawStatement(leaseSql.beside);
     this.#all = database.rawStatement(leaseSql.all);
+    this.#atOffset = database.rawStatement("SELECT 1 FROM lease LIMIT 1 OFFSET +?");
     this.#insert = database.statement(leaseSql.insert);
     this.#checkpoint = database.statement(leaseSql.checkpoint);
     this.#remove = database.statement("DELETE FROM lease WHERE id = ?");
@@ -224,6 +226,10 @@ export class LeaseTable {
   all(): readonly StoredLease[] {
     this.#check.assertPages();
     return this.#all.all().map((row) => this.#checked(row));
+  }
+
+  hasMore(than: number): boolean {
+    return this.#atOffset.get(than) !== undefined;
   }
 
   insert({ id, ttlSeconds, remainingSeconds }: StoredLease): void {

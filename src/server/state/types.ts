@@ -56,8 +56,15 @@ export type CommandResult =
 /** The response part of each command, in wire form (bigint), headers undefined except inside transactions. */
 export type CommandResponse =
   | { readonly kind: "put"; readonly previous: KeyValue | undefined }
-  | { readonly kind: "deleteRange"; readonly deleted: number; readonly previous: readonly KeyValue[] }
-  | { readonly kind: "txn"; readonly response: TxnOutcome }
+  /** If `list` is set, it replaces `previous`. */
+  | {
+      readonly kind: "deleteRange";
+      readonly deleted: number;
+      readonly previous: readonly KeyValue[];
+      readonly list?: EncodedList;
+    }
+  /** If `list` is set, it replaces the responses of the operations. */
+  | { readonly kind: "txn"; readonly response: TxnOutcome; readonly list?: EncodedList }
   | { readonly kind: "compact" }
   | { readonly kind: "leaseGrant"; readonly id: bigint; readonly ttlSeconds: number }
   | { readonly kind: "leaseRevoke" }
@@ -150,15 +157,35 @@ export interface RangeTurn {
   readonly last: Uint8Array | undefined;
 }
 
-/** A range that another thread has read in one go. */
-export interface WholeRange extends Pick<RangeResult, "more" | "count" | "revision"> {
-  /** As the field `kvs` of an answer. */
-  readonly pairs: Uint8Array<ArrayBuffer>;
+/** A read that cannot be split into pieces. */
+export type WholeRead =
+  | { readonly kind: "range"; readonly request: RangeRequest }
+  | { readonly kind: "txn"; readonly request: TxnRequest }
+  | { readonly kind: "leaseKeys"; readonly id: bigint }
+  /** `order` has the ids that are listed first. */
+  | { readonly kind: "leases"; readonly order: BigInt64Array };
+
+/** The repeated field of a response in wire form, in memory that can be transferred between threads. */
+export type EncodedList = Uint8Array<ArrayBuffer>;
+
+/** The response to a {@link WholeRead} in wire form, without its header. */
+export interface EncodedRead {
+  /** As of {@link RangeResult}. */
+  readonly revision: number;
+  /** The fields other than the list. */
+  readonly head: Uint8Array;
+  readonly list: EncodedList;
+  /** Length of the list. */
+  readonly items: number;
 }
+
+export type ReadOutcome =
+  | { readonly kind: "read"; readonly result: EncodedRead }
+  | { readonly kind: "refused"; readonly status: WireStatus };
 
 export type RangeAside = (request: RangeRequest, piece: PieceAside, done: (turn: RangeTurn) => void) => boolean;
 
-export type WholeAside = (request: RangeRequest, done: (range: WholeRange | undefined) => void) => void;
+export type WholeAside = (read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void) => void;
 
 export interface RangeResult {
   readonly kvs: readonly KeyValue[];
@@ -203,7 +230,7 @@ export interface StateReader {
   range(request: RangeRequest, caller?: Caller): RangeResult;
   /**
    * Keys in their own order, without the count, which costs as much as all keys of the range: for reads in pieces. Order and
-   * filters of the request are not looked at.
+   * filters of the request are not looked at. A piece of large pairs ends before the limit, after a few megabytes.
    */
   rangePiece(request: RangeRequest, caller?: Caller): RangePiece;
   /**
@@ -213,9 +240,11 @@ export interface StateReader {
   readonly rangeAside?: RangeAside | undefined;
   /** Whether a range has more keys than so many, at any revision. */
   hasMoreKeys(request: RangeRequest, than: number): boolean;
+  /** Whether a read would block the event loop for more than about 10 ms. */
+  isLongRead(read: WholeRead): boolean;
   /**
-   * Lets another thread do all that {@link StateReader.range} does, however long it takes. Calls `done` with undefined if that refused.
-   * Absent if the reader has none; whether the caller may read the range is not looked at.
+   * Lets another thread perform a read, however long it takes, and check the caller's permissions against the same commit. Calls `done`
+   * with undefined if that thread is closed. Absent if the reader has none.
    */
   readonly wholeAside?: WholeAside | undefined;
   /** A transaction that holds only range operations. Throws if it is not read-only. */

@@ -8,6 +8,7 @@ import type { Entry, EntryKind } from "../raft/types.js";
 import { headerInTxn } from "../state/txn.js";
 import type { Applied, CommandResponse, CommandResult, RequestId } from "../state/types.js";
 import type { PreviousReader } from "../state/write.js";
+import { encodedListOf, encodeLongResult } from "./encoded-responses.js";
 import { packedSize, readChanges, writeChanges } from "./packed-changes.js";
 import { SlotReader, SlotWriter } from "./slots.js";
 
@@ -70,7 +71,7 @@ function kindOf(code: number | undefined): EntryKind {
 
 /**
  * What was applied. Changes, and results without content, are numbers and bytes in `buffer`; other results are plain
- * objects. Hand over `buffer` with the message: `postMessage(packed, [packed.buffer])`.
+ * objects. Send it with `postMessage(packed, transferList(packed))`.
  */
 export interface PackedApplied {
   /** First `slots` numbers of 8 bytes, then the keys and values of all changes. */
@@ -116,7 +117,7 @@ export function packApplied(applied: readonly Applied[], own?: RequestOrigin): P
   const writer = new SlotWriter(slots, bytes);
   const extras: PackedExtra[] = [];
   for (const [at, entry] of applied.entries()) {
-    const result = own === undefined || isOf(entry, own) ? entry.result : withoutPairs(entry.result);
+    const result = own === undefined || isOf(entry, own) ? encodeLongResult(entry.result) : withoutPairs(entry.result);
     const [code, count] = codeOf(result);
     writeEntry(writer, entry, code, count);
     writeChanges(writer, entry.changes);
@@ -127,6 +128,11 @@ export function packApplied(applied: readonly Applied[], own?: RequestOrigin): P
     extras.push({ at, result: inSlots ? undefined : result, leases, membership, auth, compaction });
   }
   return { buffer: writer.buffer, slots, entries: applied.length, extras };
+}
+
+/** The buffers that are transferred with the message instead of being copied. */
+export function transferList({ buffer, extras }: PackedApplied): ArrayBuffer[] {
+  return [buffer, ...extras.flatMap(({ result }) => encodedListOf(result)?.buffer ?? [])];
 }
 
 /** What was packed; what changes replaced is read through `source`, which belongs to this thread. */
@@ -173,7 +179,7 @@ function withoutPairs(result: CommandResult): CommandResult {
 }
 
 function codeOf(result: CommandResult): readonly [code: number, count: number] {
-  if (result.kind === "failed") return [resultCodes.extra, 0];
+  if (result.kind === "failed" || encodedListOf(result) !== undefined) return [resultCodes.extra, 0];
   const { response } = result;
   switch (response.kind) {
     case "put":

@@ -1,13 +1,14 @@
 /**
- * The thread that reads ranges while the main thread has other work to do. It has a connection of its own, and gives back pairs that are
- * encoded already.
+ * The thread that performs long reads while the main thread does other work. It has its own connection, and returns responses that are
+ * already encoded.
  */
-import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
+import type { Caller } from "../state/auth-types.js";
 import { encodePairs, firstPiece, isDone, nextPiece, type Progress, readOn } from "../state/range-pieces.js";
 import { openStateReader, type StateReaderHandle } from "../state/reader.js";
-import type { PieceAside, RangeTurn, WholeRange } from "../state/types.js";
+import type { PieceAside, RangeTurn, ReadOutcome, WholeRead } from "../state/types.js";
+import { encodeRead } from "./encoded-responses.js";
 import { opened, type Served, serve } from "./thread-link.js";
 
 export interface RangeWork {
@@ -17,8 +18,10 @@ export interface RangeWork {
     readonly request: { readonly request: RangeRequest; readonly aside: PieceAside };
     readonly answer: RangeTurn;
   };
-  /** Undefined if it was refused: the revision is compacted. */
-  readonly readWhole: { readonly request: RangeRequest; readonly answer: WholeRange | undefined };
+  readonly readWhole: {
+    readonly request: { readonly read: WholeRead; readonly caller: Caller };
+    readonly answer: ReadOutcome;
+  };
 }
 
 /** Others wait meanwhile, and the answer is in memory. What is left then is read in the main thread, piece by piece. */
@@ -56,14 +59,14 @@ function read(state: StateReaderHandle, { request, aside }: RangeWork["read"]["r
   };
 }
 
-function readWhole(state: StateReaderHandle, request: RangeRequest): WholeRange | undefined {
+function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["request"]): Served<ReadOutcome> {
   state.outdated("no auth");
   try {
-    const { kvs, ...others } = state.reader.range(request);
-    const pairs = encodePairs(kvs.map((kv) => KeyValue.encode(kv).finish()));
-    return { ...others, pairs: joined([pairs], pairs.length) };
+    const result = encodeRead(state.reader, whole.read, whole.caller);
+    return { answer: { kind: "read", result }, transfer: [result.list.buffer] };
   } catch (error) {
-    if (error instanceof WireError) return undefined;
+    if (error instanceof WireError)
+      return { answer: { kind: "refused", status: { code: error.code, message: error.message } } };
     throw error;
   } finally {
     state.outdated("no auth");
@@ -94,10 +97,7 @@ serve<RangeWork>(
       const answer = read(opened(handle), request);
       return { answer, transfer: [answer.pairs.buffer] };
     },
-    readWhole: (request): Served<WholeRange | undefined> => {
-      const answer = readWhole(opened(handle), request);
-      return answer === undefined ? { answer } : { answer, transfer: [answer.pairs.buffer] };
-    },
+    readWhole: (request) => readWhole(opened(handle), request),
   },
   () => handle?.close(),
 );

@@ -1,7 +1,8 @@
 /** The thread that reads ranges, as the main thread has it. */
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import type { PieceAside, RangeTurn, WholeRange } from "../state/types.js";
+import type { Caller } from "../state/auth-types.js";
+import type { PieceAside, RangeTurn, ReadOutcome, WholeRead } from "../state/types.js";
 import type { RangeWork } from "./range-thread.js";
 import type { ThreadLink } from "./thread-link.js";
 
@@ -24,8 +25,8 @@ export class RangesAside {
   private file: string;
   private isOpen = false;
   private underWay = 0;
-  /** It reads whole ranges, which may take long. */
-  private isBusy = false;
+  /** Whole reads in flight, which may take long. */
+  private wholeReads = 0;
   private closed = false;
 
   constructor(options: RangesAsideOptions) {
@@ -35,7 +36,7 @@ export class RangesAside {
 
   /** False if it is not read there. */
   read(request: RangeRequest, piece: PieceAside, done: (turn: RangeTurn) => void): boolean {
-    if (this.closed || this.isBusy || this.underWay >= asideMax || availableParallelism() === 1) return false;
+    if (this.closed || this.wholeReads > 0 || this.underWay >= asideMax || availableParallelism() === 1) return false;
     this.underWay += 1;
     this.opened().ask("read", { request, aside: piece }, (turn) => {
       this.underWay -= 1;
@@ -45,14 +46,14 @@ export class RangesAside {
     return true;
   }
 
-  /** Its callers wait for each other. */
-  readWhole(request: RangeRequest, done: (range: WholeRange | undefined) => void): void {
+  /** Each service sends one such read at a time. */
+  readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
     if (this.closed) return done(undefined);
-    this.isBusy = true;
-    this.opened().ask("readWhole", request, (range) => {
-      this.isBusy = false;
+    this.wholeReads += 1;
+    this.opened().ask("readWhole", { read, caller }, (outcome) => {
+      this.wholeReads -= 1;
       this.options.onRead();
-      done(range);
+      done(outcome);
     });
   }
 

@@ -10,7 +10,14 @@ import type { InitialState, PipelinedLogStore } from "../raft-log/types.js";
 import { openState, type StateOptions } from "../state/state.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointFacts, State } from "../state/types.js";
 import { compactKnown, timedCheck } from "./inline.js";
-import { type PackedApplied, packApplied, packEntries, type RequestOrigin, unpackEntries } from "./packing.js";
+import {
+  type PackedApplied,
+  packApplied,
+  packEntries,
+  type RequestOrigin,
+  transferList,
+  unpackEntries,
+} from "./packing.js";
 import { Pipeline } from "./pipeline.js";
 import { opened, type Served, serve } from "./thread-link.js";
 import { type ApplyTimes, type CompactedStep, type CompactionStep, Stopwatch, type TimedCheck } from "./types.js";
@@ -117,7 +124,7 @@ serve<StoreWork>(
         const results = opened(state).apply(entries, stopwatch);
         const durationMs = nowMs() - startedMs;
         const applied = packApplied(results, caller);
-        return { answer: { applied, durationMs, times: stopwatch.times }, transfer: [applied.buffer] };
+        return { answer: { applied, durationMs, times: stopwatch.times }, transfer: transferList(applied) };
       }, entries.at(-1)?.index);
     },
     makeDurable: () => inTurn(() => ({ answer: opened(state).makeDurable() })),

@@ -1,11 +1,11 @@
 /** Long ranges that need all keys at once: another thread reads them, and the answer is that of one revision all the same. */
 import { afterEach, describe, expect, it } from "vitest";
-import { KeyValue } from "../../../proto/gen/etcd/kv.js";
-import { type RangeRequest, RangeResponse, type RangeStreamResponse } from "../../../proto/gen/etcd/rpc.js";
+import { RangeResponse, type RangeStreamResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import { Encoded } from "../../../src/server/api/types.js";
-import { encodePairs } from "../../../src/server/state/range-pieces.js";
-import type { WholeRange } from "../../../src/server/state/types.js";
+import type { Caller } from "../../../src/server/state/auth-types.js";
+import type { ReadOutcome, WholeRead } from "../../../src/server/state/types.js";
+import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
 import { like, op, put, range, text, times, txn } from "./wire.js";
 import { worlds } from "./world.js";
 
@@ -22,12 +22,11 @@ async function filled({ whileWaiting = async () => undefined }: { whileWaiting?:
   for (let n = 0; n < keys; n += 100) {
     await services.kv.txn(txn({ success: times(100, (m) => op.put(keyOf(n + m))) }), context());
   }
-  const asked: RangeRequest[] = [];
-  const wholeAside = async (request: RangeRequest, done: (whole: WholeRange) => void): Promise<void> => {
-    asked.push(request);
+  const asked: WholeRead[] = [];
+  const wholeAside = async (read: WholeRead, caller: Caller, done: (outcome: ReadOutcome) => void): Promise<void> => {
+    asked.push(read);
     await whileWaiting();
-    const { kvs, ...others } = replica.state.range(request);
-    done({ ...others, pairs: new Uint8Array(encodePairs(kvs.map((kv) => KeyValue.encode(kv).finish()))) });
+    done({ kind: "read", result: encodeRead(replica.state, read, caller) });
   };
   Object.assign(replica.state, { wholeAside });
   return { services, context, replica, asked };

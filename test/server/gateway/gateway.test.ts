@@ -96,6 +96,20 @@ describe("a call with one answer", () => {
     expect(sorted.headers["transfer-encoding"]).toBe("chunked");
   });
 
+  it("returns valid JSON for responses whose list another thread has encoded", async () => {
+    const keys = Array.from({ length: 1200 }, (_, at) => b64(`many/${String(at).padStart(4, "0")}`));
+    const puts = keys.map((key) => ({ request_put: { key, value: b64("v") } }));
+    for (let at = 0; at < puts.length; at += 120) await post(url, "/v3/kv/txn", { success: puts.slice(at, at + 120) });
+    const all = { key: b64("many/"), range_end: b64("many0") };
+    const kvs = keys.map((key) => ({ key }));
+    const sorted = await post(url, "/v3/kv/range", { ...all, sort_order: "DESCEND" });
+    expect(sorted.json).toMatchObject({ count: "1200", kvs: kvs.toReversed() });
+    const read = await post(url, "/v3/kv/txn", { success: [{ request_range: all }] });
+    expect(read.json).toMatchObject({ succeeded: true, responses: [{ response_range: { count: "1200", kvs } }] });
+    const deleted = await post(url, "/v3/kv/deleterange", { ...all, prev_kv: true });
+    expect(deleted.json).toMatchObject({ deleted: "1200", prev_kvs: kvs });
+  });
+
   it("takes no body for an empty message, and looks at nothing behind the first", async () => {
     expect((await post(url, "/v3/maintenance/status", "")).json).toMatchObject({ version: "3.7.0" });
     expect((await post(url, "/v3/maintenance/status", "{} and more")).status).toBe(200);

@@ -5,7 +5,7 @@ import { FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import { describe, expect, it } from "vitest";
 import { enums, type JsonField, messages } from "../../../proto/gen/etcd/json-fields.js";
 import { JsonSplitter, jsonDepthMax, parseJson } from "../../../src/server/gateway/json-text.js";
-import { decodeToJson, encodeJson } from "../../../src/server/gateway/messages.js";
+import { decodeToJson, encodeJson, LongMessage } from "../../../src/server/gateway/messages.js";
 import { fc } from "../../support/fast-check.js";
 
 const build = [
@@ -205,4 +205,15 @@ describe("objects one after the other", () => {
     expect(() => [...new JsonSplitter(9).push(Buffer.from('{"\xff":1}', "latin1"))]).toThrow("not UTF-8");
     expect(() => [...new JsonSplitter(9).push(Buffer.from(" null"))]).toThrow("expected an object");
   });
+});
+
+it("translates a long list inside a nested transaction in short pieces", () => {
+  const kvs = Array.from({ length: 3000 }, (_, at) => ({ key: btoa(`k${at}`), value: btoa("x".repeat(300)) }));
+  const inner = { succeeded: true, responses: [{ response_range: { kvs, count: "3000" } }, { response_put: {} }] };
+  const response = { header: { revision: "7" }, responses: [{ response_put: {} }, { response_txn: inner }] };
+  const type = "etcdserverpb.TxnResponse";
+  const message = encodeJson(type, parseJson(JSON.stringify(response)));
+  const texts = [...new LongMessage(type).pieces(message, { isFirst: true, isLast: true })].map(({ json }) => json);
+  expect(Math.max(...texts.map(({ length }) => length))).toBeLessThan(300_000);
+  expect(JSON.parse(texts.join(""))).toEqual(response);
 });

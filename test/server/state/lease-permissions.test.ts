@@ -78,11 +78,11 @@ it("reports corruption when damage to the index moves a forbidden key into a per
   const index = file.subarray((page - 1) * pageBytes, page * pageBytes);
   index.write("b", index.indexOf("x-forbidden"));
   writeFileSync(path, file);
-  const { reader, close } = openStateReader({ dir: world.dir, file: world.state.file });
+  const handle = openStateReader({ dir: world.dir, file: world.state.file });
   try {
     const demand = { caller: world.user("alice"), right: "write" } as const;
-    expect(() => reader.assertLeaseAllowed(demand, 7n)).toThrow("does not fit the index of leases");
+    expect(() => handle.reader.assertLeaseAllowed(demand, 7n)).toThrow("does not fit the index of leases");
   } finally {
-    close();
+    handle.close();
   }
 });

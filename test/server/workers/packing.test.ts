@@ -4,9 +4,11 @@
 import { join } from "node:path";
 import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { DeleteRangeResponse, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
 import type { Applied } from "../../../src/server/state/types.js";
-import { type PackedApplied, packApplied, unpackApplied } from "../../../src/server/workers/packing.js";
+import { encodedListOf } from "../../../src/server/workers/encoded-responses.js";
+import { type PackedApplied, packApplied, transferList, unpackApplied } from "../../../src/server/workers/packing.js";
 import { fc } from "../../support/fast-check.js";
 import { seedOr } from "../../support/settings.js";
 import { command } from "../state/commands.js";
@@ -26,7 +28,7 @@ afterEach(() => {
 /** As another thread would get it: cloned, with the buffer handed over. */
 function send(packed: PackedApplied): PackedApplied {
   const { port1, port2 } = new MessageChannel();
-  port1.postMessage(packed, [packed.buffer]);
+  port1.postMessage(packed, transferList(packed));
   const received = receiveMessageOnPort(port2);
   port1.close();
   expect(packed.buffer.byteLength).toBe(0);
@@ -114,6 +116,25 @@ describe("applied entries", () => {
     expect(plain(foreign.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied))).toEqual(
       plain(applied.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied)),
     );
+  });
+
+  it("transfer the pairs of a long result encoded, instead of cloning them", () => {
+    for (const key of ["a", "b"]) world.put(key, "x".repeat(100_000));
+    const applied = world.applyBatch([
+      { $case: "txn", value: { compare: [], success: [op.put("c", "1"), op.range("a", "c")], failure: [] } },
+      { $case: "deleteRange", value: del("a", "c", true) },
+    ]);
+    const packed = packApplied(applied, { origin: memberId, boot: 1 });
+    const results = unpackApplied(send(packed), handle).map(({ result }) => result);
+    expect(packed.extras.map(({ result }) => encodedListOf(result)?.length)).toEqual([0, 0]);
+    expect(results).toMatchObject([
+      { response: { response: { succeeded: true, responses: [] } } },
+      { response: { deleted: 2, previous: [] } },
+    ]);
+    const [responses = new Uint8Array(), previous = new Uint8Array()] = results.map(encodedListOf);
+    const pairs = [{ value: { length: 100_000 } }, { value: { length: 100_000 } }];
+    expect(TxnResponse.decode(responses).responses).toMatchObject([{}, { response: { value: { kvs: pairs } } }]);
+    expect(DeleteRangeResponse.decode(previous).prevKvs).toMatchObject(pairs);
   });
 
   it("do not keep a large batch alive for one small pair", () => {

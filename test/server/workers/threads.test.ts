@@ -9,9 +9,10 @@ import { status } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { ExportFailed, StorageFailure, StorageRefused } from "../../../src/server/sqlite/failure.js";
+import { type Caller, nobody } from "../../../src/server/state/auth-types.js";
 import type { Reception } from "../../../src/server/state/inspect.js";
 import { StateStore } from "../../../src/server/state/store.js";
-import type { Applied, PieceAside, RangeTurn, WholeRange } from "../../../src/server/state/types.js";
+import type { Applied, PieceAside, RangeTurn, ReadOutcome } from "../../../src/server/state/types.js";
 import type { Durable } from "../../../src/server/workers/threaded.js";
 import type { AppliedBatch, HashOutcome, StateFacts } from "../../../src/server/workers/types.js";
 import { fc } from "../../support/fast-check.js";
@@ -488,21 +489,62 @@ describe("threads", () => {
     const durable = await start({ mode: "threaded" });
     const { reader } = durable.state;
     await apply(durable, puts(2, 50));
-    const whole = (more: Parameters<typeof range>[2]): Promise<WholeRange | undefined> =>
-      report((done) => reader.wholeAside?.(range("k", "l", more), done));
+    const whole = async (more: Parameters<typeof range>[2]) => {
+      const read = { kind: "range", request: range("k", "l", more) } as const;
+      const outcome = await report<ReadOutcome | undefined>((done) => reader.wholeAside?.(read, nobody, done));
+      if (outcome?.kind !== "read") return outcome;
+      const { head, list, revision } = outcome.result;
+      const { count, more: hasMore, kvs } = RangeResponse.decode(Buffer.concat([head, list]));
+      return { count: Number(count), more: hasMore, revision, modified: kvs.map(({ modRevision }) => modRevision) };
+    };
     expect(await whole({ countOnly: true })).toMatchObject({
       count: 50,
       more: false,
       revision: 51,
-      pairs: { length: 0 },
+      modified: [],
     });
     expect(await whole({ countOnly: true, revision: 11n })).toMatchObject({ count: 10, revision: 51 });
     const sorted = await whole({ sortOrder: 2, sortTarget: 3, limit: 2n });
-    expect(sorted).toMatchObject({ count: 50, more: true });
-    const { kvs } = RangeResponse.decode(sorted?.pairs ?? new Uint8Array());
-    expect(kvs.map(({ modRevision }) => modRevision)).toEqual([51n, 50n]);
+    expect(sorted).toMatchObject({ count: 50, more: true, modified: [51n, 50n] });
     await apply(durable, [command(52, { $case: "compact", value: { revision: 30n, physical: false } })]);
-    expect(await whole({ countOnly: true, revision: 11n })).toBeUndefined();
+    expect(await whole({ countOnly: true, revision: 11n })).toEqual({ kind: "refused", status: status.Compacted });
+    expect(fatal).toEqual([]);
+  });
+
+  it("check the permissions for a long read against the commit that it reads", async () => {
+    const durable = await start({ mode: "threaded" });
+    const { reader } = durable.state;
+    await apply(durable, [
+      command(2, { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 60n } }),
+      command(3, { $case: "txn", value: txn({ success: [op.put("k", "v", { lease: 7n })] }) }),
+    ]);
+    const reads = [
+      { kind: "range", request: range("k", "l") },
+      { kind: "txn", request: txn({ success: [op.range("k", "l")] }) },
+      { kind: "leaseKeys", id: 7n },
+      { kind: "leases", order: new BigInt64Array() },
+    ] as const;
+    const outcomes = async (caller: Caller): Promise<unknown[]> => {
+      const asked = reads.map((read) =>
+        report<ReadOutcome | undefined>((done) => reader.wholeAside?.(read, caller, done)),
+      );
+      return (await Promise.all(asked)).map((one) => (one?.kind === "read" ? one.result.items : one?.status));
+    };
+    expect(await outcomes(nobody)).toEqual([1, 1, 1, 1]);
+    const changes = [
+      { $case: "userAdd", value: { name: "root", passwordHash: "", noPassword: true } },
+      { $case: "userAdd", value: { name: "bob", passwordHash: "", noPassword: true } },
+      { $case: "userGrantRole", value: { user: "root", role: "root" } },
+      { $case: "enable", value: {} },
+    ] as const;
+    await apply(
+      durable,
+      changes.map((change, at) => command(4 + at, { $case: "auth", value: { op: change } })),
+    );
+    const user = (name: string): Caller => ({ kind: "user", name, authRevision: reader.auth().revision });
+    expect(await outcomes(nobody)).toEqual(reads.map(() => status.UserEmpty));
+    expect(await outcomes(user("bob"))).toEqual(reads.map(() => status.PermissionDenied));
+    expect(await outcomes(user("root"))).toEqual([1, 1, 1, 1]);
     expect(fatal).toEqual([]);
   });
 

@@ -1,0 +1,52 @@
+/** Reads that cannot be split into pieces. The range thread performs the long ones, which would block the event loop. */
+import { status, WireError } from "../../../proto/status.js";
+import { abortErrorOr } from "../replica/waiting.js";
+import type { Caller } from "../state/auth-types.js";
+import type { EncodedRead, ReadOutcome, WholeRead } from "../state/types.js";
+import type { GuardedDependencies } from "./dependencies.js";
+import type { CallContext } from "./types.js";
+
+export interface LongReadDependencies extends GuardedDependencies {
+  readonly wholeReads: Turns;
+}
+
+export interface ReadCall<Dependencies extends LongReadDependencies = LongReadDependencies> {
+  readonly deps: Dependencies;
+  readonly context: CallContext;
+  readonly caller: Caller;
+}
+
+/** Undefined if the caller has to perform the read itself: it is short, or there is no range thread. */
+export async function readIfLong(
+  { deps, context, caller }: ReadCall,
+  read: WholeRead,
+): Promise<EncodedRead | undefined> {
+  const { replica, wholeReads, clock, onRead } = deps;
+  const { wholeAside } = replica.state;
+  if (wholeAside === undefined || !replica.state.isLongRead(read)) return undefined;
+  return await wholeReads.take(async () => {
+    if (context.signal.aborted) throw abortErrorOr(context.signal, status.Canceled);
+    const startedMs = clock.monotonicMs();
+    const outcome = await new Promise<ReadOutcome | undefined>((resolve) => wholeAside(read, caller, resolve));
+    if (outcome === undefined) return undefined;
+    const result = outcome.kind === "read" ? outcome.result : undefined;
+    if (read.kind === "range" || read.kind === "txn") onRead?.({ ...read, result }, clock.monotonicMs() - startedMs);
+    if (outcome.kind === "refused") throw new WireError(outcome.status);
+    return result;
+  });
+}
+
+/** Runs long reads one after the other: many unfinished responses at once would fill the memory. */
+export class Turns {
+  private last: Promise<unknown> = Promise.resolve();
+
+  /** Does the work when all earlier work is done. */
+  async take<T>(work: () => Promise<T>): Promise<T> {
+    const mine = this.last.then(work);
+    // Holds no result: a response of hundreds of megabytes would stay in memory until the next long read.
+    this.last = mine.then(ignore, ignore);
+    return mine;
+  }
+}
+
+function ignore(): void {}

@@ -1,0 +1,103 @@
+/** Estimates whether a read would block the event loop. The estimate itself visits a bounded number of rows. */
+import {
+  type Compare,
+  Compare_CompareTarget,
+  type RangeRequest,
+  RangeRequest_SortTarget,
+  type TxnRequest,
+} from "../../../proto/gen/etcd/rpc.js";
+import { intervalOf, type ReadPoint } from "./range.js";
+import { revisionId } from "./revisions.js";
+import type { Interval } from "./scan.js";
+import type { StateSource } from "./store.js";
+import type { WholeRead } from "./types.js";
+
+/** Keys that SQLite counts, filters or sorts in a few milliseconds. */
+export const scannedKeysMax = 10_000;
+/** Pairs, and their bytes, that are decoded and encoded again in about 10 ms. */
+const pairsMax = 1000;
+const bytesMax = 4 * 2 ** 20;
+/** The size of this many pairs is not measured: the request size limit bounds each of them. */
+const unmeasuredPairsMax = 4;
+/** Listing a lease can take several index seeks, to check the caller's permissions. */
+const leasesMax = 200;
+/** A read of an older revision follows each key's changes backwards, at about a microsecond per change. */
+const revisionsBackMax = 20_000;
+
+/** One range or comparison of a request. */
+interface Lookup {
+  readonly interval: Interval;
+  /** The most pairs that it loads. */
+  readonly loadsMax: number;
+  /** Set for an older revision: the id of the first change after it. */
+  readonly bound: bigint | undefined;
+}
+
+export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead): boolean {
+  switch (read.kind) {
+    case "range":
+      return isLong(store, point, { ranges: [read.request], compares: [] });
+    case "txn":
+      return isLong(store, point, { ranges: rangesOf(read.request), compares: read.request.compare });
+    case "leaseKeys": {
+      const { keys, bytes } = store.tables.keys.measureLease(read.id, pairsMax + 1);
+      return keys > pairsMax || bytes > bytesMax;
+    }
+    case "leases":
+      return store.tables.leases.hasMore(leasesMax);
+  }
+}
+
+/** Whether so many revisions follow the requested one that even a single key may take long to read. */
+export function isFarBack({ revision }: RangeRequest, newest: number): boolean {
+  return revision > 0n && newest - Number(revision) > revisionsBackMax;
+}
+
+/** Of both branches. */
+function rangesOf({ success, failure }: TxnRequest): RangeRequest[] {
+  return [...success, ...failure].flatMap(({ request }) => (request?.$case === "requestRange" ? [request.value] : []));
+}
+
+function isLong(
+  { tables: { scanner } }: StateSource,
+  point: ReadPoint,
+  { ranges, compares }: { readonly ranges: readonly RangeRequest[]; readonly compares: readonly Compare[] },
+): boolean {
+  if (ranges.some((request) => isFarBack(request, point.revision))) return true;
+  const lookups = [...ranges.map((request) => rangeLookup(request, point)), ...compares.map(compareLookup)];
+  let [scanned, measured, loaded] = [0, 0, 0];
+  for (const { interval, loadsMax } of lookups) {
+    const keys = interval.kind === "one" ? 1 : scanner.countUpTo(interval, scannedKeysMax - scanned + 1);
+    scanned += keys;
+    if (scanned > scannedKeysMax) return true;
+    if (loadsMax > 0) measured += keys;
+    loaded += Math.min(keys, loadsMax);
+  }
+  if (loaded <= unmeasuredPairsMax) return false;
+  if (measured > pairsMax) return true;
+  const sizes = lookups.map(({ interval, loadsMax, bound }) => (loadsMax > 0 ? scanner.bytes(interval, bound) : 0));
+  return sizes.reduce((sum, size) => sum + size, 0) > bytesMax;
+}
+
+function rangeLookup(request: RangeRequest, point: ReadPoint): Lookup {
+  const { countOnly, limit, revision, sortTarget } = request;
+  // A future revision is refused by the read, and its id may not fit into 64 bits.
+  const isPast = revision > 0n && revision < BigInt(point.revision);
+  // Sorting by value, and sorting or filtering an older revision, loads all pairs before the limit applies.
+  const isLimited = limit > 0n && !isPast && sortTarget !== RangeRequest_SortTarget.VALUE;
+  const loadsMax = isLimited ? Number(limit) : Number.POSITIVE_INFINITY;
+  const bound = isPast ? revisionId(Number(revision) + 1, 0) : undefined;
+  return { interval: intervalOf(request), loadsMax: countOnly ? 0 : loadsMax, bound };
+}
+
+function compareLookup(compare: Compare): Lookup {
+  const interval = intervalOf(compare);
+  const loadsPairs = interval.kind !== "one" || compare.target === Compare_CompareTarget.VALUE;
+  return { interval, loadsMax: loadsPairs ? Number.POSITIVE_INFINITY : 0, bound: undefined };
+}
+
+/** The stored leases in the given order; those that it does not name follow. */
+export function orderLeases(stored: readonly { readonly id: bigint }[], order: Iterable<bigint>): { ID: bigint }[] {
+  const rest = new Set(stored.map(({ id }) => id));
+  return [...[...order].filter((id) => rest.delete(id)), ...rest].map((ID) => ({ ID }));
+}

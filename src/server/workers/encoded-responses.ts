@@ -1,0 +1,109 @@
+/**
+ * Long responses, encoded by the thread that produced them. Their bytes are transferred to the main thread, which would be blocked for
+ * seconds by cloning and encoding a million pairs.
+ */
+import { encoded } from "../../../proto/encoded.js";
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { Code, WireError } from "../../../proto/status.js";
+import type { Caller } from "../state/auth-types.js";
+import { orderLeases } from "../state/long-reads.js";
+import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
+
+/** Cloning or encoding a pair costs about as much as copying this many bytes; its other fields are shorter than this. */
+const pairOverheadBytes = 128;
+/** Shorter results are cloned. */
+const clonedBytesMax = 128 * 1024;
+/** gRPC's limit for a message. */
+const messageBytesMax = 2 ** 31 - 1;
+
+const noFields = new Uint8Array(0);
+
+/** Performs a read as its caller. Throws WireError if the read is refused. */
+export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller): EncodedRead {
+  switch (read.kind) {
+    case "range": {
+      const { kvs, count, more, revision } = reader.range(read.request, caller);
+      assertFits(pairBytes(kvs, 0));
+      const head = encode(rpc.RangeResponse, { count: BigInt(count), more });
+      return { revision, head, list: encode(rpc.RangeResponse, { kvs: [...kvs] }), items: kvs.length };
+    }
+    case "txn": {
+      const { response, revision } = reader.readTxn(read.request, caller);
+      const { succeeded, responses } = response;
+      assertFits(pairBytes(pairsIn(responses), 0));
+      const head = encode(rpc.TxnResponse, { succeeded });
+      return { revision, head, list: encode(rpc.TxnResponse, { responses }), items: responses.length };
+    }
+    case "leaseKeys": {
+      const keys = [...reader.leaseKeys(read.id, { caller, right: "read" })];
+      assertFits(keys.reduce((sum, { length }) => sum + length, 0));
+      const list = encode(rpc.LeaseTimeToLiveResponse, { keys });
+      return { revision: reader.revision(), head: noFields, list, items: keys.length };
+    }
+    case "leases": {
+      const leases = orderLeases(reader.leases(caller), read.order);
+      const list = encode(rpc.LeaseLeasesResponse, { leases });
+      return { revision: reader.revision(), head: noFields, list, items: leases.length };
+    }
+  }
+}
+
+/** Replaces the list of a long result by its encoding. */
+export function encodeLongResult(result: CommandResult): CommandResult {
+  if (result.kind === "failed") return result;
+  const { response } = result;
+  if (response.kind === "deleteRange" && isLong(response.previous)) {
+    const list = encode(rpc.DeleteRangeResponse, { prevKvs: [...response.previous] });
+    return { ...result, response: { ...response, previous: [], list } };
+  }
+  if (response.kind === "txn" && isLong(pairsIn(response.response.responses))) {
+    const list = encode(rpc.TxnResponse, { responses: response.response.responses });
+    return { ...result, response: { kind: "txn", response: { ...response.response, responses: [] }, list } };
+  }
+  return result;
+}
+
+/** The encoded list of a result, if it has one. */
+export function encodedListOf(result: CommandResult | undefined): EncodedList | undefined {
+  return result?.kind === "ok" && "list" in result.response ? result.response.list : undefined;
+}
+
+/** A result that no message can hold is not encoded: to fail here would stop the member, not only the call. */
+function isLong(pairs: readonly KeyValue[]): boolean {
+  return pairBytes(pairs, pairOverheadBytes) > clonedBytesMax && pairBytes(pairs, 0) <= messageBytesMax;
+}
+
+function assertFits(bytes: number): void {
+  if (bytes <= messageBytesMax) return;
+  const message = `grpc: trying to send message larger than max (${bytes} vs. ${messageBytesMax})`;
+  throw new WireError({ code: Code.RESOURCE_EXHAUSTED, message });
+}
+
+function pairBytes(pairs: readonly KeyValue[], overheadBytes: number): number {
+  return pairs.reduce((sum, { key, value }) => sum + key.length + value.length + overheadBytes, 0);
+}
+
+function pairsIn(responses: readonly rpc.ResponseOp[]): readonly KeyValue[] {
+  return responses.flatMap(({ response }): readonly KeyValue[] => {
+    switch (response?.$case) {
+      case "responseRange":
+        return response.value.kvs;
+      case "responsePut":
+        return response.value.prevKv === undefined ? noPairs : [response.value.prevKv];
+      case "responseDeleteRange":
+        return response.value.prevKvs;
+      case "responseTxn":
+        return pairsIn(response.value.responses);
+      case undefined:
+        return noPairs;
+    }
+  });
+}
+
+const noPairs: readonly KeyValue[] = [];
+
+/** Only the given fields, in memory of their own. They are not passed to `create`, which would copy every pair. */
+function encode<Message>(type: rpc.MessageFns<Message>, fields: Partial<Message>): EncodedList {
+  return encoded((writer) => type.encode({ ...type.create(), ...fields }, writer));
+}

@@ -1,0 +1,137 @@
+/** Which reads go to the range thread, and that their responses equal those of the main thread. */
+import { afterEach, describe, expect, it } from "vitest";
+import { Compare_CompareTarget } from "../../../proto/gen/etcd/rpc.js";
+import type { CallContext, Services } from "../../../src/server/api/types.js";
+import { isFarBack } from "../../../src/server/state/long-reads.js";
+import type { WholeAside } from "../../../src/server/state/types.js";
+import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
+import { all, compare, del, op, put, range, text, times, txn } from "./wire.js";
+import { worlds } from "./world.js";
+
+const world = worlds(afterEach);
+const keyOf = (n: number): string => `k${String(n).padStart(4, "0")}`;
+
+type Call = (services: Services, context: CallContext) => Promise<unknown>;
+
+/** `isLong` makes a call without and with a range thread, compares the responses, and returns whether the thread was used. */
+function member() {
+  const { services, context, replica } = world();
+  const isLong = async (call: Call): Promise<boolean> => {
+    const expected = await call(services, context());
+    let wasUsed = false;
+    const wholeAside: WholeAside = (read, caller, done) => {
+      wasUsed = true;
+      done({ kind: "read", result: encodeRead(replica.state, read, caller) });
+    };
+    Object.assign(replica.state, { wholeAside });
+    const response = await call(services, context());
+    Object.assign(replica.state, { wholeAside: undefined });
+    expect(plain(response) === plain(expected), "the responses are equal").toBe(true);
+    return wasUsed;
+  };
+  return { services, context, replica, isLong };
+}
+
+/** Independent of the order of fields, and much faster than a deep comparison of megabytes. */
+function plain(value: unknown): string {
+  if (value instanceof Uint8Array) return text(value);
+  if (typeof value !== "object" || value === null) return String(value);
+  const fields = Object.entries(value).filter(([, field]) => field !== undefined);
+  return `{${fields
+    .map(([name, field]) => `${name}:${plain(field)}`)
+    .toSorted()
+    .join()}}`;
+}
+
+const ranged =
+  (...request: Parameters<typeof range>): Call =>
+  ({ kv }, context) =>
+    kv.range(range(...request), context);
+const transacted =
+  (...request: Parameters<typeof txn>): Call =>
+  ({ kv }, context) =>
+    kv.txn(txn(...request), context);
+const withKeys =
+  (ID: bigint): Call =>
+  ({ lease }, context) =>
+    lease.leaseTimeToLive({ ID, keys: true }, context);
+const listed: Call = ({ lease }, context) => lease.leaseLeases({}, context);
+const streamed: Call = ({ kv }, context) => all(kv.rangeStream(range("k", "l", { sortTarget: 3 }), context));
+const everyKey = { rangeEnd: Buffer.from("l") };
+
+describe("the range thread", () => {
+  it("performs the reads that load many keys, and no others", async () => {
+    const { services, context, isLong } = member();
+    for (const ID of [7n, 8n]) await services.lease.leaseGrant({ ID, TTL: 60n }, context());
+    await services.kv.put(put("other", "v", { lease: 8n }), context());
+    for (let n = 0; n < 1200; n += 100) {
+      await services.kv.txn(txn({ success: times(100, (m) => op.put(keyOf(n + m), "v", { lease: 7n })) }), context());
+    }
+    const cases: Record<string, readonly [Call, boolean]> = {
+      sorted: [ranged("k", "l", { sortOrder: 2 }), true],
+      "sorted, the first only": [ranged("k", "l", { sortOrder: 1, sortTarget: 2, limit: 1n }), false],
+      "sorted by value, the first only": [ranged("k", "l", { sortOrder: 1, sortTarget: 4, limit: 1n }), true],
+      "a few sorted": [ranged("k", keyOf(100), { sortOrder: 2 }), false],
+      "sorted stream": [streamed, true],
+      "range in a transaction": [transacted({ success: [op.range("other"), op.range("k", "l")] }), true],
+      "range in the failure branch": [transacted({ compare: [compare("other")], failure: [op.range("k", "l")] }), true],
+      "short ranges that add up": [transacted({ success: times(20, () => op.range("k", keyOf(100))) }), true],
+      "count in a transaction": [transacted({ success: [op.range("k", "l", { countOnly: true })] }), false],
+      gets: [transacted({ success: times(100, (n) => op.range(keyOf(n))) }), false],
+      "range comparison": [transacted({ compare: [compare("k", everyKey)] }), true],
+      "keys of a full lease": [withKeys(7n), true],
+      "keys of another lease": [withKeys(8n), false],
+    };
+    for (const [name, [call, expected]] of Object.entries(cases)) expect(await isLong(call), name).toBe(expected);
+  });
+
+  it("performs the reads that load a few large values, also deleted ones", async () => {
+    const { services, context, replica, isLong } = member();
+    for (let n = 0; n < 5; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(900_000)), context());
+    expect(await isLong(ranged("k", "l", { minModRevision: 1n }))).toBe(true);
+    expect(await isLong(transacted({ success: times(5, (n) => op.range(keyOf(n))) }))).toBe(true);
+    expect(await isLong(transacted({ success: [op.range(keyOf(0))] }))).toBe(false);
+    const values = compare("k", { ...everyKey, target: Compare_CompareTarget.VALUE });
+    expect(await isLong(transacted({ compare: [values] }))).toBe(true);
+    const revision = BigInt(replica.state.revision());
+    await services.kv.deleteRange(del("k", "l"), context());
+    expect(await isLong(ranged("k", "l", { sortOrder: 2 }))).toBe(false);
+    expect(await isLong(ranged("k", "l", { sortOrder: 2, revision }))).toBe(true);
+  });
+
+  it("lists many leases, in the order of their expiry", async () => {
+    const { services, context, isLong } = member();
+    const grant = (n: number) =>
+      services.lease.leaseGrant({ ID: BigInt(2 * n - 201), TTL: BigInt(900 - n) }, context());
+    for (let n = 0; n < 200; n += 1) await grant(n);
+    expect(await isLong(listed)).toBe(false);
+    await grant(200);
+    expect(await isLong(listed)).toBe(true);
+  });
+
+  it("reads a key at a revision that a long history follows", async () => {
+    const { services, context, replica, isLong } = member();
+    const rewrite = () => services.kv.put(put("k"), context());
+    while (!isFarBack(range("k", "", { revision: 2n }), replica.state.revision())) await rewrite();
+    expect(await isLong(ranged("k", "", { revision: 2n }))).toBe(true);
+    expect(await isLong(ranged("k", "l", { revision: 2n }))).toBe(true);
+    expect(await isLong(ranged("k", "", { revision: 1000n }))).toBe(false);
+  });
+});
+
+it("ends a piece of a range early when large values follow small ones", async () => {
+  const { services, context, replica } = world();
+  await services.kv.txn(txn({ success: times(100, (n) => op.put(keyOf(n))) }), context());
+  for (let n = 100; n < 112; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(900_000)), context());
+  const older = BigInt(replica.state.revision());
+  await services.kv.put(put("other"), context());
+  for (const more of [{}, { revision: older }, { revision: older, keysOnly: true }]) {
+    const piece = replica.state.rangePiece(range("k", "l", { ...more, limit: 2048n }));
+    expect([piece.pairs.length, piece.more]).toEqual([105, true]);
+    for (const limit of [0n, 110n]) {
+      const { kvs, count } = await services.kv.range(range("k", "l", { ...more, limit }), context());
+      const keys = Array.from({ length: Number(limit) || 112 }, (_, n) => keyOf(n));
+      expect([kvs.map(({ key }) => text(key)), count]).toEqual([keys, 112n]);
+    }
+  }
+});
