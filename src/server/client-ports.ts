@@ -112,6 +112,7 @@ function createRpc(
     },
     electionTimeoutMs: config.electionTimeoutMs,
     hasLeader: () => member.replica.hasLeader(),
+    isElecting: () => member.replica.isElecting(),
     isLearner: () => member.replica.status().learner,
     isPaused: () => member.replica.status().paused === true,
     onOther,

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { Code, status, type WireStatus } from "../../proto/status.js";
 import { Cluster } from "../support/cluster.js";
-import { type ClusterTarget, onClusterTargets } from "../support/cluster-targets.js";
+import { type ClusterTarget, onClusterTargets, onOurCluster } from "../support/cluster-targets.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import type { StreamEnd, StreamReader } from "../support/stream-reader.js";
 
@@ -339,5 +339,36 @@ onClusterTargets("A member without its leader", (target) => {
   it("leaves other streams open and silent", () => {
     expect(survivor.streams?.watching.isOpen).toBe(true);
     expect(survivor.streams?.keepingAlive.isOpen).toBe(true);
+  });
+});
+
+// A follower of etcd has no such phase: it keeps naming the dead leader until its election timeout.
+onOurCluster("A follower during the election after its leader was killed", ({ program, flags }) => {
+  it("serves watches, renewals and writes that require a leader once there is a new one", async () => {
+    const cluster = await Cluster.start({ program, size: 3, flags: [...flags, "--election-timeout=20000"] });
+    const members = cluster.members.map((member) => ({ member, client: rawClient(member.endpoint) }));
+    try {
+      const states = await Promise.all(members.map(({ client }) => client.status()));
+      const at = states.findIndex(({ header, leader }) => header?.memberId === leader);
+      const [leader, follower, other] = [0, 1, 2].map((offset) => members[(at + offset) % 3]);
+      if (leader === undefined || follower === undefined || other === undefined) throw new Error("no member leads");
+      const { client } = follower;
+      // The election cannot end while the third member is stopped.
+      other.member.signal("SIGSTOP");
+      await leader.member.end("SIGKILL");
+      await leaderless(client);
+      const outcomes = Promise.allSettled([
+        firstOf(watch(client, withLeader)),
+        firstOf(keepAlive(client, leaseId, withLeader)),
+        client.put({ key }, withLeader),
+      ]);
+      await leaderless(client);
+      other.member.signal("SIGCONT");
+      const served = { status: "fulfilled" };
+      expect(await outcomes).toMatchObject([served, served, served]);
+    } finally {
+      for (const { client } of members) client.close();
+      await cluster.dispose();
+    }
   });
 });

@@ -11,6 +11,7 @@ import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Call } from "./call.js";
 import { Load, type LoadLimits } from "./connection-load.js";
+import { pausedListener } from "./election-hold.js";
 import type { CallMetrics } from "./metrics.js";
 import { OutputWatch } from "./output-watch.js";
 import type { LeaderWatch } from "./server.js";
@@ -55,9 +56,6 @@ const headerListBytesMax = 64 * 1024;
  * connection.
  */
 const streamsMax = 10_000;
-
-/** Of a call that has not begun. */
-const deaf = { onData: () => undefined, onEnd: () => undefined, onDrain: () => undefined };
 
 /** Where calls come from, and what they share. */
 class CallSource implements CallHost {
@@ -151,7 +149,7 @@ export class Connection extends CallSource {
       this.events.onRequest(this, stream, head);
     });
     stream.pause();
-    stream.listen({ ...deaf, onClose: forget });
+    stream.listen({ ...pausedListener, onClose: forget });
   }
 
   private pinged(): void {

@@ -25,6 +25,7 @@ import type { Logger } from "../runtime/logger.js";
 import { type Arrival, Call, type CallStream } from "./call.js";
 import { Connection, type ConnectionOptions, Entrance, type KeepaliveLimits } from "./connection.js";
 import { defaultLoadLimits, type LoadLimits } from "./connection-load.js";
+import { ElectionHold } from "./election-hold.js";
 import { serve } from "./handlers.js";
 import { CallMetrics, type MetricsLevel } from "./metrics.js";
 import { type CallHost, type Method, splitPath } from "./types.js";
@@ -49,6 +50,8 @@ export interface RpcServerOptions {
   /** Streams that ask for a leader end after three of these without one. */
   readonly electionTimeoutMs: number;
   readonly hasLeader: () => boolean;
+  /** Whether the leader was lost less than an election timeout ago. Calls that require a leader then wait instead of failing. */
+  readonly isElecting?: (() => boolean) | undefined;
   /** Whether this member is a learner, which refuses most calls. */
   readonly isLearner: () => boolean;
   /** Whether this member is paused for lack of disk space. */
@@ -91,6 +94,7 @@ class Http2RpcServer implements RpcServer {
   private readonly services: ReadonlySet<string>;
   private readonly metrics: CallMetrics;
   private readonly leaderWatch: LeaderWatch;
+  private readonly electionHold: ElectionHold;
   private readonly connectionOptions: ConnectionOptions;
   private readonly options: RpcServerOptions;
   private readonly connections = new Set<Connection>();
@@ -106,6 +110,7 @@ class Http2RpcServer implements RpcServer {
     this.services = new Set([...this.methods.keys()].map((path) => splitPath(path)?.service ?? ""));
     this.metrics = new CallMetrics([...this.methods.values()], options.metrics, options.metricsLevel);
     this.leaderWatch = new LeaderWatch({ clock, electionTimeoutMs, hasLeader, isPaused });
+    this.electionHold = new ElectionHold(options);
     this.connectionOptions = {
       clock,
       logger: logger.in("rpc"),
@@ -141,6 +146,7 @@ class Http2RpcServer implements RpcServer {
 
   async close(graceMs: number): Promise<void> {
     this.closing = true;
+    this.electionHold.releaseAll();
     for (const entrance of this.entrances) entrance.drain();
     const gone = new Promise<void>((resolve) => (this.allGone = resolve));
     for (const connection of this.connections) connection.drain();
@@ -167,6 +173,12 @@ class Http2RpcServer implements RpcServer {
     if (refusal !== undefined) return refuse(stream, refusal);
     const method = this.methods.get(headers[":path"] ?? "");
     if (method === undefined) return refuse(stream, { httpStatus: 200, status: this.unknown(headers[":path"] ?? "") });
+    if (this.closing || !this.electionHold.applies(arrival)) this.start(arrival, host, method);
+    else this.electionHold.hold(arrival, () => this.start(arrival, host, method));
+  }
+
+  private start(arrival: Arrival, host: CallHost, method: Method): void {
+    const { stream } = arrival;
     // A client may call before it hears that this server stops. Such a call is served, unless it would never end by itself.
     if (this.closing && method.kind !== "unary") return refuse(stream, { httpStatus: 200, status: status.Stopped });
     const call = new Call(arrival, host, method);

@@ -31,6 +31,8 @@ export class LocalReplica implements Replica {
   private readonly turn: Turn;
   private readonly parts: Parts;
   private leaderElectedMs: number | undefined;
+  /** Undefined while a leader is known; -Infinity before the first one. */
+  private leaderLostMs: number | undefined = -Infinity;
   private leaderChanges = 0;
   private lastScanMs = 0;
   private cancelTick: (() => void) | undefined;
@@ -132,6 +134,14 @@ export class LocalReplica implements Replica {
   /** Whether there is a leader that this member follows. */
   hasLeader(): boolean {
     return this.options.core.leader !== undefined && !this.parts.lowDisk.isPaused;
+  }
+
+  /** Whether this member lost its leader less than an election timeout ago, and will follow the next one. */
+  isElecting(): boolean {
+    const { core, clock, limits } = this.options;
+    if (core.leader !== undefined || this.parts.lowDisk.isPaused) return false;
+    // The core reports the loss with its next effects.
+    return this.leaderLostMs === undefined || clock.monotonicMs() - this.leaderLostMs < limits.electionMs;
   }
 
   /**
@@ -311,6 +321,7 @@ export class LocalReplica implements Replica {
     if (change.role !== "leader") leases.demote();
     transfer.roleChanged();
     logger.info("raft role changed", { ...change, "local-member-id": identity.memberId });
+    this.leaderLostMs = change.leader === undefined ? (this.leaderLostMs ?? nowMs) : undefined;
     if (change.leader === undefined) return;
     this.leaderElectedMs = nowMs;
     this.leaderChanges += 1;

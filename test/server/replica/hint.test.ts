@@ -28,6 +28,23 @@ describe("a leader whose host refuses connections", () => {
     }
   });
 
+  it("leaves a member electing for one election timeout, however often it campaigns", async () => {
+    world = new ClusterWorld({ refuses: true });
+    world.found(3);
+    expect(world.replica(1n).isElecting()).toBe(false);
+    const { id, replica } = await world.follower();
+    expect(replica.isElecting()).toBe(false);
+    for (const other of world.running()) if (other.id !== id) world.kill(other.id);
+    await world.until(() => !replica.hasLeader(), "the survivor notices");
+    await world.run(900);
+    expect(replica.isElecting()).toBe(true);
+    await world.run(100);
+    for (let check = 0; check < 30; check += 1) {
+      expect(replica.isElecting()).toBe(false);
+      await world.run(100);
+    }
+  });
+
   it("keeps its place when it is the leader of a majority all the same", async () => {
     world = new ClusterWorld();
     world.found(3);

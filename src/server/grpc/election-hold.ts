@@ -1,0 +1,82 @@
+/**
+ * Delays calls that require a leader (`hasleader: true`) during an election. An etcd follower keeps naming a dead leader until its
+ * election timeout, so clients that reconnect to it are accepted. A litecd follower forgets that leader at once, and "no leader" would
+ * end the watches of etcd's Go client for good, also as the response to the login that precedes them.
+ */
+import { metadataOf, timeoutMsOf } from "../../grpc/frames.js";
+import type { Clock } from "../runtime/clock.js";
+import type { Arrival } from "./call.js";
+
+export interface ElectionHoldOptions {
+  readonly clock: Clock;
+  readonly electionTimeoutMs: number;
+  /** Whether this member lost its leader less than an election timeout ago and knows no new one. Without it, no call is held. */
+  readonly isElecting?: (() => boolean) | undefined;
+}
+
+interface HeldCall {
+  readonly untilMs: number;
+  readonly begin: () => void;
+}
+
+const pollMs = 5;
+
+/** A paused stream reports nothing but its closing. */
+export const pausedListener = { onData: () => undefined, onEnd: () => undefined, onDrain: () => undefined };
+
+/** Held streams are paused, so flow control and the limit on streams bound their memory. */
+export class ElectionHold {
+  private readonly options: ElectionHoldOptions;
+  private readonly calls = new Set<HeldCall>();
+  private cancelPoll: (() => void) | undefined;
+
+  constructor(options: ElectionHoldOptions) {
+    this.options = options;
+  }
+
+  /** Whether a call has to wait for the result of an election. */
+  applies({ headers, rawHeaders }: Arrival): boolean {
+    if (headers["hasleader"] === undefined || this.options.isElecting?.() !== true) return false;
+    return metadataOf(rawHeaders).get("hasleader")?.[0] === "true";
+  }
+
+  /**
+   * Calls `begin` when the election is over, unless the caller leaves first. A call waits for at most half of its timeout: "no leader"
+   * proves that a write was not applied, and an expired deadline does not.
+   */
+  hold({ stream, headers }: Arrival, begin: () => void): void {
+    const { clock, electionTimeoutMs } = this.options;
+    const timeoutMs = timeoutMsOf(headers["grpc-timeout"] ?? "") ?? Infinity;
+    const call = {
+      untilMs: clock.monotonicMs() + Math.min(electionTimeoutMs, timeoutMs / 2),
+      begin: () => {
+        stream.resume();
+        begin();
+      },
+    };
+    this.calls.add(call);
+    stream.pause();
+    stream.listen({ ...pausedListener, onClose: () => void this.calls.delete(call) });
+    this.cancelPoll ??= clock.after(pollMs, () => this.poll());
+  }
+
+  /** Lets all held calls begin. */
+  releaseAll(): void {
+    this.release(Infinity);
+  }
+
+  private poll(): void {
+    const { clock, isElecting } = this.options;
+    this.release(isElecting?.() === true ? clock.monotonicMs() : Infinity);
+  }
+
+  private release(dueMs: number): void {
+    this.cancelPoll?.();
+    for (const call of this.calls) {
+      if (call.untilMs > dueMs) continue;
+      this.calls.delete(call);
+      call.begin();
+    }
+    this.cancelPoll = this.calls.size === 0 ? undefined : this.options.clock.after(pollMs, () => this.poll());
+  }
+}
