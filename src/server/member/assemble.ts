@@ -25,7 +25,8 @@ const watchTickMs = 100;
 const raftLimits: RaftLimits = {
   messageBytesMax: mebibyte / 2,
   inflightMessagesMax: 256,
-  inflightBytesMax: 16 * mebibyte,
+  // With the append that fills it, the window must fit into a bulk lane (peer/link.ts): after a drop, all of it is sent again.
+  inflightBytesMax: 12 * mebibyte,
   uncommittedBytesMax: 64 * mebibyte,
   appliedLagEntriesMax: 5000,
   appliedLagBytesMax: 32 * mebibyte,

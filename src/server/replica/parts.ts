@@ -30,8 +30,10 @@ interface ReplicaHooks {
   readonly pauseApplying: () => Promise<() => void>;
 }
 
-/** Commands kept while there is no leader. */
-const heldBytesMax = 64 * 1024 * 1024;
+/** Commands kept while there is no leader or the window is full. */
+const heldBytesMax = 128 * 1024 * 1024;
+/** Half of a bulk lane (peer/link.ts), and small enough that the windows of several members stay within the leader's limits. */
+const windowBytes = 8 * 1024 * 1024;
 
 export type Parts = ReturnType<typeof createParts>;
 
@@ -83,6 +85,7 @@ function createCommon(options: ReplicaOptions, { step }: ReplicaHooks) {
     term: () => core.term,
     timeoutMs: limits.requestTimeoutMs,
     heldBytesMax,
+    windowBytes,
     give: (requestId, data) => {
       timeMarks.beforeCommand(data);
       step({ kind: "propose", requestId, data });

@@ -8,6 +8,9 @@
  * What became of a command under a leader that died is known as soon as the first entry of a later term is applied.
  * Only the leader of the term in which the command was handed over could append it (others drop it by its term). If it
  * does not stand before the later leader's first entry, it is lost for good, and is sent again.
+ *
+ * Large commands pass through a window: only so many bytes of them are with the core and not yet applied, and the rest wait in a queue.
+ * A burst would otherwise overflow the link to the leader and the leader's own limits, and become log writes that take seconds.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { Applied } from "../state/types.js";
@@ -46,12 +49,24 @@ export interface TimeoutFacts {
 
 export interface ProposalsOptions {
   readonly timeoutMs: number;
-  /** Commands kept while there is no leader; more are refused. */
+  /** Commands kept while there is no leader or the window is full; more are refused. */
   readonly heldBytesMax: number;
+  /** Large commands are queued while so many bytes of them are in flight. */
+  readonly windowBytes: number;
   /** The core's term. */
   readonly term: () => number;
   /** Hands a command to the core under a number. */
   readonly give: (requestId: number, data: Uint8Array) => void;
+}
+
+/** Shorter commands bypass the window, so that locks and leases never wait behind a bulk load. */
+const largeBytes = 4 * 1024;
+/** Election timeouts without progress after which the window is emptied. */
+const stalledElections = 2;
+
+/** A command for this leader alone cannot wait: the leadership might end meanwhile. */
+function usesWindow({ data, where }: Submission): boolean {
+  return data.byteLength >= largeBytes && where === "anywhere";
 }
 
 export class Proposals {
@@ -60,9 +75,16 @@ export class Proposals {
   private readonly waiting = new Map<number, WaitingCall>();
   /** Calls by the number of a later attempt; the first attempt has the number of the call. */
   private readonly retries = new Map<number, number>();
-  /** Calls that the core does not have. */
+  /** Calls that the core does not have: those that wait for a leader, and those that wait for the window. */
   private readonly held = new Set<number>();
+  private readonly queued = new Set<WaitingCall>();
+  /** Of both. */
   private heldBytes = 0;
+  /** Calls in the window. */
+  private readonly inflight = new Set<WaitingCall>();
+  private inflightBytes = 0;
+  /** When a tick first found the window unchanged. */
+  private stalledSinceMs: number | undefined;
   private sequence = 0;
   failedCount = 0;
 
@@ -89,7 +111,7 @@ export class Proposals {
       // Field by field: a spread would cost as much as all else that a put does here.
       const call = { data, startedMs, options, where, sequence, deadlineMs, attempt: sequence, term, resolve, reject };
       this.waiting.set(sequence, call);
-      if (leaderKnown) this.options.give(sequence, call.data);
+      if (leaderKnown) this.giveOrQueue(call);
       else this.hold(call);
     });
   }
@@ -117,14 +139,14 @@ export class Proposals {
   /** The first entry of a term was applied: commands of earlier terms that were not applied before it are lost. */
   termBegan(term: number): void {
     for (const call of this.waiting.values()) {
-      const lost = call.term !== undefined && call.term < term && !this.held.has(call.sequence);
+      const lost = call.term !== undefined && call.term < term && this.wasGiven(call);
       if (lost) this.notAppended(call.attempt);
     }
   }
 
   /** The state was replaced by a snapshot, which may hold any command that the core has got. */
   stateReplaced(): void {
-    for (const call of this.waiting.values()) if (!this.held.has(call.sequence)) call.term = undefined;
+    for (const call of this.waiting.values()) if (this.wasGiven(call)) call.term = undefined;
   }
 
   /** The member refuses this attempt under pressure. */
@@ -138,15 +160,26 @@ export class Proposals {
   giveHeld(): void {
     const sequences = [...this.held];
     this.held.clear();
-    this.heldBytes = 0;
     for (const sequence of sequences) {
       const call = this.waiting.get(sequence);
       if (call === undefined) continue;
+      this.heldBytes -= call.data.byteLength;
       this.retries.delete(call.attempt);
       call.attempt = this.nextSequence();
-      call.term = this.options.term();
       this.retries.set(call.attempt, sequence);
-      this.options.give(call.attempt, call.data);
+      // It is older than the calls in the queue.
+      this.giveOrQueue(call, "overtake");
+    }
+    this.giveQueued();
+  }
+
+  /** Hands over queued calls, in order, until the window is full. */
+  giveQueued(): void {
+    for (const call of this.queued) {
+      if (this.inflightBytes >= this.options.windowBytes) return;
+      this.queued.delete(call);
+      this.heldBytes -= call.data.byteLength;
+      this.give(call);
     }
   }
 
@@ -165,9 +198,42 @@ export class Proposals {
       if (abortion !== undefined) this.failWith(call.sequence, abortion);
       else if (call.deadlineMs <= facts.nowMs) this.fail(call.sequence, this.timeoutStatus(call, facts));
     }
+    // Commands that were lost on their way, or that a snapshot holds, are never applied here and must not block the queue.
+    this.stalledSinceMs ??= facts.nowMs;
+    const isStalled = facts.nowMs - this.stalledSinceMs >= stalledElections * facts.electionTimeoutMs;
+    if (isStalled) for (const call of this.inflight) this.leaveWindow(call);
+    if (this.inflight.size === 0) this.stalledSinceMs = undefined;
+  }
+
+  private giveOrQueue(call: WaitingCall, order: "in order" | "overtake" = "in order"): void {
+    const isBehind = order === "in order" && this.queued.size > 0;
+    const mustWait = usesWindow(call) && (isBehind || this.inflightBytes >= this.options.windowBytes);
+    if (!mustWait) this.give(call);
+    else if (this.reserve(call)) this.queued.add(call);
+  }
+
+  private give(call: WaitingCall): void {
+    if (usesWindow(call)) {
+      this.inflight.add(call);
+      this.inflightBytes += call.data.byteLength;
+    }
+    call.term = this.options.term();
+    this.options.give(call.attempt, call.data);
+  }
+
+  private leaveWindow(call: WaitingCall): void {
+    if (!this.inflight.delete(call)) return;
+    this.inflightBytes -= call.data.byteLength;
+    this.stalledSinceMs = undefined;
+  }
+
+  private wasGiven(call: WaitingCall): boolean {
+    return !this.held.has(call.sequence) && !this.queued.has(call);
   }
 
   private timeoutStatus(call: WaitingCall, facts: TimeoutFacts): WireStatus {
+    // It was certainly not appended, so the client may repeat it.
+    if (this.queued.has(call)) return status.TooManyRequests;
     const connectionLost = facts.connectionLost(call.startedMs);
     if (this.held.has(call.sequence) && !connectionLost) return status.ContextDeadlineExceeded;
     const { leaderElectedMs, electionTimeoutMs } = facts;
@@ -180,12 +246,17 @@ export class Proposals {
   }
 
   private hold(call: WaitingCall): void {
-    if (this.heldBytes + call.data.byteLength > this.options.heldBytesMax) {
-      this.fail(call.sequence, status.TooManyRequests);
-      return;
-    }
-    this.held.add(call.sequence);
-    this.heldBytes += call.data.byteLength;
+    if (!this.wasGiven(call)) return;
+    this.leaveWindow(call);
+    if (this.reserve(call)) this.held.add(call.sequence);
+  }
+
+  /** Counts a command that is to be kept here. Fails the call and returns false if too many bytes are kept. */
+  private reserve(call: WaitingCall): boolean {
+    const fits = this.heldBytes + call.data.byteLength <= this.options.heldBytesMax;
+    if (fits) this.heldBytes += call.data.byteLength;
+    else this.fail(call.sequence, status.TooManyRequests);
+    return fits;
   }
 
   private callOf(requestId: number): WaitingCall | undefined {
@@ -204,7 +275,8 @@ export class Proposals {
     if (call === undefined) return undefined;
     this.waiting.delete(sequence);
     this.retries.delete(call.attempt);
-    if (this.held.delete(sequence)) this.heldBytes -= call.data.byteLength;
+    this.leaveWindow(call);
+    if (this.held.delete(sequence) || this.queued.delete(call)) this.heldBytes -= call.data.byteLength;
     return call;
   }
 }

@@ -277,6 +277,7 @@ export class LocalReplica implements Replica {
       if (entry.compaction !== undefined) this.maintenance.compactionStarted(entry.compaction);
     }
     reads.applied(core.appliedIndex);
+    if (core.leader !== undefined && !core.transferring) this.parts.proposals.giveQueued();
     logCompactor.applied();
   }
 

@@ -78,6 +78,39 @@ describe("three replicas", () => {
   });
 });
 
+describe("a burst of large writes", () => {
+  const value = "v".repeat(1_000_000);
+  const raft = { ...limits, uncommittedBytesMax: 12_000_000 };
+
+  function burst({ replica }: Life): Promise<number[]> {
+    const writes = Array.from({ length: 20 }, (_, n) => replica.propose<"put">(putOf(`k${n}`, value)));
+    return Promise.all(writes).then((outcomes) => outcomes.map(({ revision }) => revision).toSorted((a, b) => a - b));
+  }
+
+  const eachOnce = Array.from({ length: 20 }, (_, n) => n + 2);
+
+  it.each(["leader", "follower"] as const)("at a %s is not refused, and moves on without ticks", async (role) => {
+    three({ raft });
+    await world.put(1n, "before");
+    const revisions = await world.settle(burst(await world[role]()), 90);
+    expect(revisions).toEqual(eachOnce.map((revision) => revision + 1));
+    expect(world.delivered.filter(({ kind }) => kind === "proposeRejected")).toEqual([]);
+  });
+
+  it("is applied once when the leader dies in the middle", async () => {
+    three({ raft, refuses: true });
+    const leader = await world.leader();
+    const follower = await world.follower();
+    world.hangingState = follower.id;
+    const revisions = burst(follower);
+    await world.until(() => leader.replica.state.revision() > 5, "a part of the burst is applied");
+    world.kill(leader.id);
+    world.hangingState = undefined;
+    expect(await world.settle(revisions)).toEqual(eachOnce);
+    expect(await world.put(follower.id, "after")).toBe(22);
+  });
+});
+
 describe("a follower that cannot apply", () => {
   const lagBytesMax = 20_000;
 

@@ -17,7 +17,7 @@ function world(heldBytesMax = 1000) {
   const given: number[] = [];
   const core = { term: 2 };
   const give = (requestId: number): void => void given.push(requestId);
-  const proposals = new Proposals({ timeoutMs, heldBytesMax, term: () => core.term, give });
+  const proposals = new Proposals({ timeoutMs, heldBytesMax, windowBytes: 20_000, term: () => core.term, give });
   const submit = (more: Partial<Submission> = {}, leaderKnown = true) => {
     const sequence = proposals.nextSequence();
     const submission = {
@@ -199,5 +199,66 @@ describe("a leader that is gone", () => {
     const { answer } = submit({ where: "here" });
     proposals.termBegan(3);
     await expect(answer).rejects.toMatchObject(status.RaftProposalDropped);
+  });
+});
+
+/** Two of them fill the window. */
+const large = { data: new Uint8Array(10_000) };
+const done = applied({ kind: "ok", revision: 2, response: { kind: "none" } });
+
+function burst(count: number, heldBytesMax = 100_000) {
+  const { proposals, given, submit, core } = world(heldBytesMax);
+  const outcomes = Array.from({ length: count }, () => submit(large).answer.catch((error: unknown) => error));
+  return { proposals, given, submit, core, outcomes };
+}
+
+describe("large proposals", () => {
+  it("wait in order for earlier ones to be applied, while small ones pass", () => {
+    const { proposals, given, submit } = burst(4);
+    submit();
+    proposals.giveHeld();
+    expect(given).toEqual([1, 2, 5]);
+    proposals.settle(1, done);
+    submit(large);
+    proposals.giveQueued();
+    expect(given).toEqual([1, 2, 5, 3]);
+  });
+
+  it("are refused when the queue is full, and accepted when it has drained", async () => {
+    const { proposals, given, submit, outcomes } = burst(4, 10_000);
+    expect(await outcomes[3]).toMatchObject(status.TooManyRequests);
+    proposals.settle(1, done);
+    proposals.giveQueued();
+    submit(large);
+    expect([given, proposals.pendingCount]).toEqual([[1, 2, 3], 3]);
+  });
+
+  it("that time out in the queue are reported as refused and never sent", async () => {
+    const { proposals, given, outcomes } = burst(3);
+    proposals.expire({ nowMs: timeoutMs, ...healthy });
+    proposals.giveHeld();
+    expect(await Promise.all(outcomes)).toMatchObject([status.Timeout, status.Timeout, status.TooManyRequests]);
+    expect(given).toEqual([1, 2]);
+  });
+
+  it("that were lost stop blocking the queue, and are not sent again", () => {
+    const { proposals, given } = burst(5);
+    const tick = (nowMs: number): number[] => {
+      proposals.expire({ nowMs, ...healthy });
+      proposals.giveHeld();
+      return [...given];
+    };
+    expect([tick(100), tick(2000)].flat()).toEqual([1, 2, 1, 2]);
+    expect([tick(2100), tick(2200)].flat()).toEqual([1, 2, 3, 4, 1, 2, 3, 4]);
+  });
+
+  it("belong to the term in which they leave the queue, so a new term does not repeat them", () => {
+    const { proposals, given, core } = burst(3);
+    core.term = 3;
+    for (const sequence of [1, 2]) proposals.settle(sequence, done);
+    proposals.giveQueued();
+    proposals.termBegan(3);
+    proposals.giveHeld();
+    expect(given).toEqual([1, 2, 3]);
   });
 });
