@@ -32,7 +32,8 @@ export class MessageReader {
   }
 
   push(chunk: Buffer): void {
-    this.bytes.add(chunk);
+    const { view } = this.bytes;
+    this.bytes.add(chunk, view.length < frameHeaderBytes ? 0 : frameHeaderBytes + view.readUInt32BE(1));
   }
 
   /** Bytes of a message that has not arrived completely. */
@@ -140,10 +141,10 @@ export function frameOfPieces(pieces: readonly Uint8Array[]): readonly Uint8Arra
   return bytes <= copiedBytesMax ? [Buffer.concat([header, ...pieces])] : [header, ...pieces];
 }
 
-/** Fills the first {@link frameHeaderBytes} bytes of a frame that was made with room for them. */
-export function writeFrameHeader(frame: Buffer): Buffer {
+/** Fills the first {@link frameHeaderBytes} bytes of a frame that was made with room for them. `restBytes` are sent after `frame`. */
+export function writeFrameHeader(frame: Buffer, restBytes = 0): Buffer {
   frame[0] = 0;
-  frame.writeUInt32BE(frame.length - frameHeaderBytes, 1);
+  frame.writeUInt32BE(frame.length + restBytes - frameHeaderBytes, 1);
   return frame;
 }
 

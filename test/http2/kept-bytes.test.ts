@@ -1,6 +1,7 @@
 /** Bytes that wait come out unchanged, and do not keep the buffer alive in which they arrived. */
 
 import { describe, expect, it } from "vitest";
+import { MessageReader, writeFrameHeader } from "../../src/grpc/frames.js";
 import { KeptBytes } from "../../src/http2/kept-bytes.js";
 import { fc } from "../support/fast-check.js";
 import { seedOr } from "../support/settings.js";
@@ -41,5 +42,20 @@ describe("bytes that wait for more", () => {
       bytes.keep();
     }
     expect([bytes.length, bytes.view.buffer.byteLength <= 2000]).toEqual([1000, true]);
+  });
+});
+
+describe("a long gRPC message that arrives in frames", () => {
+  it("ends in a buffer of about its own length, which its header alone cannot reserve", () => {
+    const frame = writeFrameHeader(Buffer.alloc(1_000_005, 7));
+    const reader = new MessageReader({ encoding: undefined, bytesMax: 2_000_000 });
+    for (let at = 0; at < frame.length; at += 16_384) reader.push(frame.subarray(at, at + 16_384));
+    const message = reader.next() ?? new Uint8Array();
+    expect(Buffer.compare(message, frame.subarray(5))).toBe(0);
+    expect(message.buffer.byteLength).toBeLessThan(1_020_000);
+
+    const bytes = new KeptBytes();
+    for (let at = 0; at < 1000; at += 1) bytes.add(frame.subarray(at, at + 1), frame.length);
+    expect(bytes.view.buffer.byteLength).toBeLessThanOrEqual(2000);
   });
 });

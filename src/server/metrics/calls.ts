@@ -2,6 +2,7 @@
  * Wraps every handler with one answer, over gRPC and HTTP alike: measures how long it takes, and logs slow calls. The handlers
  * themselves know nothing of metrics, logs and traces.
  */
+import { encodedLength, type Writer } from "../../../proto/encoded-length.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { type CallContext, Encoded, type Services, type Unary } from "../api/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -177,7 +178,7 @@ function measure<Req, Res>(
   response: unknown,
 ): Measured<Req, Res> {
   const asked = request as Req;
-  const requestBytes = requests.encode(asked).finish().length;
+  const requestBytes = encodedLength((writer) => requests.encode(asked, writer));
   if (response instanceof Encoded) {
     const [head = new Uint8Array()] = response.pieces;
     const responseBytes = response.pieces.reduce((sum, { length }) => sum + length, 0);

@@ -3,7 +3,7 @@
  * what the types rule out: numbers beyond 2^53, unknown kinds, entries with gaps or with terms that go backwards.
  *
  * The data of entries and proposals is most of what is sent. It travels as the last field of a frame, which is written
- * and read here by hand: one copy when a message is made, one when it is taken apart.
+ * and read here by hand: at most one copy when a message is made, and one when it is taken apart.
  */
 import {
   type AppendRequest as AppendWire,
@@ -27,6 +27,8 @@ export interface FrameContent {
 
 /** The number of `Frame.data`. */
 const dataField = 4;
+/** From this length on, avoiding a copy is worth a separate write or a shared buffer. */
+const largeBytes = 128 * 1024;
 
 type AppendMessage = Extract<Message, { kind: "append" }>;
 type Kind = NonNullable<RaftMessage["kind"]>;
@@ -82,14 +84,24 @@ export function dataBytes(message: Message): number {
   }
 }
 
-/** A frame of messages to one member, with `room` bytes left free in front of it. */
-export function encodeFrame({ to, messages, pingMs }: FrameContent, room = 0): Buffer {
+/**
+ * A frame of messages to one member, with `room` bytes left free in front of it. If it ends with a large entry or proposal, those
+ * bytes are not copied but returned as a second piece.
+ */
+export function encodeFramePieces(
+  { to, messages, pingMs }: FrameContent,
+  room: number,
+): readonly [Buffer] | readonly [Buffer, Uint8Array] {
   const wire = messages.map((message) => ({ term: BigInt(message.term), kind: kindOf(message) }));
   const head = Frame.encode({ to, messages: wire, pingMs, data: [] }).finish();
-  return withBytes(head, { number: dataField, elements: messages.flatMap(dataOf) }, room);
+  const elements = messages.flatMap(dataOf);
+  const last = elements.at(-1) ?? nothing;
+  const omitsLast = last.length >= largeBytes;
+  const first = withBytes(head, { number: dataField, elements, omitsLast }, room);
+  return omitsLast ? [first, last] : [first];
 }
 
-/** The messages of a frame from this member. They hold no view of `bytes`. Throws {@link FrameError}. */
+/** The messages of a frame from this member. They hold a view of `bytes` only if they fill most of its memory. Throws {@link FrameError}. */
 export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
   const { to, messages, pingMs, data } = parse(bytes);
   if (!Number.isFinite(pingMs)) throw new FrameError("its clock is no number");
@@ -329,22 +341,24 @@ export class FrameError extends Error {
 export interface BytesField {
   readonly number: number;
   readonly elements: readonly Uint8Array[];
+  /** The result ends before the bytes of the last element, which the caller sends after it. */
+  readonly omitsLast?: boolean;
 }
 
 /**
  * Appends a field of bytes to a message that was encoded without it, which protobuf allows. `room` bytes are left free
  * in front.
  */
-export function withBytes(head: Uint8Array, { number, elements }: BytesField, room: number): Buffer {
+export function withBytes(head: Uint8Array, { number, elements, omitsLast }: BytesField, room: number): Buffer {
   const size = elements.reduce((sum, { length }) => sum + 1 + varintBytes(length) + length, room + head.length);
-  const message = Buffer.allocUnsafe(size);
+  const message = Buffer.allocUnsafe(omitsLast === true ? size - (elements.at(-1)?.length ?? 0) : size);
   message.set(head, room);
   let end = room + head.length;
   for (const element of elements) {
     // The field's number, and that a length follows; one byte for numbers below 16.
     message[end] = (number << 3) | 2;
     end = writeVarint(message, end + 1, element.length);
-    message.set(element, end);
+    if (end < message.length) message.set(element, end);
     end += element.length;
   }
   return message;
@@ -368,13 +382,15 @@ export class DataReader {
    * The next parts, copied into one buffer of their own. Entries stay in the log's cache long after the frame is done,
    * and a view would keep the whole network buffer alive, which holds other messages too. The entries of one append
    * leave the cache at about the same time, so they share a buffer: one allocation and one copy for each append instead
-   * of one for each entry. Throws {@link FrameError} if there are not so many.
+   * of one for each entry. Large parts that fill most of the network buffer stay in it. Throws {@link FrameError} if there are not so many.
    */
   take(count: number): readonly Uint8Array[] {
     if (count > this.left) throw new FrameError("it does not hold its data");
     const parts = this.data.slice(this.position, this.position + count);
     this.position += count;
-    const buffer = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+    const bytes = parts.reduce((sum, part) => sum + part.length, 0);
+    if (bytes >= largeBytes && bytes >= 0.875 * (parts[0]?.buffer.byteLength ?? 0)) return parts;
+    const buffer = new Uint8Array(bytes);
     let end = 0;
     return parts.map((part) => {
       buffer.set(part, end);

@@ -11,7 +11,7 @@ import type { Clock, Random } from "../runtime/clock.js";
 import type { TlsDialer } from "../tls/dialer.js";
 import { OutgoingCall } from "./call.js";
 import { type Connection, methods, openConnection, type PeerEndpoint } from "./connection.js";
-import { dataBytes, encodeFrame } from "./frames.js";
+import { dataBytes, encodeFramePieces } from "./frames.js";
 import type { CallEnd, Refusal } from "./handshake.js";
 
 export interface LaneOptions {
@@ -141,12 +141,15 @@ export class Lane {
   private write(stream: RaftStream, messages: readonly Message[]): void {
     const pingMs = this.pingDue ? this.options.clock.monotonicMs() : 0;
     this.pingDue = false;
-    const frame = writeFrameHeader(encodeFrame({ to: this.options.to, messages, pingMs }, frameHeaderBytes));
-    this.inflightBytes += frame.length;
-    this.options.events.sent(frame.length);
-    stream.write(frame, () => {
+    const [first, rest] = encodeFramePieces({ to: this.options.to, messages, pingMs }, frameHeaderBytes);
+    writeFrameHeader(first, rest?.length);
+    const bytes = first.length + (rest?.length ?? 0);
+    this.inflightBytes += bytes;
+    this.options.events.sent(bytes);
+    if (rest !== undefined) stream.write(first, () => undefined);
+    stream.write(rest ?? first, () => {
       if (stream !== this.stream) return;
-      this.inflightBytes -= frame.length;
+      this.inflightBytes -= bytes;
       this.flush();
     });
   }
@@ -280,10 +283,10 @@ export class RaftStream {
   }
 
   /**
-   * Sends a frame with its header. `written` is called when the system has taken it, which is as fast as the other side
+   * Sends a frame with its header, or a piece of one. `written` is called when the system has taken it, which is as fast as the other side
    * reads.
    */
-  write(frame: Buffer, written: () => void): void {
+  write(frame: Uint8Array, written: () => void): void {
     this.call.write(frame, written);
   }
 

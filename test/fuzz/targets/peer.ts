@@ -1,10 +1,11 @@
 /** What members send each other: frames of Raft messages, snapshots, greetings. */
 import { isDeepStrictEqual } from "node:util";
 import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
-import { decodeFrame, encodeFrame, FrameError } from "../../../src/server/peer/frames.js";
+import { decodeFrame, FrameError } from "../../../src/server/peer/frames.js";
 import { helloHeaders, readHello, refusalOf } from "../../../src/server/peer/handshake.js";
 import { receiveSnapshotParts, SnapshotBroken } from "../../../src/server/peer/snapshot.js";
 import type { Message } from "../../../src/server/raft/types.js";
+import { encodeFrame } from "../../support/peer-frames.js";
 import { must, type Target, taken, takenLater } from "../target.js";
 
 const ends = { from: 1n, to: 2n, term: 5 } as const;

@@ -2,9 +2,10 @@
 
 import { describe, expect, it } from "vitest";
 import { EntryKind, Frame, ProposeRejectReason, type RaftMessage } from "../../../proto/gen/internal/raft.js";
-import { dataBytes, decodeFrame, encodeFrame, FrameError } from "../../../src/server/peer/frames.js";
+import { dataBytes, decodeFrame, encodeFramePieces, FrameError } from "../../../src/server/peer/frames.js";
 import type { Message, RejectReason } from "../../../src/server/raft/types.js";
 import { fc } from "../../support/fast-check.js";
+import { encodeFrame } from "../../support/peer-frames.js";
 
 const number = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat());
 const id = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
@@ -176,6 +177,22 @@ describe("a frame", () => {
     };
     const [decoded] = decodeFrame(encodeFrame({ to: 2n, messages: [message], pingMs: 0 }), 1n).messages;
     expect(decoded?.kind === "proposeForward" ? decoded.data.buffer.byteLength : 0).toBe(10);
+  });
+
+  it("carries a large proposal without copying it, unless it would keep a much larger buffer alive", () => {
+    const data = new Uint8Array(1_000_000).fill(3);
+    const ends = { from: 1n, to: 2n, term: 1, boot: 1, requestId: 1, sequence: 1 };
+    const pieces = encodeFramePieces({ to: 2n, messages: [{ kind: "proposeForward", ...ends, data }], pingMs: 0 }, 0);
+    expect(pieces[1] === data).toBe(true);
+    const frame = Buffer.concat(pieces);
+    const inLargerBuffer = Buffer.concat([frame, data]).subarray(0, frame.length);
+    const memory = [frame, inLargerBuffer].map((bytes) => {
+      const [decoded] = decodeFrame(bytes, 1n).messages;
+      const proposal = decoded?.kind === "proposeForward" ? decoded.data : oneByte;
+      expect(Buffer.compare(proposal, data)).toBe(0);
+      return proposal.buffer.byteLength;
+    });
+    expect(memory).toEqual([frame.length, data.length]);
   });
 
   it("is what the schema says, however long its data are", () => {

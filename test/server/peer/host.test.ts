@@ -6,8 +6,8 @@ import { describe, expect, it } from "vitest";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
 import { frameHeaderBytes } from "../../../src/grpc/frames.js";
 import { flowControlWindowBytes, methods } from "../../../src/server/peer/connection.js";
-import { encodeFrame } from "../../../src/server/peer/frames.js";
 import type { PeerObserver } from "../../../src/server/peer/types.js";
+import { encodeFrame } from "../../support/peer-frames.js";
 import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startRoom, type TestRoom } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };
