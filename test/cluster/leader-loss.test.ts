@@ -345,7 +345,7 @@ onClusterTargets("A member without its leader", (target) => {
 // A follower of etcd has no such phase: it keeps naming the dead leader until its election timeout.
 onOurCluster("A follower during the election after its leader was killed", ({ program, flags }) => {
   it("serves watches, renewals and writes that require a leader once there is a new one", async () => {
-    const cluster = await Cluster.start({ program, size: 3, flags: [...flags, "--election-timeout=20000"] });
+    const cluster = await Cluster.start({ program, size: 3, flags: [...flags, "--election-timeout=8000"] });
     const members = cluster.members.map((member) => ({ member, client: rawClient(member.endpoint) }));
     try {
       const states = await Promise.all(members.map(({ client }) => client.status()));

@@ -19,7 +19,7 @@ import { abortionOf } from "./waiting.js";
 
 interface WaitingCall extends Submission {
   readonly sequence: number;
-  readonly deadlineMs: number;
+  deadlineMs: number;
   /** The number under which the core has it, or had it last. */
   attempt: number;
   /** The term in which the core got it; undefined if a snapshot may hold it already. */
@@ -71,7 +71,7 @@ function usesWindow({ data, where }: Submission): boolean {
 
 export class Proposals {
   private readonly options: ProposalsOptions;
-  /** In order of start, hence of deadline: all calls wait equally long. */
+  /** In order of start. */
   private readonly waiting = new Map<number, WaitingCall>();
   /** Calls by the number of a later attempt; the first attempt has the number of the call. */
   private readonly retries = new Map<number, number>();
@@ -85,6 +85,7 @@ export class Proposals {
   private inflightBytes = 0;
   /** When a tick first found the window unchanged. */
   private stalledSinceMs: number | undefined;
+  private lastTickMs = -Infinity;
   private sequence = 0;
   failedCount = 0;
 
@@ -173,12 +174,17 @@ export class Proposals {
     this.giveQueued();
   }
 
-  /** Hands over queued calls, in order, until the window is full. */
+  /**
+   * Hands over queued calls, in order, until the window is full. Their timeout starts again, up to twice its length in all: a call
+   * that left the queue just before its deadline would time out and then be applied.
+   */
   giveQueued(): void {
+    const { timeoutMs } = this.options;
     for (const call of this.queued) {
       if (this.inflightBytes >= this.options.windowBytes) return;
       this.queued.delete(call);
       this.heldBytes -= call.data.byteLength;
+      call.deadlineMs = Math.max(call.deadlineMs, Math.min(this.lastTickMs, call.startedMs + timeoutMs) + timeoutMs);
       this.give(call);
     }
   }
@@ -193,6 +199,7 @@ export class Proposals {
 
   /** Ends every call whose caller is gone or whose time is up. */
   expire(facts: TimeoutFacts): void {
+    this.lastTickMs = facts.nowMs;
     for (const call of this.waiting.values()) {
       const abortion = abortionOf(call.options);
       if (abortion !== undefined) this.failWith(call.sequence, abortion);

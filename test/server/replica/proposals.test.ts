@@ -241,6 +241,17 @@ describe("large proposals", () => {
     expect(given).toEqual([1, 2]);
   });
 
+  it("get a full timeout when they leave the queue", async () => {
+    const { proposals, outcomes } = burst(3);
+    proposals.expire({ nowMs: 6900, ...healthy });
+    for (const sequence of [1, 2]) proposals.settle(sequence, done);
+    proposals.giveQueued();
+    proposals.expire({ nowMs: 6899 + timeoutMs, ...healthy });
+    expect(proposals.pendingCount).toBe(1);
+    proposals.expire({ nowMs: 6900 + timeoutMs, ...healthy });
+    expect(await outcomes[2]).toMatchObject(status.Timeout);
+  });
+
   it("that were lost stop blocking the queue, and are not sent again", () => {
     const { proposals, given } = burst(5);
     const tick = (nowMs: number): number[] => {
