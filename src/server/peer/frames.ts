@@ -389,7 +389,10 @@ export class DataReader {
     const parts = this.data.slice(this.position, this.position + count);
     this.position += count;
     const bytes = parts.reduce((sum, part) => sum + part.length, 0);
-    if (bytes >= largeBytes && bytes >= 0.875 * (parts[0]?.buffer.byteLength ?? 0)) return parts;
+    if (bytes >= largeBytes && bytes >= 0.875 * (parts[0]?.buffer.byteLength ?? 0)) {
+      // Plain views even of a Buffer, whose `slice` would not copy.
+      return parts.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.length));
+    }
     const buffer = new Uint8Array(bytes);
     let end = 0;
     return parts.map((part) => {
