@@ -186,8 +186,8 @@ describe("a frame", () => {
     expect(pieces[1] === data).toBe(true);
     const frame = Buffer.concat(pieces);
     const inLargerBuffer = Buffer.concat([frame, data]).subarray(0, frame.length);
-    const memory = [frame, inLargerBuffer].map((bytes) => {
-      const [decoded] = decodeFrame(bytes, 1n).messages;
+    const memory = [frame, inLargerBuffer].map((received) => {
+      const [decoded] = decodeFrame(received, 1n).messages;
       const proposal = decoded?.kind === "proposeForward" ? decoded.data : oneByte;
       expect(Buffer.compare(proposal, data)).toBe(0);
       return proposal.buffer.byteLength;
