@@ -8,8 +8,9 @@ import { TLSSocket } from "node:tls";
 import { remoteOf } from "../../base/sockets.js";
 import { chainProblem } from "../../certificates/handshake.js";
 import type { Logger } from "../runtime/logger.js";
+import { AddressCheck, type NameService } from "./address-check.js";
 import { type NameRule, reasonOf } from "./files.js";
-import { addressProblem, chainOf, commonNameOf, type NameService, ruleProblem } from "./names.js";
+import { chainOf, commonNameOf, ruleProblem } from "./names.js";
 import type { Credentials, LoadedCredentials } from "./open.js";
 import type { RevocationList } from "./revocation.js";
 
@@ -60,10 +61,13 @@ interface Handshake {
 export class TlsAcceptor {
   private readonly options: AcceptorOptions;
   private readonly timeoutMs: number;
+  private readonly addressCheck: AddressCheck | undefined;
 
   constructor(options: AcceptorOptions) {
     this.options = options;
     this.timeoutMs = options.handshakeTimeoutMs ?? handshakeTimeoutMsDefault;
+    const { names } = options.admission;
+    this.addressCheck = names && new AddressCheck(names);
   }
 
   /** Takes over a connection of which nothing has been read yet. */
@@ -128,7 +132,7 @@ export class TlsAcceptor {
     chain: readonly X509Certificate[],
     { plain, loaded }: Handshake,
   ): Promise<string | undefined> {
-    const { rule, revocation, names } = this.options.admission;
+    const { rule, revocation } = this.options.admission;
     const [certificate] = chain;
     if (certificate === undefined) return "no certificate was shown";
     try {
@@ -137,8 +141,8 @@ export class TlsAcceptor {
       if (doubt !== undefined) return `client certificate: ${verdicts[doubt.code] ?? doubt.code}`;
       const problem = ruleProblem(certificate, rule) ?? revocation?.problem(chain);
       // A socket in the file system has no address: the file system decides who may open it.
-      if (problem !== undefined || names === undefined || plain.remoteAddress === undefined) return problem;
-      return await addressProblem(certificate, plain.remoteAddress, names);
+      if (problem !== undefined || plain.remoteAddress === undefined) return problem;
+      return await this.addressCheck?.problem(certificate, plain.remoteAddress);
     } catch (error) {
       return `the certificate cannot be checked: ${reasonOf(error)}`;
     }

@@ -1,6 +1,5 @@
 /** Names in certificates, and which certificates are let in by them. */
 import type { X509Certificate } from "node:crypto";
-import { lookup, reverse } from "node:dns/promises";
 import { isIP, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { NameRule } from "./files.js";
@@ -67,66 +66,4 @@ export function alternativeNamesOf({ subjectAltName = "" }: X509Certificate): Al
 
 function unquoted(name: string): string {
   return name.startsWith('"') ? (JSON.parse(name) as string) : name;
-}
-
-/** DNS, as far as the check of addresses needs it. */
-export interface NameService {
-  /** Names of an address. */
-  reverse(address: string): Promise<readonly string[]>;
-  /** Addresses of a name. */
-  addresses(name: string): Promise<readonly string[]>;
-}
-
-/** The system's resolver. */
-export const systemNames: NameService = {
-  reverse: (address) => reverse(address),
-  addresses: async (name) => (await lookup(name, { all: true })).map(({ address }) => address),
-};
-
-/**
- * Why a member's certificate does not fit the IP address that it calls from; undefined if it does. It fits if it has
- * the address, or a name that leads there. As in etcd, a certificate without alternative names may come from anywhere.
- */
-export async function addressProblem(
-  certificate: X509Certificate,
-  remote: string,
-  names: NameService = systemNames,
-): Promise<string | undefined> {
-  const address = plainAddress(remote);
-  const { dnsNames, addresses } = alternativeNamesOf(certificate);
-  if (dnsNames.length === 0 && addresses.length === 0) return undefined;
-  if (addresses.length > 0 && isFor(certificate, address)) return undefined;
-  const hosts = dnsNames.map((name) => name.toLowerCase());
-  const verdicts = await Promise.all([
-    isNamed(address, hosts, names),
-    ...hosts.filter((host) => !host.startsWith("*.")).map((host) => leadsTo(host, address, names)),
-  ]);
-  if (verdicts.includes(true)) return undefined;
-  const known = [...addresses, ...dnsNames].map((name) => JSON.stringify(name)).join(", ");
-  return `the certificate is for ${known}, and its owner calls from ${address}`;
-}
-
-/** Undoes the form that IPv4 addresses have on a port for IPv6 and IPv4. */
-function plainAddress(remote: string): string {
-  return /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(remote)?.[1] ?? remote;
-}
-
-async function isNamed(address: string, hosts: readonly string[], names: NameService): Promise<boolean> {
-  const found = (await orNone(names.reverse(address))).map((name) => name.replace(/\.$/, "").toLowerCase());
-  return found.some((name) =>
-    hosts.some((host) => (host.startsWith("*.") ? name.endsWith(host.slice(1)) : name === host)),
-  );
-}
-
-async function leadsTo(host: string, address: string, names: NameService): Promise<boolean> {
-  return (await orNone(names.addresses(host))).includes(address);
-}
-
-/** A name or an address that DNS does not know is no error, it just does not help. */
-async function orNone(question: Promise<readonly string[]>): Promise<readonly string[]> {
-  try {
-    return await question;
-  } catch {
-    return [];
-  }
 }

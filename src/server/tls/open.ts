@@ -10,6 +10,7 @@ import { createSecureContext, type SecureContext, type SecureContextOptions } fr
 import { decodeText } from "../../base/text.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Admission } from "./acceptor.js";
+import { systemNames } from "./address-check.js";
 import { TlsDialer } from "./dialer.js";
 import {
   certificatesIn,
@@ -27,7 +28,6 @@ import {
   type TlsProtocol,
   TlsRefused,
 } from "./files.js";
-import { systemNames } from "./names.js";
 import { RevocationList } from "./revocation.js";
 import { selfSignedPair } from "./self-signed.js";
 

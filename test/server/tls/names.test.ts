@@ -1,16 +1,8 @@
 /** Names in certificates, and whether a member calls from an address that fits its certificate. */
 import { X509Certificate } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import {
-  addressProblem,
-  alternativeNamesOf,
-  chainOf,
-  commonNameOf,
-  isFor,
-  type NameService,
-  ruleProblem,
-  systemNames,
-} from "../../../src/server/tls/names.js";
+import { AddressCheck, type NameService, systemNames } from "../../../src/server/tls/address-check.js";
+import { alternativeNamesOf, chainOf, commonNameOf, isFor, ruleProblem } from "../../../src/server/tls/names.js";
 import { Authority, type CertificateOptions } from "../../support/certificates.js";
 
 let authority: Authority;
@@ -120,16 +112,69 @@ describe("a caller's address", () => {
     [["IP:10.0.0.1", "DNS:m8.example.com"], "10.0.0.8", true],
     [["IP:10.0.0.1", "DNS:m9.example.com"], "10.0.0.8", false],
   ])("of a certificate for %j may be %s: %s", async (names, address, isAllowed) => {
-    const problem = await addressProblem(await certificate({ names }), address, known);
+    const problem = await new AddressCheck(known).problem(await certificate({ names }), address);
     expect(problem === undefined).toBe(isAllowed);
     if (!isAllowed) expect(problem).toContain(`and its owner calls from ${address}`);
   });
 
   it("is looked up by the system otherwise", async () => {
     expect(
-      await addressProblem(await certificate({ names: ["DNS:localhost"] }), "127.0.0.1", systemNames),
+      await new AddressCheck(systemNames).problem(await certificate({ names: ["DNS:localhost"] }), "127.0.0.1"),
     ).toBeUndefined();
     const nowhere = await certificate({ names: ["DNS:nowhere.invalid"] });
-    expect(await addressProblem(nowhere, "127.0.0.1", systemNames)).toBeDefined();
+    expect(await new AddressCheck(systemNames).problem(nowhere, "127.0.0.1")).toBeDefined();
+  });
+});
+
+describe("the address check with a silent name server", () => {
+  const address = "10.0.0.8";
+
+  /** Only the names in `hosts` resolve. Timers fire once all settled promises have run. */
+  function silentExcept(hosts: Record<string, string>) {
+    const asked: string[] = [];
+    const lookUp = (subject: string): Promise<readonly string[]> => {
+      asked.push(subject);
+      const found = hosts[subject];
+      return found === undefined ? new Promise(() => undefined) : Promise.resolve([found]);
+    };
+    const after = (_delayMs: number, callback: () => void) => {
+      const immediate = setImmediate(callback);
+      return () => clearImmediate(immediate);
+    };
+    return { asked, check: new AddressCheck({ reverse: lookUp, addresses: lookUp }, { after }) };
+  }
+
+  it.each([
+    { names: ["DNS:good", "DNS:silent"], lookups: ["good"] },
+    { names: ["DNS:silent", "DNS:good", "DNS:later"], lookups: ["silent", "good"] },
+  ])("accepts $names at the first match", async ({ names, lookups }) => {
+    const { asked, check } = silentExcept({ good: address });
+    expect(await check.problem(await certificate({ names }), address)).toBeUndefined();
+    expect(asked).toEqual(lookups);
+  });
+
+  it("accepts a wildcard by the reverse lookup", async () => {
+    const { check } = silentExcept({ [address]: "m8.example.com" });
+    const wildcard = await certificate({ names: ["DNS:silent", "DNS:*.example.com"] });
+    expect(await check.problem(wildcard, address)).toBeUndefined();
+  });
+
+  it("shares pending lookups, and begins with the name that matched last time", async () => {
+    const { asked, check } = silentExcept({ good: address });
+    const peer = await certificate({ names: ["DNS:silent", "DNS:good"] });
+    await Promise.all([check.problem(peer, address), check.problem(peer, address)]);
+    expect(asked.filter((name) => name === "silent")).toHaveLength(1);
+    asked.length = 0;
+    await check.problem(await certificate({ names: ["DNS:other", "DNS:good"] }), address);
+    expect(asked).toEqual(["good"]);
+  });
+
+  it("refuses a name that matched before and has moved", async () => {
+    const hosts = { good: address, [address]: "unrelated" };
+    const { check } = silentExcept(hosts);
+    const peer = await certificate({ names: ["DNS:good"] });
+    expect(await check.problem(peer, address)).toBeUndefined();
+    hosts.good = "10.0.0.9";
+    expect(await check.problem(peer, address)).toContain(`calls from ${address}`);
   });
 });

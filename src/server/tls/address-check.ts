@@ -1,0 +1,129 @@
+/** Checks that a peer connects from an address that its certificate names, directly or through DNS. */
+import type { X509Certificate } from "node:crypto";
+import { lookup, reverse } from "node:dns/promises";
+import { type Clock, systemClock } from "../runtime/clock.js";
+import { alternativeNamesOf, isFor } from "./names.js";
+
+/** The DNS lookups that the check needs. */
+export interface NameService {
+  /** Names of an address. */
+  reverse(address: string): Promise<readonly string[]>;
+  /** Addresses of a name. */
+  addresses(name: string): Promise<readonly string[]>;
+}
+
+/** The system's resolver. */
+export const systemNames: NameService = {
+  reverse: (address) => reverse(address),
+  addresses: async (name) => (await lookup(name, { all: true })).map(({ address }) => address),
+};
+
+/** Time after which the next lookup starts although the previous one has not finished. */
+const staggerMs = 100;
+/** Far more addresses than a cluster has. */
+const rememberedMax = 256;
+
+interface Lookup {
+  readonly kind: keyof NameService;
+  /** The name or the address to look up. */
+  readonly subject: string;
+  readonly matches: (result: string) => boolean;
+}
+
+/**
+ * The first lookup that matches decides. A lookup cannot be cancelled, and while the name server is silent it occupies one of the
+ * few resolver threads of the process. So lookups start one after the other, beginning with the one that matched last time, and
+ * concurrent handshakes share them. Results are not cached: a name that has moved stops matching at once.
+ */
+export class AddressCheck {
+  private readonly names: NameService;
+  private readonly clock: Pick<Clock, "after">;
+  private readonly inFlight = new Map<string, Promise<readonly string[]>>();
+  /** By peer address: the subject of the lookup that matched last. */
+  private readonly lastMatch = new Map<string, string>();
+
+  constructor(names: NameService, clock: Pick<Clock, "after"> = systemClock) {
+    this.names = names;
+    this.clock = clock;
+  }
+
+  /**
+   * Why a certificate does not match the peer's IP address; undefined if it has the address, or a name that resolves to it. As in
+   * etcd, a certificate without alternative names is valid from any address.
+   */
+  async problem(certificate: X509Certificate, remote: string): Promise<string | undefined> {
+    const address = plainAddress(remote);
+    const { dnsNames, addresses } = alternativeNamesOf(certificate);
+    if (dnsNames.length === 0 && addresses.length === 0) return undefined;
+    if (addresses.length > 0 && isFor(certificate, address)) return undefined;
+    const last = this.lastMatch.get(address);
+    const match = await this.firstMatch(
+      lookupsFor(address, dnsNames).toSorted((a, b) => Number(b.subject === last) - Number(a.subject === last)),
+    );
+    if (match === undefined) {
+      const known = [...addresses, ...dnsNames].map((name) => JSON.stringify(name)).join(", ");
+      return `the certificate is for ${known}, and its owner calls from ${address}`;
+    }
+    if (this.lastMatch.size >= rememberedMax) this.lastMatch.clear();
+    this.lastMatch.set(address, match.subject);
+    return undefined;
+  }
+
+  /** Resolves as soon as one lookup matches, or with undefined when all have finished. */
+  private async firstMatch(lookups: readonly Lookup[]): Promise<Lookup | undefined> {
+    const waiting = [...lookups];
+    const running = new Map<Lookup, Promise<readonly [Lookup, readonly string[]]>>();
+    while (waiting.length > 0 || running.size > 0) {
+      const next = waiting.shift();
+      if (next !== undefined)
+        running.set(
+          next,
+          this.resolve(next).then((results) => [next, results]),
+        );
+      let cancel: (() => void) | undefined;
+      const stagger = new Promise<undefined>((resolve) => {
+        if (waiting.length > 0) cancel = this.clock.after(staggerMs, () => resolve(undefined));
+      });
+      const finished = await Promise.race([...running.values(), stagger]);
+      cancel?.();
+      if (finished === undefined) continue;
+      const [done, results] = finished;
+      if (results.some(done.matches)) return done;
+      running.delete(done);
+    }
+    return undefined;
+  }
+
+  /** A failed lookup has no results: another name may still match. */
+  private resolve({ kind, subject }: Lookup): Promise<readonly string[]> {
+    const key = `${kind} ${subject}`;
+    const results =
+      this.inFlight.get(key) ??
+      this.names[kind](subject)
+        .catch(() => [])
+        .finally(() => this.inFlight.delete(key));
+    this.inFlight.set(key, results);
+    return results;
+  }
+}
+
+/** A forward lookup for each name, then the reverse lookup, which alone can match a wildcard. */
+function lookupsFor(address: string, dnsNames: readonly string[]): readonly Lookup[] {
+  if (dnsNames.length === 0) return [];
+  const hosts = dnsNames.map((name) => name.toLowerCase());
+  const isNamed = (result: string): boolean => {
+    const name = result.replace(/\.$/, "").toLowerCase();
+    return hosts.some((host) => (host.startsWith("*.") ? name.endsWith(host.slice(1)) : name === host));
+  };
+  return [
+    ...hosts
+      .filter((host) => !host.startsWith("*."))
+      .map((host): Lookup => ({ kind: "addresses", subject: host, matches: (result) => result === address })),
+    { kind: "reverse", subject: address, matches: isNamed },
+  ];
+}
+
+/** Unmaps an IPv4 address that a dual-stack socket reports in IPv6 form. */
+function plainAddress(remote: string): string {
+  return /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(remote)?.[1] ?? remote;
+}
