@@ -13,11 +13,11 @@ import type {
   AuthUserChangePasswordRequest,
   ResponseHeader,
 } from "../../../proto/gen/etcd/rpc.js";
-import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { Replica } from "../replica/types.js";
 import { CallOptions } from "../replica/waiting.js";
 import { type AuthView, type Caller, nobody, type Permission, type Role } from "../state/auth-types.js";
+import { type AuthChange, describeAuthChange } from "./audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { passwordBytesMax } from "./passwords.js";
 import type { Identity, TokenProvider } from "./tokens.js";
@@ -91,13 +91,15 @@ interface Changed {
 }
 
 async function change(
-  { replica, guard }: GuardedDependencies,
-  op: AuthCommand["op"],
+  { replica, guard, audit }: GuardedDependencies,
+  op: AuthChange,
   context: CallContext,
 ): Promise<Changed> {
   const caller = await guard.caller(context);
   const options = new CallOptions(context, caller);
-  const { revision } = await replica.propose<"none">({ $case: "auth", value: { op } }, options);
+  const { revision } = await audit.record(describeAuthChange(op), { caller, context }, () =>
+    replica.propose<"none">({ $case: "auth", value: { op } }, options),
+  );
   return { header: headerAt(replica, revision) };
 }
 
@@ -198,7 +200,7 @@ async function authenticate(
 
 /** Throws WireError AuthNotEnabled, AuthNoPasswordUser or AuthFailed. */
 async function checkPassword(
-  { replica, passwords }: GuardedDependencies,
+  { replica, passwords, audit }: GuardedDependencies,
   { name, password }: AuthenticateRequest,
   context: CallContext,
 ): Promise<Identity> {
@@ -206,10 +208,16 @@ async function checkPassword(
   if (!auth.enabled) throw new WireError(status.AuthNotEnabled);
   const authRevision = auth.revision;
   const user = auth.user(name);
-  if (user?.noPassword === true) throw new WireError(status.AuthNoPasswordUser);
+  if (user?.noPassword === true) {
+    audit.loginFailed(name, "the user has no password", context);
+    throw new WireError(status.AuthNoPasswordUser);
+  }
   const hash = user === undefined ? decoyHash(auth, name) : user.passwordHash;
   const matches = await passwords.matches(password, hash, context);
-  if (user === undefined || !matches) throw new WireError(status.AuthFailed);
+  if (user === undefined || !matches) {
+    audit.loginFailed(user?.name, user === undefined ? "unknown user" : "invalid password", context);
+    throw new WireError(status.AuthFailed);
+  }
   return { user: name, authRevision };
 }
 

@@ -4,23 +4,27 @@
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import type { LogFields } from "../runtime/logger.js";
 import type { Member } from "../state/types.js";
+import { shortened } from "./audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, type ClusterHandlers, headerWithoutRevision } from "./types.js";
 
 export function createCluster(deps: GuardedDependencies): ClusterHandlers {
-  const { replica, guard } = deps;
+  const { replica, guard, audit } = deps;
   return {
     memberAdd: (request, context) => memberAdd(deps, request, context),
     memberRemove: async ({ ID }, context) => {
-      await guard.admin(context);
-      await replica.members.remove(ID, context);
+      const caller = await guard.admin(context);
+      const change = { message: "removed member", fields: memberFields(deps, ID) };
+      await audit.record(change, { caller, context }, () => replica.members.remove(ID, context));
       return withMembers(deps);
     },
     memberUpdate: async ({ ID, peerURLs }, context) => {
       const peerUrls = validPeerUrls(peerURLs);
-      await guard.admin(context);
-      await replica.members.update(ID, peerUrls, context);
+      const caller = await guard.admin(context);
+      const change = { message: "updated member", fields: { ...memberFields(deps, ID), ...urlFields(peerUrls) } };
+      await audit.record(change, { caller, context }, () => replica.members.update(ID, peerUrls, context));
       return withMembers(deps);
     },
     memberList: async ({ linearizable }, context) => {
@@ -29,8 +33,9 @@ export function createCluster(deps: GuardedDependencies): ClusterHandlers {
       return withMembers(deps);
     },
     memberPromote: async ({ ID }, context) => {
-      await guard.admin(context);
-      await replica.members.promote(ID, context);
+      const caller = await guard.admin(context);
+      const change = { message: "promoted member", fields: memberFields(deps, ID) };
+      await audit.record(change, { caller, context }, () => replica.members.promote(ID, context));
       return withMembers(deps);
     },
   };
@@ -42,9 +47,22 @@ async function memberAdd(
   context: CallContext,
 ): Promise<rpc.MemberAddResponse> {
   const peerUrls = validPeerUrls(peerURLs);
-  await deps.guard.admin(context);
-  const added = await deps.replica.members.add({ peerUrls, learner: isLearner }, context);
+  const caller = await deps.guard.admin(context);
+  const added = await deps.audit.record(
+    { message: "added member", fields: { ...urlFields(peerUrls), "is-learner": isLearner } },
+    { caller, context },
+    () => deps.replica.members.add({ peerUrls, learner: isLearner }, context),
+    ({ id }) => ({ "member-id": id }),
+  );
   return { ...withMembers(deps), member: wireMember(added) };
+}
+
+function memberFields({ replica }: GuardedDependencies, id: bigint): LogFields {
+  return { "member-id": id, "member-name": replica.state.members().find((member) => member.id === id)?.name };
+}
+
+function urlFields(peerUrls: readonly string[]): LogFields {
+  return { "peer-urls": shortened(peerUrls.join(",")) };
 }
 
 interface MembersAnswer {

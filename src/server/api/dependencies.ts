@@ -6,6 +6,7 @@ import type { Logger } from "../runtime/logger.js";
 import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, RangePiece, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
+import type { AuditLog } from "./audit-log.js";
 import type { Guard } from "./auth.js";
 import type { Passwords } from "./passwords.js";
 import type { TokenProvider } from "./tokens.js";
@@ -31,6 +32,7 @@ export interface ApiDependencies {
 /** What the handlers are built from: one guard identifies the callers of all of them. */
 export interface GuardedDependencies extends ApiDependencies {
   readonly guard: Guard;
+  readonly audit: AuditLog;
 }
 
 /** One read of the local state. The result is undefined if it failed, and "known" if an earlier answer served again. */

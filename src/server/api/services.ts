@@ -1,4 +1,5 @@
 /** Builds all services of the server. */
+import { AuditLog } from "./audit-log.js";
 import { createAuth, Guard } from "./auth.js";
 import { createCluster } from "./cluster.js";
 import type { ApiDependencies } from "./dependencies.js";
@@ -13,7 +14,7 @@ import type { Services } from "./types.js";
 import { createWatch } from "./watch.js";
 
 export function createServices(unguarded: ApiDependencies): Services {
-  const deps = { ...unguarded, guard: new Guard(unguarded) };
+  const deps = { ...unguarded, guard: new Guard(unguarded), audit: new AuditLog(unguarded) };
   const quota = new Quota(deps);
   const serving = new ServingStatus();
   deps.hub.onSuspension(() => serving.change(deps.hub.suspended ? 1 : -1));

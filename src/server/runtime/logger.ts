@@ -65,11 +65,15 @@ function consoleLine(head: { level: string; ts: string; caller: string; msg: str
   return `${head.ts}\t${head.level}\t${head.caller}\t${head.msg}${tail}\n`;
 }
 
+/** Characters that JSON leaves unescaped, but that break a line or control a terminal. */
+const unsafeCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
+
 /** JSON with bigints as hex, since they are ids, and errors as their message. */
 function toJson(value: unknown): string {
-  return JSON.stringify(value, (_key, part: unknown) => {
+  const json = JSON.stringify(value, (_key, part: unknown) => {
     if (typeof part === "bigint") return part.toString(16);
     if (part instanceof Error) return part.message;
     return part;
   });
+  return json.replace(unsafeCharacters, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }

@@ -18,7 +18,7 @@ import type {
   ReplicaStatus,
 } from "../../../src/server/replica/types.js";
 import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
 import { theServer } from "../../../src/server/state/auth-types.js";
 import { encodeCommand } from "../../../src/server/state/command.js";
 import { openState } from "../../../src/server/state/state.js";
@@ -45,6 +45,7 @@ export interface WorldOptions {
   readonly members?: readonly Member[];
   readonly tokenTtlMs?: number;
   readonly clock?: Clock;
+  readonly logger?: Logger;
 }
 
 const defaultLimits: ApiLimits = {
@@ -203,7 +204,7 @@ export class ApiWorld {
       passwords: this.passwords,
       limits: { ...defaultLimits, ...limits },
       clock,
-      logger: silentLogger,
+      logger: options.logger ?? silentLogger,
       onCall: (call) => this.calls.push(call),
     };
     this.services = createServices(deps);

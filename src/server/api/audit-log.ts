@@ -1,0 +1,201 @@
+/**
+ * Logs changes of users, roles and members, and failed logins, with the caller and its address. Only the member that receives a
+ * request knows the address, so that member logs it. Fields are picked one by one: no password, hash or token can reach the log.
+ */
+import { Permission_Type } from "../../../proto/gen/etcd/auth.js";
+import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
+import { Code, status, WireError } from "../../../proto/status.js";
+import type { Clock } from "../runtime/clock.js";
+import type { LogFields, Logger } from "../runtime/logger.js";
+import type { Caller } from "../state/auth-types.js";
+import type { ApiDependencies } from "./dependencies.js";
+import type { CallContext } from "./types.js";
+
+/** An administrative change, as the log describes it once it is applied. */
+export interface Change {
+  readonly message: string;
+  readonly fields: LogFields;
+  /** Default: "info". */
+  readonly level?: "warn";
+}
+
+/** A command that changes users or roles, or switches authentication. */
+export type AuthChange = Exclude<AuthCommand["op"], { $case: "tokenAssign" } | undefined>;
+
+interface Requester {
+  readonly caller: Caller;
+  readonly context: CallContext;
+}
+
+/** Status codes which prove that a change was not applied. */
+const refusalCodes: ReadonlySet<number> = new Set([
+  Code.INVALID_ARGUMENT,
+  Code.NOT_FOUND,
+  Code.ALREADY_EXISTS,
+  Code.PERMISSION_DENIED,
+  Code.RESOURCE_EXHAUSTED,
+  Code.FAILED_PRECONDITION,
+  Code.UNAUTHENTICATED,
+]);
+
+/** Refusals to which etcd gives other codes. */
+const refusalMessages: ReadonlySet<string> = new Set(
+  [status.MemberNotEnoughStarted, status.TooManyRequests, status.Unhealthy].map(({ message }) => message),
+);
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof WireError && (refusalCodes.has(error.code) || refusalMessages.has(error.message));
+}
+
+const unknownOutcome = "a requested change may or may not have been applied";
+
+export class AuditLog {
+  private readonly replica: ApiDependencies["replica"];
+  private readonly logger: Logger;
+  private readonly failedLogins: RateLimitedLog;
+  private readonly unknownOutcomes: RateLimitedLog;
+
+  constructor({ replica, logger, clock }: Pick<ApiDependencies, "replica" | "logger" | "clock">) {
+    this.replica = replica;
+    this.logger = logger.in("audit");
+    this.failedLogins = new RateLimitedLog("authentication failed", this.logger, clock);
+    this.unknownOutcomes = new RateLimitedLog(unknownOutcome, this.logger, clock);
+  }
+
+  /**
+   * Runs `apply` and logs the change, unless it is refused. A request that times out or is cancelled may still be applied, so it is
+   * logged too; otherwise a caller could hide a change by disconnecting. `resultFields` adds what only the result has.
+   */
+  async record<T>(
+    { message, fields: changed, level }: Change,
+    { caller, context }: Requester,
+    apply: () => Promise<T>,
+    resultFields?: (result: T) => LogFields,
+  ): Promise<T> {
+    const user = caller.kind === "user" ? caller.name : undefined;
+    const fields = { ...changed, "by-user": shortened(user), ...sourceFields(context) };
+    // Checked first, since the change may take the caller's role away.
+    const isAdmin = this.isAdmin(caller);
+    try {
+      const result = await apply();
+      this.logger[level ?? "info"](message, { ...resultFields?.(result), ...fields });
+      return result;
+    } catch (error) {
+      if (isRefusal(error)) throw error;
+      const line = { change: message, ...fields, error };
+      // Anybody can send and cancel such requests, so only those of administrators bypass the rate limit.
+      if (isAdmin) this.logger.warn(unknownOutcome, line);
+      else this.unknownOutcomes.warn(`${hostOf(context)} ${user}`, line);
+      throw error;
+    }
+  }
+
+  /** `user` is undefined if no user has the given name, which may then be a password typed into the wrong field. */
+  loginFailed(user: string | undefined, reason: string, context: CallContext): void {
+    const name = shortened(user);
+    this.failedLogins.warn(`${hostOf(context)} ${name}`, { "user-name": name, reason, ...sourceFields(context) });
+  }
+
+  private isAdmin(caller: Caller): boolean {
+    try {
+      this.replica.state.auth().assertAdmin(caller);
+      return true;
+    } catch (error) {
+      if (error instanceof WireError) return false;
+      throw error;
+    }
+  }
+}
+
+function sourceFields({ remote, certificateName }: CallContext): LogFields {
+  return { "remote-addr": remote, "certificate-name": shortened(certificateName) };
+}
+
+function hostOf({ remote }: CallContext): string {
+  return remote.replace(/:\d+$/, "");
+}
+
+/** The messages are etcd's where it has a fitting one, so that existing alerts match. */
+export function describeAuthChange(op: AuthChange): Change {
+  switch (op.$case) {
+    case "enable":
+      return { message: "enabled authentication", fields: {} };
+    case "disable":
+      return { message: "disabled authentication", fields: {}, level: "warn" };
+    case "userAdd":
+      return { message: "added a user", fields: names({ user: op.value.name }) };
+    case "userDelete":
+      return { message: "deleted a user", fields: names({ user: op.value.name }) };
+    case "userChangePassword":
+      return { message: "changed a password of a user", fields: names({ user: op.value.name }) };
+    case "userGrantRole":
+      return { message: "granted a role to a user", fields: names(op.value) };
+    case "userRevokeRole":
+      return { message: "revoked a role from a user", fields: names({ user: op.value.name, role: op.value.role }) };
+    case "roleAdd":
+      return { message: "created a role", fields: names({ role: op.value.name }) };
+    case "roleDelete":
+      return { message: "deleted a role", fields: names(op.value) };
+    case "roleGrantPermission": {
+      const { name, perm } = op.value;
+      const granted = perm && { permission: permissionName(perm.permType), ...range(perm) };
+      return { message: "granted a permission to a role", fields: { ...names({ role: name }), ...granted } };
+    }
+    case "roleRevokePermission":
+      return { message: "revoked a permission on range", fields: { ...names(op.value), ...range(op.value) } };
+  }
+}
+
+function names({ user, role }: { readonly user?: string; readonly role?: string }): LogFields {
+  return { "user-name": shortened(user), "role-name": shortened(role) };
+}
+
+function permissionName(type: number): string | undefined {
+  return Object.entries(Permission_Type).find(([, value]) => value === type)?.[0];
+}
+
+function range({ key, rangeEnd }: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array }): LogFields {
+  return { key: shortened(Buffer.from(key).toString()), "range-end": shortened(Buffer.from(rangeEnd).toString()) };
+}
+
+/** Log collectors split long lines, and the rest of a split line would be text of the caller's choice. */
+const textLengthMax = 256;
+
+export function shortened(text: string | undefined): string | undefined {
+  return text === undefined || text.length <= textLengthMax ? text : `${text.slice(0, textLengthMax)}...`;
+}
+
+const windowMs = 10_000;
+const linesPerWindowMax = 20;
+
+/** Logs one line per source and window, up to a limit for all sources. At the end of a window, one line counts the rest. */
+class RateLimitedLog {
+  private readonly message: string;
+  private readonly logger: Logger;
+  private readonly clock: Clock;
+  private readonly sources = new Set<string>();
+  private suppressed = 0;
+
+  constructor(message: string, logger: Logger, clock: Clock) {
+    this.message = message;
+    this.logger = logger;
+    this.clock = clock;
+  }
+
+  warn(source: string, fields: LogFields): void {
+    if (this.sources.size === 0) this.clock.after(windowMs, () => this.endWindow());
+    if (this.sources.has(source) || this.sources.size >= linesPerWindowMax) {
+      this.suppressed += 1;
+      return;
+    }
+    this.sources.add(source);
+    this.logger.warn(this.message, fields);
+  }
+
+  private endWindow(): void {
+    const { message, suppressed } = this;
+    if (suppressed > 0) this.logger.warn("suppressed repeated log lines", { message, suppressed });
+    this.sources.clear();
+    this.suppressed = 0;
+  }
+}
