@@ -7,18 +7,33 @@ import { existsSync, readdirSync, readFileSync, readlinkSync, writeSync } from "
  * Bun load one, from a copy that stays in the temporary directory. `libc` is the name of the C library, on Linux.
  */
 export function driverOf({ createDatabase, SqliteError, addons, load, libc }) {
+  const isFromMemory = libc !== undefined && existsSync(folder);
   const native = ([addon, ...others]) => {
     try {
-      return libc !== undefined && existsSync(folder) ? fromMemory(addon, libc) : load(addon);
+      return isFromMemory ? fromMemory(addon, libc) : load(addon);
     } catch (error) {
-      if (others.length === 0 || !/libstdc\+\+|GLIBCXX|CXXABI/.test(error.message)) throw error;
-      return native(others);
+      const lacksLibrary = /libstdc\+\+|GLIBCXX|CXXABI/.test(error.message);
+      if (lacksLibrary && others.length > 0) return native(others);
+      throw loadError(error, remedy({ lacksLibrary, isFromMemory, isLinux: libc !== undefined }));
     }
   };
   return Object.assign(
     createDatabase(() => native(addons), false),
     { SqliteError },
   );
+}
+
+/** src/server/sqlite/driver.ts recognizes the code, and reports the message in place of its advice for npm. */
+function loadError(cause, advice) {
+  const message = `the standalone binary cannot load its embedded SQLite library: ${advice} (${cause.message})`;
+  return Object.assign(new Error(message, { cause }), { code: "ERR_EMBEDDED_SQLITE" });
+}
+
+function remedy({ lacksLibrary, isFromMemory, isLinux }) {
+  if (lacksLibrary) return "install libstdc++";
+  if (isFromMemory) return "allow the process to create and execute in-memory files (memfd_create)";
+  const directory = "set TMPDIR to a writable directory whose files may be executed";
+  return isLinux ? `mount /proc, or ${directory}` : `${directory} (TEMP on Windows)`;
 }
 
 const folder = "/proc/self/fd";

@@ -52,9 +52,7 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     ...httpOptions(options, "all"),
     gateway: gateway && ((request, response) => gateway.request(request, response)),
   });
-  const http = createHttpServer(handler, {
-    onUpgrade: gateway && ((request, socket, head) => gateway.upgrade(request, socket, head)),
-  });
+  const http = createHttpServer(handler, { upgrades: gateway });
   const metricsServer = createHttpServer(createHttpHandler(httpOptions(options, "metrics")));
   const metrics = (socket: Socket): void => metricsServer.accept(socket);
   const requests = clientRequests({

@@ -5,10 +5,12 @@
 
 import { type ChildProcessByStdio, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { copyFile, mkdir, mkdtemp, readdir, rm, symlink } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, readdir, rename, rm, symlink } from "node:fs/promises";
+import { Agent, type IncomingMessage, request } from "node:http";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
+import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -56,8 +58,11 @@ async function inBare(...words: readonly string[]): Promise<string> {
 }
 
 /** Starts a server there, and waits for a text in its output. */
-async function start(words: readonly string[], ready: RegExp) {
-  const child = spawn("chroot", [bare, "/bin/litecd", ...words], { env, stdio: ["ignore", "pipe", "pipe"] });
+async function start(words: readonly string[], ready: RegExp, variables: Readonly<Record<string, string>> = {}) {
+  const child = spawn("chroot", [bare, "/bin/litecd", ...words], {
+    env: { ...env, ...variables },
+    stdio: ["ignore", "pipe", "pipe"],
+  });
   running.add(child);
   let output = "";
   const found = new Promise<void>((resolve, reject) => {
@@ -80,6 +85,21 @@ async function start(words: readonly string[], ready: RegExp) {
   return { output: () => output, end };
 }
 
+/** Reads the key "greeting" three times over one connection, with the offer that Java's HttpClient and `curl --http2` make. */
+async function rangesOfferingUpgrades(port: number): Promise<readonly unknown[]> {
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  const body = JSON.stringify({ key: btoa("greeting") });
+  const values: unknown[] = [];
+  for (const framing of [{ "Content-Length": body.length }, { "Transfer-Encoding": "chunked" }, {}]) {
+    const headers = { Connection: "Upgrade, HTTP2-Settings", Upgrade: "h2c", "HTTP2-Settings": "AAMAAABk", ...framing };
+    const sent = request(`http://127.0.0.1:${port}/v3/kv/range`, { method: "POST", agent, headers }).end(body);
+    const [response] = (await once(sent, "response")) as [IncomingMessage];
+    values.push((JSON.parse(await text(response)) as { kvs: { value: string }[] }).kvs[0]?.value);
+  }
+  agent.destroy();
+  return values;
+}
+
 describe.skipIf(missing !== undefined)("the single file, in a root folder with a C library alone", () => {
   it("serves, answers, and restores what it has saved", async () => {
     const [client = 0, peer = 0] = await freePorts(2);
@@ -96,6 +116,7 @@ describe.skipIf(missing !== undefined)("the single file, in a root folder with a
     const first = await start(flags("first"), /ready to serve client requests/);
     expect(await litectl("put", "greeting", "hello")).toBe("OK\n");
     expect(await litectl("get", "greeting")).toBe("greeting\nhello\n");
+    expect(await rangesOfferingUpgrades(client)).toEqual(["aGVsbG8=", "aGVsbG8=", "aGVsbG8="]);
     const profile = (name: string) => fetch(`http://127.0.0.1:${client}/debug/pprof/${name}?seconds=0.1`);
     expect((await profile("profile")).status).toBe(200);
     expect(await (await profile("heap")).text()).toMatch(/takes no profiles of memory: run litecd on Node/);
@@ -108,6 +129,26 @@ describe.skipIf(missing !== undefined)("the single file, in a root folder with a
     const second = await start(flags("second"), /ready to serve client requests/);
     expect(await litectl("--user=root:secret", "get", "greeting", "--print-value-only")).toBe("hello\n");
     expect(await second.end()).toBe(0);
+  });
+
+  it("advises /proc or TMPDIR when it can load SQLite from neither, and starts with TMPDIR", async () => {
+    const [client = 0, peer = 0] = await freePorts(2);
+    const flags = [
+      "--data-dir=/data/without-tmp",
+      `--listen-client-urls=http://127.0.0.1:${client}`,
+      `--advertise-client-urls=http://127.0.0.1:${client}`,
+      `--listen-peer-urls=http://127.0.0.1:${peer}`,
+    ];
+    const ready = /ready to serve client requests/;
+    await rename(join(bare, "tmp"), join(bare, "scratch"));
+    try {
+      const failure = await start(flags, ready).catch(String);
+      expect(failure).toMatch(/cannot load its embedded SQLite library: mount \/proc, or set TMPDIR/);
+      expect(failure).not.toContain("npm");
+      expect(await (await start(flags, ready, { TMPDIR: "/scratch" })).end()).toBe(0);
+    } finally {
+      await rename(join(bare, "scratch"), join(bare, "tmp"));
+    }
   });
 
   it("has a cluster for development, which goes on without its leader", async () => {

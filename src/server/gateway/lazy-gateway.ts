@@ -5,6 +5,7 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import { type AccessRules, errorReply, type Reply, send, socketRefusal } from "../http/handler.js";
+import type { Upgrades } from "../http/server.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Gateway, GatewayOptions } from "./gateway.js";
 
@@ -17,8 +18,7 @@ export interface LazyGatewayOptions extends GatewayOptions {
 
 const nameIgnored = "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
-/** {@link request} and {@link upgrade} return whether a request is for the gateway; if it is, they answer it. */
-export class LazyGateway {
+export class LazyGateway implements Upgrades {
   private readonly options: LazyGatewayOptions;
   private gateway: Promise<Gateway> | undefined;
 
@@ -26,7 +26,7 @@ export class LazyGateway {
     this.options = options;
   }
 
-  /** Takes a request that the rules of access have let in. */
+  /** Serves a request that has passed the access rules. Returns false if it is not for the gateway. */
   request(request: IncomingMessage, response: ServerResponse): boolean {
     const path = pathIn(request);
     if (path === undefined) return false;
@@ -35,16 +35,18 @@ export class LazyGateway {
     return true;
   }
 
+  acceptsUpgrade(request: IncomingMessage): boolean {
+    return pathIn(request) !== undefined && /^websocket$/i.test(request.headers.upgrade ?? "");
+  }
+
   /** Takes a request for a WebSocket, after checking the rules of access. */
-  upgrade(request: IncomingMessage, socket: Socket, head: Buffer): boolean {
-    const path = pathIn(request);
-    if (path === undefined || !/^websocket$/i.test(request.headers.upgrade ?? "")) return false;
+  upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    const path = pathIn(request) ?? "";
     socket.on("error", () => socket.destroy());
     const { access, isNamed } = this.options;
     const refusal = isNamed(request) ? errorReply(400, nameIgnored) : socketRefusal(access, request);
     if (refusal === undefined) void this.serveSocket(request, socket, { head, path });
     else refuse(socket, refusal);
-    return true;
   }
 
   private async serve(request: IncomingMessage, response: ServerResponse, path: string): Promise<void> {

@@ -1,5 +1,12 @@
 /** HTTP/1 over connections that another part accepted, and the same handlers over HTTP/2. */
-import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from "node:http";
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerOptions,
+  type ServerResponse,
+} from "node:http";
 import type { Socket } from "node:net";
 import { Readable, Writable } from "node:stream";
 import { connectionFields, type FieldMap, type Head } from "../../http2/headers.js";
@@ -19,11 +26,16 @@ export interface HttpServerOptions {
    * to arrive, even if bytes keep coming. 5 min by default, as in etcd.
    */
   readonly headerMsMax?: number;
-  /**
-   * Called for a request to change the protocol. Returns whether it takes over the connection; if not, the request is
-   * served as usual.
-   */
-  readonly onUpgrade?: ((request: IncomingMessage, socket: Socket, head: Buffer) => boolean) | undefined;
+  /** Without it, requests to change the protocol are served like any other. */
+  readonly upgrades?: Upgrades | undefined;
+}
+
+/** Handles requests to change the protocol. */
+export interface Upgrades {
+  /** Whether to change the protocol; if not, the request is served as usual. */
+  acceptsUpgrade(request: IncomingMessage): boolean;
+  /** Takes over the connection of an accepted request. */
+  upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void;
 }
 
 /** Requests of a connection that may wait for the answer to the one before; a connection with more is cut. */
@@ -43,9 +55,11 @@ class InjectedHttpServer implements HttpServer {
   private readonly waits = new Map<Socket, NodeJS.Timeout>();
   private closing = false;
 
-  constructor(handler: RequestListener, { headerMsMax = headerMsMaxDefault, onUpgrade }: HttpServerOptions) {
+  constructor(handler: RequestListener, { headerMsMax = headerMsMaxDefault, upgrades }: HttpServerOptions) {
     this.headerMsMax = headerMsMax;
-    this.server = createServer((request, response) => {
+    // Runtimes with this option may consume the body before the "upgrade" event, so a declined request must not reach that event.
+    const options = { shouldUpgradeCallback: (request: IncomingMessage) => upgrades?.acceptsUpgrade(request) === true };
+    this.server = createServer(options as ServerOptions, (request, response) => {
       if (this.closing) response.shouldKeepAlive = false;
       response.once("close", () => this.answered(request.socket));
       this.asked(request.socket, () => handler(request, response));
@@ -53,10 +67,14 @@ class InjectedHttpServer implements HttpServer {
     this.server.timeout = headerMsMax;
     this.server.keepAliveTimeout = headerMsMax;
     // Without a listener Node serves such requests like all others.
-    if (onUpgrade === undefined) return;
+    if (upgrades === undefined) return;
     this.server.on("upgrade", (request: IncomingMessage, socket: Socket, head: Buffer) => {
       clearTimeout(this.waits.get(socket));
-      if (onUpgrade(request, socket, head)) return void this.requests.delete(socket);
+      if (upgrades.acceptsUpgrade(request)) {
+        this.requests.delete(socket);
+        return upgrades.upgrade(request, socket, head);
+      }
+      // Only on a Node without `shouldUpgradeCallback`, such as Node 20.
       this.awaitRequest(socket);
       socket.unshift(withoutUpgrade(request, head));
       this.server.emit("connection", socket);

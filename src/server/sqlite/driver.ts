@@ -24,6 +24,9 @@ const buildAdvice =
 
 const notBuilt = "Could not locate the bindings";
 
+/** Code of the standalone binary's load errors, whose messages have their own advice. */
+const embeddedFailure = "ERR_EMBEDDED_SQLITE";
+
 /** First Node-API version that better-sqlite3 13 needs; loading it on an older one ends the process with SIGSEGV. */
 const napiVersionMin = 10;
 
@@ -105,6 +108,7 @@ export function assertLoadable(driverVersion: string, napiVersion: number, loade
 
 function missingDriver(cause: unknown): StorageRefused {
   const text = cause instanceof Error ? cause.message : String(cause);
+  if (codeOf(cause) === embeddedFailure) return new StorageRefused("missingDriver", text, { cause });
   if (codeOf(cause) === "ERR_DLOPEN_FAILED") {
     // Node's own advice, which ends the text, is not for this package alone.
     const reason = text.replace(/ Please try[^]*$/, "").replaceAll("\n", " ");
@@ -121,5 +125,6 @@ function codeOf(error: unknown): unknown {
 function isLoadError(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const code = codeOf(error);
+  if (code === embeddedFailure) return true;
   return code === "ERR_DLOPEN_FAILED" || code === "MODULE_NOT_FOUND" || error.message.startsWith(notBuilt);
 }

@@ -50,7 +50,7 @@ export async function startGateway(services: SomeServices, limits: GatewayLimits
   });
   const http = createHttpServer(handler, {
     ...(headerMsMax === undefined ? {} : { headerMsMax }),
-    onUpgrade: (request, socket, head) => gateway.upgrade(request, socket, head),
+    upgrades: gateway,
   });
   const sockets = new Set<Socket>();
   const listener = createServer({ noDelay: true }, (socket) => {

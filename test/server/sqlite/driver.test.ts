@@ -44,6 +44,13 @@ describe("the driver", () => {
     expect(() => openSqlite("x.db")).toThrow(/npm install better-sqlite3.*Cannot find module/);
   });
 
+  it("of the standalone binary: the error has the binary's advice, and none for npm", async () => {
+    const { openSqlite } = await loaderWithout(failing("mount /proc", "ERR_EMBEDDED_SQLITE"));
+    expect(() => openSqlite("x.db")).toThrow(
+      expect.objectContaining({ reason: "missingDriver", message: "mount /proc" }),
+    );
+  });
+
   it("whose native part was not built: the error says to build it", async () => {
     const { openSqlite } = await loaderWithout(() => {
       throw new Error("Could not locate the bindings file. Tried:\n → /app/build/better_sqlite3.node");
