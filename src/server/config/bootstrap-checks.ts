@@ -172,6 +172,10 @@ const remedies: readonly (readonly [problem: RegExp, remedy: string])[] = [
       "--initial-cluster-state new founds one",
   ],
   [
+    /members cannot be in the same cluster$/,
+    "undo the 'member add' with 'etcdctl member remove', start a separate litecd cluster and copy the data: see docs/guides/moving.md",
+  ],
+  [
     /^error validating peerURLs/,
     "--initial-cluster has to be as 'litectl member add' has printed it: see 'litectl member list'",
   ],

@@ -19,6 +19,7 @@ import {
 import type { ServerConfig } from "../config/config.js";
 import { contradictedFlags } from "../config/contradicted-flags.js";
 import { withFounders } from "../discovery/founders.js";
+import { PeerIsEtcd } from "../peer/connection.js";
 import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -123,7 +124,10 @@ async function join(options: BootstrapOptions): Promise<BootstrapPlan> {
   const seen: ClusterView[] = [];
   const decide = () => joiningIdentity(options.config, seen, memberVersion);
   const isLetIn = (): boolean => typeof decide() !== "string";
-  for await (const view of views(options, { timeoutMs: joinerAskMs, enough: isLetIn })) seen.push(view);
+  const etcds: PeerIsEtcd[] = [];
+  const limits = { timeoutMs: joinerAskMs, enough: isLetIn, onEtcd: (error: PeerIsEtcd) => etcds.push(error) };
+  for await (const view of views(options, limits)) seen.push(view);
+  if (seen.length === 0 && etcds[0] !== undefined) throw new BootstrapRefused(etcds[0].message);
   const identity = decide();
   if (typeof identity === "string") throw new BootstrapRefused(identity);
   const createdSeconds = nowSeconds(options.clock);
@@ -157,6 +161,8 @@ interface AskLimits {
   readonly timeoutMs: number;
   /** Checked after each answer; once true, the missing answers have {@link objectionMs} left. */
   readonly enough?: () => boolean;
+  /** Called for each peer URL at which an etcd responds. */
+  readonly onEtcd?: (error: PeerIsEtcd) => void;
 }
 
 /** What a peer URL answered, or why it did not. */
@@ -167,7 +173,8 @@ interface Reply {
 }
 
 /** The cluster as each other member sees it, in the order of their answers; a member that does not answer is left out. */
-async function* views(options: BootstrapOptions, { timeoutMs, enough }: AskLimits): AsyncGenerator<ClusterView> {
+async function* views(options: BootstrapOptions, limits: AskLimits): AsyncGenerator<ClusterView> {
+  const { timeoutMs, enough, onEtcd } = limits;
   const { logger, clock, signal } = options;
   const pending = askAll(options, timeoutMs);
   const late = new AbortController();
@@ -182,7 +189,10 @@ async function* views(options: BootstrapOptions, { timeoutMs, enough }: AskLimit
       const { url, answer, error } = reply;
       pending.delete(url);
       if (answer?.kind?.$case === "clusterView") yield answer.kind.value;
-      else logger.info("failed to get the cluster's members", { "peer-url": url, error: describe(answer, error) });
+      else if (error instanceof PeerIsEtcd) {
+        logger.warn("a member of --initial-cluster runs etcd", { "peer-url": url, error });
+        onEtcd?.(error);
+      } else logger.info("failed to get the cluster's members", { "peer-url": url, error: describe(answer, error) });
     }
   } finally {
     cancel?.();

@@ -12,8 +12,9 @@ import { encodeFrame } from "../../grpc/frames.js";
 import { ClientConnection } from "../../http2/client.js";
 import type { Stream } from "../../http2/stream.js";
 import { type Clock, systemClock } from "../runtime/clock.js";
-import type { TlsDialer } from "../tls/dialer.js";
+import type { PeerProtocol, TlsDialer } from "../tls/dialer.js";
 import { OutgoingCall } from "./call.js";
+import { probeEtcdVersion } from "./etcd-probe.js";
 import { helloHeaders } from "./handshake.js";
 
 export const methods = methodsOf(PeerDefinition);
@@ -32,7 +33,7 @@ export interface Connection {
 }
 
 export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Connection {
-  const connection = new ClientConnection(endpoint.secure ? secured(endpoint, dialer) : plain(endpoint), {
+  const connection = new ClientConnection(dial(endpoint, dialer, "h2"), {
     streamWindowBytes: flowControlWindowBytes,
     connectionWindowBytes: flowControlWindowBytes,
     headerListBytesMax,
@@ -66,10 +67,11 @@ function plain({ place }: PeerEndpoint): Socket {
   return socket;
 }
 
-function secured(endpoint: PeerEndpoint, dialer: TlsDialer): Socket {
+function dial(endpoint: PeerEndpoint, dialer: TlsDialer, protocol: PeerProtocol): Socket {
   const { place } = endpoint;
   const socket = plain(endpoint);
-  const secure = dialer.secure(socket, "path" in place ? "localhost" : endpoint.name);
+  if (!endpoint.secure) return socket;
+  const secure = dialer.secure(socket, "path" in place ? "localhost" : endpoint.name, protocol);
   secure.once("close", () => socket.destroy());
   return secure;
 }
@@ -177,8 +179,27 @@ export async function askStranger(
   }
 }
 
-/** {@link askStranger} with the dialer filled in, for callers that know nothing of certificates. */
+/** The server at a peer URL is an etcd, whose peer protocol differs from litecd's. */
+export class PeerIsEtcd extends Error {
+  override readonly name = "PeerIsEtcd";
+
+  constructor(url: string, version: string) {
+    super(`the member at ${url} runs etcd ${version}: litecd and etcd members cannot be in the same cluster`);
+  }
+}
+
+/** {@link askStranger} with the dialer filled in. Rejects with {@link PeerIsEtcd} if that is why the request failed. */
 export function peerUrlAsker(dialer: TlsDialer) {
-  return (url: string, question: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> =>
-    askStranger(url, question, { timeoutMs, dialer });
+  return async (url: string, question: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> => {
+    const endpoint = parsePeerUrl(url);
+    const deadlineMs = systemClock.monotonicMs() + timeoutMs;
+    try {
+      return await askStranger(url, question, { timeoutMs, dialer });
+    } catch (error) {
+      const leftMs = deadlineMs - systemClock.monotonicMs();
+      if (leftMs <= 0) throw error;
+      const version = await probeEtcdVersion(dial(endpoint, dialer, "http/1.1"), authorityOf(endpoint), leftMs);
+      throw version === undefined ? error : new PeerIsEtcd(url, version);
+    }
+  };
 }

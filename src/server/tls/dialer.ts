@@ -22,6 +22,9 @@ export interface DialerOptions {
   readonly revocation: RevocationList | undefined;
 }
 
+/** The protocol to offer by ALPN. */
+export type PeerProtocol = "h2" | "http/1.1";
+
 export class TlsDialer {
   private readonly options: DialerOptions;
 
@@ -30,7 +33,7 @@ export class TlsDialer {
   }
 
   /** Begins a handshake with a host (name or address) over a socket. What is written before its end waits for it. */
-  secure(socket: Socket, host: string): TLSSocket {
+  secure(socket: Socket, host: string, protocol: PeerProtocol = "h2"): TLSSocket {
     const { credentials, verify } = this.options;
     const { context, ca } = credentials().current();
     const secured = connect({
@@ -40,7 +43,7 @@ export class TlsDialer {
       // An address must not be asked for as a server name (RFC 6066), but it is verified.
       ...(isIP(host) === 0 ? { servername: host } : {}),
       secureContext: context,
-      ALPNProtocols: ["h2"],
+      ALPNProtocols: [protocol],
     });
     if (verify === "nobody") return secured;
     // This listener is the first for the end of the handshake, so that nothing has been read or sent before it.

@@ -1,0 +1,30 @@
+/** Detects an etcd member at a peer URL. etcd's peers speak HTTP/1 and serve `/version`; litecd's speak only gRPC. */
+import { get, type IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
+
+/** etcd's response has about 70 bytes. */
+const bodyLengthMax = 4096;
+
+/** The version of the etcd at the other end of a new connection; undefined for anything else. Closes the connection. */
+export async function probeEtcdVersion(socket: Socket, host: string, timeoutMs: number): Promise<string | undefined> {
+  const timer = setTimeout(() => socket.destroy(new Error("timed out")), timeoutMs);
+  try {
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      get({ path: "/version", headers: { host }, createConnection: () => socket }, resolve).on("error", reject);
+    });
+    let body = "";
+    for await (const chunk of response) {
+      body += String(chunk);
+      if (body.length > bodyLengthMax) return undefined;
+    }
+    // A litecd client port serves the same page, with its own version added.
+    const { etcdserver, litecd } = JSON.parse(body) as Readonly<Record<string, unknown>>;
+    return typeof etcdserver === "string" && litecd === undefined ? etcdserver : undefined;
+  } catch {
+    // No connection, no HTTP/1 or no JSON: the caller reports its own error.
+    return undefined;
+  } finally {
+    clearTimeout(timer);
+    socket.destroy();
+  }
+}

@@ -1,0 +1,59 @@
+/** A member that is configured to join a real etcd cluster. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, it } from "vitest";
+import { remedyFor } from "../../../src/server/config/bootstrap-checks.js";
+import { startServer } from "../../../src/server/index.js";
+import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { startTestServer } from "../../../src/server/testing/index.js";
+import { freePorts } from "../../support/free-ports.js";
+import { startRealEtcd } from "../../support/real-etcd.js";
+import { configOf } from "../config/parse.js";
+
+let dataDir: string;
+
+beforeEach(() => {
+  dataDir = mkdtempSync(join(tmpdir(), "litecd-join-"));
+});
+afterEach(() => rmSync(dataDir, { recursive: true, force: true }));
+
+/** The message of the error that ends the attempt to join the member at a peer URL. */
+async function joinFailure(peerUrl: string, ...more: readonly string[]): Promise<string> {
+  const [client, peer] = await freePorts(2);
+  const own = `${new URL(peerUrl).protocol}//127.0.0.1:${peer}`;
+  const flags = [
+    `--name=new --data-dir=${dataDir} --initial-cluster-state=existing --initial-cluster=old=${peerUrl},new=${own}`,
+    `--listen-client-urls=http://127.0.0.1:${client} --advertise-client-urls=http://127.0.0.1:${client}`,
+    `--listen-peer-urls=${own} --initial-advertise-peer-urls=${own}`,
+  ];
+  return startServer({ config: configOf([...flags, ...more].join(" ")), logger: silentLogger }).then(
+    (server) => server.close().then(() => "joined"),
+    (error: Error) => error.message,
+  );
+}
+
+it.each([
+  { scheme: "http", tls: [] },
+  { scheme: "https", tls: ["--peer-auto-tls"] },
+])("reports that litecd and etcd do not mix, over $scheme", async ({ scheme, tls }) => {
+  const [port] = await freePorts(1);
+  const url = `${scheme}://127.0.0.1:${port}`;
+  const flags = [`--listen-peer-urls=${url}`, `--initial-advertise-peer-urls=${url}`, `--initial-cluster=m1=${url}`];
+  await using _etcd = await startRealEtcd({
+    flags: [...flags, "--heartbeat-interval=10", "--election-timeout=100", ...tls],
+  });
+  const message = await joinFailure(url, ...tls);
+  expect(message).toMatch(
+    /^the member at \S+ runs etcd 3\.\d+\.\d+: litecd and etcd members cannot be in the same cluster$/,
+  );
+  expect(remedyFor(message)).toContain("moving.md");
+});
+
+it("does not mistake a litecd client port or a closed port for etcd", async () => {
+  await using server = await startTestServer();
+  const [closed] = await freePorts(1);
+  for (const url of [server.endpoints[0] ?? "", `http://127.0.0.1:${closed}`]) {
+    expect(await joinFailure(url)).toMatch(/^cannot fetch cluster info/);
+  }
+});
