@@ -81,11 +81,14 @@ interface Parsed {
   readonly repeated: readonly string[];
 }
 
+/** The line breaks of YAML 1.1. The library recognizes only LF and CRLF, and would read the others as part of a comment or value. */
+const lineBreaks = /\r\n?|[\u0085\u2028\u2029]/g;
+
 function parseDocument(content: string): Parsed {
   // Loaded here because it takes 12 ms, which only a start from a file should cost.
   const yaml = createRequire(import.meta.url)("yaml") as typeof import("yaml");
   try {
-    const document = yaml.parseDocument(content, {
+    const document = yaml.parseDocument(content.replace(lineBreaks, "\n"), {
       // By default the library writes warnings to stderr, and with them lines of the file.
       logLevel: "error",
       // etcd's parser reads yes and no as booleans, but knows no dates and no base 60.

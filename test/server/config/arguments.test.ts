@@ -110,6 +110,24 @@ describe("a command line", () => {
     );
   });
 
+  it("accepts the feature gates of etcd 3.8", () => {
+    expect(warningsOf("--feature-gates=NonBlockingDefrag=true")).toEqual([
+      "this feature gate has no effect in this version yet: NonBlockingDefrag",
+    ]);
+  });
+
+  it.each([
+    ["AllBeta=true", []],
+    ["InitialCorruptCheck=1,CompactHashCheck=F,", ["InitialCorruptCheck"]],
+    [
+      "CompactHashCheck=false,AllAlpha=true",
+      ["InitialCorruptCheck", "LeaseCheckpoint", "LeaseCheckpointPersist", "StopGRPCServiceOnDefrag"],
+    ],
+  ])("reads --feature-gates=%s as etcd does", (gates, expected) => {
+    const { features } = configOf(`--feature-gates=${gates}`);
+    expect(features.filter(({ enabled }) => enabled).map(({ name }) => name)).toEqual(expected);
+  });
+
   it("refuses one flag under two spellings", () => {
     expect(errorOf("--max-learners=1 --experimental-max-learners=2")).toBe(
       "1 --max-learners and --experimental-max-learners are the same flag; set one of them",

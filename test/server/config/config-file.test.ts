@@ -114,3 +114,12 @@ describe("a misspelt key", () => {
     expect(warningsOf(line, file(content))).toEqual([`unrecognized key in the config file: ${names}`]);
   });
 });
+
+describe("line breaks", () => {
+  const lines = ["# first member", "name: infra1", "client-transport-security:", "  auto-tls: true", "data-dir: d", ""];
+
+  it.each(["\r", "\r\n", "\r\r\n", "\u0085", "\u2028", "\u2029"])("%j is read like a line feed", (lineBreak) => {
+    expect(parse(line, file(lines.join(lineBreak)))).toEqual(parse(line, file(lines.join("\n"))));
+    expect(configOf(line, file(lines.join(lineBreak))).name).toBe("infra1");
+  });
+});
