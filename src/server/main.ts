@@ -98,7 +98,7 @@ async function refuse(
   { message, exitCode, warnings }: ParsedConfig & { readonly kind: "error" },
 ): Promise<void> {
   world.exitCode = exitCode;
-  const logger = defaultLogger(world);
+  const logger = defaultLogger(world, formatWithoutConfig(world));
   for (const warning of warnings) logger.warn(warning.message, warning.fields);
   if (exitCode === 2) world.stderr.write(`litecd: ${message}\n`);
   else logger.error("failed to verify flags", { error: message, ...(await hintOn(message)) });
@@ -111,17 +111,28 @@ async function hintOn(message: string): Promise<{ readonly hint?: string }> {
   return hint === undefined ? {} : { hint };
 }
 
-function defaultLogger(world: World): Logger {
+/** For errors that come before the configured log is open. */
+function defaultLogger(world: World, format: LogConfig["format"]): Logger {
   const write = (line: string): unknown => world.stderr.write(line);
-  const format = world.stderr.isTTY === true ? "console" : "json";
   return createLogger({ level: "info", format, write, now: () => new Date() }, "main");
+}
+
+/** The log format when the configuration is invalid: JSON, unless stderr is a terminal and JSON was not requested. */
+function formatWithoutConfig({ argv, env, stderr }: World): LogConfig["format"] {
+  const requested = / --?log-format[= ](\w+)/.exec(argv.join(" "))?.[1] ?? env["ETCD_LOG_FORMAT"];
+  return stderr.isTTY === true && requested !== "json" ? "console" : "json";
+}
+
+/** Whether stderr may get plain text: it is a terminal, and no JSON log is written there, which a program may be parsing. */
+function showsText({ stderr }: World, { log }: ServerConfig): boolean {
+  return stderr.isTTY === true && (log.format !== "json" || log.outputs.every(({ kind }) => kind === "file"));
 }
 
 function tryOpenLog(world: World, config: LogConfig): OpenLog | undefined {
   try {
     return openLog(config, world);
   } catch (error) {
-    defaultLogger(world).error("failed to open a log output", { error });
+    defaultLogger(world, config.format).error("failed to open a log output", { error });
     world.exitCode = exitFailed;
     return undefined;
   }
@@ -144,7 +155,7 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
     const server = await program.startServer({ config, logger, onFatal, signal });
     world.send?.("ready");
     await tellServiceManager("ready", { env: world.env, logger });
-    if (world.stderr.isTTY === true) world.stderr.write(readyText(config));
+    if (showsText(world, config)) world.stderr.write(readyText(config));
     const why = await Promise.race([aborted(signal), server.removed.then(() => "removed" as const)]);
     if (why === "removed") await warnOfRemoval(logger, config);
     await Promise.all([tellServiceManager("stopping", { env: world.env, logger }), server.close()]);
@@ -161,17 +172,17 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
   world.exit(unread.aborted ? exitUnread : 0);
 }
 
-/** The advice stands below the log at a terminal, and in the log line otherwise. */
+/** The advice follows the log line as plain text where that is allowed, and is a field of the line otherwise. */
 async function reportFailure(
-  { stderr }: World,
+  world: World,
   { config, logger }: Pick<Start, "config" | "logger">,
   error: unknown,
 ): Promise<void> {
   const text = explain(error);
   const advice = adviceOn(error, config);
-  const hint = advice === "" || stderr.isTTY === true ? await hintOn(text) : { hint: advice.trim() };
+  const hint = advice === "" || showsText(world, config) ? await hintOn(text) : { hint: advice.trim() };
   logger.error("the member ends with an error", { error: text, ...hint });
-  if (stderr.isTTY === true) stderr.write(advice);
+  if (showsText(world, config)) world.stderr.write(advice);
 }
 
 /** Runs the members of a development cluster (dev/run.ts). */

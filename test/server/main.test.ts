@@ -191,9 +191,8 @@ describe("at a terminal", () => {
     expect(text).toContain(
       "litecd serves clients at http://localhost:2379. Stop it with Ctrl-C. In another terminal:\n  litectl put",
     );
-    const elsewhere = "--listen-client-urls=http://10.0.0.7:1 --advertise-client-urls=http://a:1 --log-format=json";
+    const elsewhere = "--listen-client-urls=http://10.0.0.7:1 --advertise-client-urls=http://a:1";
     const other = await typed(elsewhere, serving);
-    expect(other).toMatch(/^\{"level"/);
     expect(other).toContain("\n  export ETCDCTL_ENDPOINTS=http://a:1\n");
     const https = "--listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://a:1 --data-dir=/d";
     expect(await typed(`${https} --auto-tls`, serving)).toContain(
@@ -203,6 +202,21 @@ describe("at a terminal", () => {
     expect(await typed(`${https} ${files}`, serving)).toContain(
       "\n  export ETCDCTL_CACERT=/ca\n  export ETCDCTL_CERT=YOUR-CERTIFICATE ETCDCTL_KEY=ITS-KEY\n",
     );
+  });
+
+  it.each([
+    { when: "serves", flags: "", load: serving, last: /member has ended/ },
+    { when: "cannot start", flags: "", load: failing({ reason: "inUse" }), last: /"hint":"Another litecd/ },
+    { when: "has invalid flags", flags: "--election-timeout=1", load: serving, last: /failed to verify flags/ },
+    { when: "cannot open its log", flags: "--log-outputs=/dev/null/log", load: serving, last: /failed to open/ },
+  ])("writes only JSON with --log-format=json when it $when", async ({ flags, load, last }) => {
+    const world = new FakeWorld(`--log-format=json ${flags}`.trim());
+    const stderr = { isTTY: true, write: world.stderr.write };
+    const send = (): void => void setImmediate(() => world.emit("SIGTERM"));
+    await main(Object.assign(world, { stderr, send }), load);
+    const lines = world.err.trimEnd().split("\n");
+    expect(lines.filter((line) => !line.startsWith('{"level"'))).toEqual([]);
+    expect(lines.at(-1)).toMatch(last);
   });
 
   it.each([
