@@ -185,7 +185,7 @@ function health({ endpoint, isHealthy, tookNs, error }: EndpointHealth): Line[] 
   ];
 }
 
-function status({ endpoint, status: response }: EndpointStatus, style: Style): Line[] {
+function status({ endpoint, status: response, litecdVersion }: EndpointStatus, style: Style): Line[] {
   return [
     ...header(response.header, style),
     ["Version", goQuote(response.version)],
@@ -201,6 +201,7 @@ function status({ endpoint, status: response }: EndpointStatus, style: Style): L
     ["Endpoint", goQuote(endpoint)],
     ["DowngradeTargetVersion", goQuote(response.downgradeInfo?.targetVersion ?? "")],
     ["DowngradeEnabled", response.downgradeInfo?.enabled ?? false],
+    ...(litecdVersion === undefined ? [] : [["LitecdVersion", goQuote(litecdVersion)] satisfies Line]),
   ];
 }
 

@@ -266,7 +266,7 @@ function health({ endpoint, isHealthy, tookNs, error }: EndpointHealth): string 
   ]);
 }
 
-function endpointStatus({ endpoint, status }: EndpointStatus): string {
+function endpointStatus({ endpoint, status, litecdVersion = "" }: EndpointStatus): string {
   const downgrade = status.downgradeInfo;
   const members: JsonMember[] = [
     header(status.header),
@@ -283,7 +283,7 @@ function endpointStatus({ endpoint, status }: EndpointStatus): string {
     ["dbSizeQuota", optional.number(status.dbSizeQuota)],
     ["downgradeInfo", maybe(downgrade, downgradeInfo)],
   ];
-  return endpointItem(endpoint, ["Status", jsonObject(members)]);
+  return endpointItem(endpoint, ["Status", jsonObject(members)], ["LitecdVersion", optional.string(litecdVersion)]);
 }
 
 function downgradeInfo({ enabled, targetVersion }: rpc.DowngradeInfo): string {
@@ -303,8 +303,8 @@ function endpointHash({ endpoint, hash }: EndpointHash): string {
   return endpointItem(endpoint, ["HashKV", jsonObject(members)]);
 }
 
-function endpointItem(endpoint: string, answer: JsonMember): string {
-  return jsonObject([["Endpoint", jsonString(endpoint)], answer]);
+function endpointItem(endpoint: string, ...members: readonly JsonMember[]): string {
+  return jsonObject([["Endpoint", jsonString(endpoint)], ...members]);
 }
 
 function permission({ permType, key, rangeEnd }: rpc.AuthRoleGetResponse["perm"][number]): string {

@@ -93,6 +93,8 @@ export interface EndpointHealth {
 export interface EndpointStatus {
   readonly endpoint: string;
   readonly status: rpc.StatusResponse;
+  /** Only with `--litecd-version`: the version, "none" for etcd, or "unknown" if it could not be read. */
+  readonly litecdVersion?: string | undefined;
 }
 
 export interface EndpointHash {

@@ -29,7 +29,7 @@ import {
 export const widePrinter: Printer = {
   memberList: ({ response }) => table(memberColumns, memberRows(response.members)),
   endpointHealth: ({ endpoints }) => table(endpointHealthColumns, endpointHealthRows(endpoints)),
-  endpointStatus: ({ endpoints }) => table(endpointStatusColumns, endpointStatusRows(endpoints)),
+  endpointStatus: ({ endpoints }) => table(endpointStatusColumns(endpoints), endpointStatusRows(endpoints)),
   endpointHash: ({ endpoints }) => table(endpointHashColumns, endpointHashRows(endpoints)),
   snapshotStatus: ({ status }) => table(snapshotColumns, [snapshotRow(status)]),
   hashKv: ({ hash }) => table(fileHashColumns, [fileHashRow(hash)]),

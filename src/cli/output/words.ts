@@ -65,7 +65,12 @@ export function endpointHealthRows(endpoints: readonly EndpointHealth[]): string
   });
 }
 
-export const endpointStatusColumns = [
+export function endpointStatusColumns(endpoints: readonly EndpointStatus[]): readonly string[] {
+  const hasVersions = endpoints.some(({ litecdVersion }) => litecdVersion !== undefined);
+  return hasVersions ? [...etcdctlStatusColumns, "LITECD VERSION"] : etcdctlStatusColumns;
+}
+
+const etcdctlStatusColumns = [
   "ENDPOINT",
   "ID",
   "VERSION",
@@ -85,7 +90,7 @@ export const endpointStatusColumns = [
 ];
 
 export function endpointStatusRows(endpoints: readonly EndpointStatus[]): string[][] {
-  return endpoints.map(({ endpoint, status }) => {
+  return endpoints.map(({ endpoint, status, litecdVersion }) => {
     const memberId = status.header?.memberId ?? 0n;
     return [
       endpoint,
@@ -104,6 +109,7 @@ export function endpointStatusRows(endpoints: readonly EndpointStatus[]): string
       status.errors.join(", "),
       status.downgradeInfo?.targetVersion ?? "",
       String(status.downgradeInfo?.enabled ?? false),
+      ...(litecdVersion === undefined ? [] : [litecdVersion]),
     ];
   });
 }
@@ -112,6 +118,7 @@ export const narrowStatusColumns: readonly NarrowColumn[] = [
   { heading: "NAME" },
   { heading: "ENDPOINT", isSpare: true },
   { heading: "VERSION" },
+  { heading: "LITECD" },
   { heading: "SIZE" },
   { heading: "IN USE" },
   { heading: "ROLE" },
@@ -125,7 +132,7 @@ export function narrowStatusRows(
   endpoints: readonly EndpointStatus[],
   names: ReadonlyMap<bigint, string> | undefined,
 ): string[][] {
-  return endpoints.map(({ endpoint, status }) => {
+  return endpoints.map(({ endpoint, status, litecdVersion }) => {
     const memberId = status.header?.memberId ?? 0n;
     const name = names?.get(memberId);
     const follower = status.isLearner ? "learner" : "follower";
@@ -133,6 +140,7 @@ export function narrowStatusRows(
       name ?? endpoint,
       name === undefined ? "" : endpoint,
       status.version,
+      litecdVersion ?? "",
       humanSize(status.dbSize),
       humanSize(status.dbSizeInUse),
       status.leader === memberId ? "leader" : follower,

@@ -1,21 +1,25 @@
 /** `endpoint status`: version, size, leader and Raft state of each endpoint. */
 import { ExitCode, quietFailure } from "../../../explore/failure.js";
-import { BaseCommand, oclifFlags } from "../../command.js";
-import { endpointGroupFlags } from "../../command-line/flags.js";
+import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { boolean, endpointGroupFlags } from "../../command-line/flags.js";
 import type { EndpointStatus } from "../../output/results.js";
 import { chosenEndpoints } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { isAtTerminal, writeError } from "../../terminal/streams.js";
 
-const flags = {} as const;
+const flags = {
+  "litecd-version": boolean(
+    'also show the litecd version of each member ("none" for etcd); VERSION is that of the etcd API',
+  ),
+} as const;
 
 export default class EndpointStatusList extends BaseCommand<typeof flags> {
   static override summary = "Prints out the status of endpoints specified in `--endpoints` flag";
-  static override usage = "endpoint status [--cluster]";
-  static override flags = oclifFlags(endpointGroupFlags);
+  static override usage = "endpoint status [--cluster] [--litecd-version]";
+  static override flags = oclifFlags({ ...endpointGroupFlags, ...flags });
   protected readonly tables = { own: flags, group: endpointGroupFlags };
 
-  protected async execute(): Promise<void> {
+  protected async execute({ flags: given }: Call<typeof flags>): Promise<void> {
     await using session = await this.connect("endpointStatus");
     const { cluster } = session.inherited(endpointGroupFlags);
     const endpoints: EndpointStatus[] = [];
@@ -23,7 +27,9 @@ export default class EndpointStatusList extends BaseCommand<typeof flags> {
     for (const endpoint of await chosenEndpoints(session, cluster)) {
       try {
         const status = await session.raw.maintenance.status({}, session.at(endpoint, session.deadline()));
-        endpoints.push({ endpoint, status });
+        const litecdVersion = given["litecd-version"] ? await readLitecdVersion(session, endpoint) : undefined;
+        isFailed ||= litecdVersion === unknownVersion;
+        endpoints.push({ endpoint, status, litecdVersion });
       } catch (error) {
         isFailed = true;
         const { message } = session.failure(error, ExitCode.Error);
@@ -37,6 +43,23 @@ export default class EndpointStatusList extends BaseCommand<typeof flags> {
       names: isTable ? await memberNames(session, endpoints) : undefined,
     });
     if (isFailed) throw quietFailure(ExitCode.Error);
+  }
+}
+
+const unknownVersion = "unknown";
+
+/** Status has no field for litecd's own version, but every release has it on the `/version` page. Reports a failure on stderr. */
+async function readLitecdVersion(session: Session, endpoint: string): Promise<string> {
+  const { readPage } = await import("../../../explore/members/web-pages.js");
+  try {
+    const { text } = await readPage(session.web(endpoint), "/version", session.deadline().timeoutMs);
+    const { etcdserver, litecd = "none" } = JSON.parse(text) as Readonly<Record<string, unknown>>;
+    if (etcdserver !== undefined && typeof litecd === "string" && /^[\w.+-]+$/.test(litecd)) return litecd;
+    throw new Error("the response has no valid version");
+  } catch (error) {
+    const { message } = session.failure(error, ExitCode.Error);
+    await writeError(`Failed to get the litecd version of endpoint ${endpoint} from /version (${message})`);
+    return unknownVersion;
   }
 }
 
