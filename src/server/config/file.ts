@@ -14,6 +14,8 @@ type Mapping = Readonly<Record<string, unknown>>;
  * ConfigError.
  */
 export function readConfigFile(content: string, settings: Settings): readonly ConfigWarning[] {
+  if (content.trim() === "")
+    return [{ message: "the config file is empty: all settings have their defaults", fields: {} }];
   const { root, repeated } = parseDocument(content);
   return [
     ...repeated.map((problem) => ({ message: "a key stands twice in the config file", fields: { problem } })),

@@ -123,3 +123,9 @@ describe("line breaks", () => {
     expect(configOf(line, file(lines.join(lineBreak))).name).toBe("infra1");
   });
 });
+
+describe("an empty file", () => {
+  it("gives the defaults with a warning", () => {
+    expect(warningsOf(line, file("\n"))).toEqual([expect.stringContaining("the config file is empty")]);
+  });
+});
