@@ -40,7 +40,7 @@ it.each([
   const [port] = await freePorts(1);
   const url = `${scheme}://127.0.0.1:${port}`;
   const flags = [`--listen-peer-urls=${url}`, `--initial-advertise-peer-urls=${url}`, `--initial-cluster=m1=${url}`];
-  await using _etcd = await startRealEtcd({
+  await using etcd = await startRealEtcd({
     flags: [...flags, "--heartbeat-interval=10", "--election-timeout=100", ...tls],
   });
   const message = await joinFailure(url, ...tls);
@@ -48,6 +48,7 @@ it.each([
     /^the member at \S+ runs etcd 3\.\d+\.\d+: litecd and etcd members cannot be in the same cluster$/,
   );
   expect(remedyFor(message)).toContain("moving.md");
+  expect((await etcd.etcdctl(["endpoint", "health"])).code).toBe(0);
 });
 
 it("does not mistake a litecd client port or a closed port for etcd", async () => {

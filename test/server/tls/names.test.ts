@@ -126,23 +126,25 @@ describe("a caller's address", () => {
   });
 });
 
+/** A timer that fires once all settled promises have run. */
+function after(_delayMs: number, callback: () => void): () => void {
+  const immediate = setImmediate(callback);
+  return () => clearImmediate(immediate);
+}
+
+/** Only the names in `hosts` resolve. */
+function silentExcept(hosts: Record<string, string>) {
+  const asked: string[] = [];
+  const lookUp = (subject: string): Promise<readonly string[]> => {
+    asked.push(subject);
+    const found = hosts[subject];
+    return found === undefined ? new Promise(() => undefined) : Promise.resolve([found]);
+  };
+  return { asked, check: new AddressCheck({ reverse: lookUp, addresses: lookUp }, { after }) };
+}
+
 describe("the address check with a silent name server", () => {
   const address = "10.0.0.8";
-
-  /** Only the names in `hosts` resolve. Timers fire once all settled promises have run. */
-  function silentExcept(hosts: Record<string, string>) {
-    const asked: string[] = [];
-    const lookUp = (subject: string): Promise<readonly string[]> => {
-      asked.push(subject);
-      const found = hosts[subject];
-      return found === undefined ? new Promise(() => undefined) : Promise.resolve([found]);
-    };
-    const after = (_delayMs: number, callback: () => void) => {
-      const immediate = setImmediate(callback);
-      return () => clearImmediate(immediate);
-    };
-    return { asked, check: new AddressCheck({ reverse: lookUp, addresses: lookUp }, { after }) };
-  }
 
   it.each([
     { names: ["DNS:good", "DNS:silent"], lookups: ["good"] },
