@@ -18,6 +18,10 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dataDir, { recursive: true, force: true }));
 
+function onFatal(error: unknown): never {
+  throw error;
+}
+
 /** The message of the error that ends the attempt to join the member at a peer URL. */
 async function joinFailure(peerUrl: string, ...more: readonly string[]): Promise<string> {
   const [client, peer] = await freePorts(2);
@@ -27,7 +31,7 @@ async function joinFailure(peerUrl: string, ...more: readonly string[]): Promise
     `--listen-client-urls=http://127.0.0.1:${client} --advertise-client-urls=http://127.0.0.1:${client}`,
     `--listen-peer-urls=${own} --initial-advertise-peer-urls=${own}`,
   ];
-  return startServer({ config: configOf([...flags, ...more].join(" ")), logger: silentLogger }).then(
+  return startServer({ config: configOf([...flags, ...more].join(" ")), logger: silentLogger, onFatal }).then(
     (server) => server.close().then(() => "joined"),
     (error: Error) => error.message,
   );
