@@ -3,7 +3,14 @@ import type { Socket } from "node:net";
 
 /** Where a connection comes from, for logs and handlers: `address:port`, or `unix` for a socket in the file system. */
 export function remoteOf({ remoteAddress, remotePort }: Socket): string {
-  return remoteAddress === undefined ? "unix" : `${remoteAddress}:${remotePort}`;
+  if (remoteAddress === undefined) return "unix";
+  const address = plainAddress(remoteAddress);
+  return address.includes(":") ? `[${address}]:${remotePort}` : `${address}:${remotePort}`;
+}
+
+/** Converts an IPv4-mapped address, which a dual-stack listener reports for IPv4 clients, to plain IPv4. */
+export function plainAddress(address: string): string {
+  return /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1] ?? address;
 }
 
 /** Whether a connection is under TLS. */

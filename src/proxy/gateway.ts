@@ -6,7 +6,7 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
 import { formatDuration, goQuote, milliseconds } from "../base/go.js";
 import { parseEndpoint, withoutSecrets } from "../client/transport/endpoint-forms.js";
-import { listenAt } from "../server/listen/port.js";
+import { isWildcard, listenAt } from "../server/listen/port.js";
 import type { Logger } from "../server/runtime/logger.js";
 import {
   type Address,
@@ -47,7 +47,7 @@ export async function startGateway(values: GatewayValues, logger: Logger): Promi
   await refuseLoop(listen, remotes);
   const gateway = new Gateway(remotes, values["retry-delay"], logger);
   const server = createServer({ ...keepAlive, pauseOnConnect: true }, (client) => void gateway.serve(client));
-  await listenAt(server, listen.host === "" ? { port: listen.port } : listen).catch((error: unknown) => {
+  await listenAt(server, listen).catch((error: unknown) => {
     throw listenFailure(values["listen-addr"], error);
   });
   server.on("error", (error) => logger.warn("failed to accept a connection", { error: error.message }));
@@ -94,7 +94,7 @@ async function trusted(remotes: readonly Remote[], values: GatewayValues, logger
 
 /** A gateway that is its own member would call itself until it has no files left. */
 async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<void> {
-  const isEverywhere = ["", "0.0.0.0", "::"].includes(listen.host);
+  const isEverywhere = isWildcard(listen.host);
   const ofMachine = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
   const own = isEverywhere ? [...ofMachine, "0.0.0.0", "::"] : await ipsOf(listen.host);
   for (const { address } of remotes.filter((remote) => remote.address.port === listen.port)) {

@@ -63,7 +63,7 @@ export async function openListeners(
       const port = portFor(group, options);
       ports.push(port);
       for (const request of group) portOf.set(request, port);
-      await port.open();
+      await port.open(requests.map(({ url }) => listenOptionsOf(url)));
     }
   } catch (error) {
     await Promise.all(ports.map((port) => port.close(0)));

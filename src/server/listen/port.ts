@@ -2,8 +2,9 @@
  * One listening socket for gRPC and HTTP/1, in clear and with TLS: decides by the first bytes of a connection who gets
  * it.
  */
+import { once } from "node:events";
 import { lstatSync, unlinkSync } from "node:fs";
-import { connect, createServer, type ListenOptions, type Server, type Socket } from "node:net";
+import { connect, createServer, isIPv6, type ListenOptions, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { socketPathProblem } from "../../base/socket-path.js";
 import { remoteOf } from "../../base/sockets.js";
@@ -106,8 +107,9 @@ export class Port {
     return boundUrl(url, this.server);
   }
 
-  async open(): Promise<void> {
-    await listenAt(this.server, this.options.where);
+  /** `siblings` as for {@link listenAt}. */
+  async open(siblings: readonly ListenOptions[]): Promise<void> {
+    await listenAt(this.server, this.options.where, siblings);
   }
 
   serve(): void {
@@ -241,16 +243,38 @@ export function isSecure(url: string): boolean {
   return /^(https|unixs):/.test(url);
 }
 
-/** Listens, in place of a socket that a killed process left behind. Rejects with the system's error. */
-export async function listenAt(server: Server, where: ListenOptions): Promise<void> {
+/**
+ * Listens, replacing a socket file that a killed process left behind. Rejects with the system's error.
+ *
+ * As in etcd, a wildcard host means both IPv4 and IPv6, or IPv4 on a machine without IPv6. `siblings` are the other addresses that
+ * the caller listens on: `0.0.0.0` leaves IPv6 to a sibling with an IPv6 address and the same port.
+ */
+export async function listenAt(
+  server: Server,
+  where: ListenOptions,
+  siblings: readonly ListenOptions[] = [],
+): Promise<void> {
   if (where.path !== undefined) await clearSocketFile(where.path);
-  return new Promise((resolve, reject) => {
-    server.once("error", reject);
-    server.listen(where, () => {
-      server.off("error", reject);
-      resolve();
-    });
-  });
+  if (where.host === undefined || !isWildcard(where.host)) return bind(server, where);
+  const hasIpv6Sibling =
+    where.port !== 0 && siblings.some(({ host = "", port }) => port === where.port && isIPv6(host));
+  if (where.host === "0.0.0.0" && hasIpv6Sibling) return bind(server, where);
+  try {
+    await bind(server, { ...where, host: "::" });
+  } catch (error) {
+    // Systems report missing IPv6 with various codes. Any other cause, except a port that is taken for IPv6 only, recurs with IPv4.
+    if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") throw error;
+    await bind(server, { ...where, host: "0.0.0.0" });
+  }
+}
+
+/** Whether a host means all addresses of the machine. */
+export function isWildcard(host: string): boolean {
+  return host === "" || host === "0.0.0.0" || (isIPv6(host) && /^[0:.]+$/.test(host));
+}
+
+async function bind(server: Server, where: ListenOptions): Promise<void> {
+  await once(server.listen(where), "listening");
 }
 
 /** Listen options of a URL (`http://host:port` or `unix://path`, with TLS or without). Throws {@link ListenError}. */

@@ -2,7 +2,7 @@
  * Wraps every handler with one answer, over gRPC and HTTP alike: measures how long it takes, and logs slow calls. The handlers
  * themselves know nothing of metrics, logs and traces.
  */
-import { encodedLength, type Writer } from "../../../proto/encoded-length.js";
+import { encodedLength } from "../../../proto/encoded-length.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { type CallContext, Encoded, type Services, type Unary } from "../api/types.js";
 import type { Clock } from "../runtime/clock.js";

@@ -308,7 +308,7 @@ export async function openPorts(urls: readonly string[], options: PortOptions): 
     for (const url of urls) {
       const port = new Port(url, options);
       ports.push(port);
-      await port.open();
+      await port.open(urls);
     }
   } catch (error) {
     await close();
@@ -340,9 +340,10 @@ class Port {
     return boundUrl(this.givenUrl, this.server);
   }
 
-  async open(): Promise<void> {
+  async open(allUrls: readonly string[]): Promise<void> {
     const { place } = parsePeerUrl(this.givenUrl);
-    await listenAt(this.server, sharing(place, this.reusePort));
+    const siblings = allUrls.map((url) => parsePeerUrl(url).place);
+    await listenAt(this.server, sharing(place, this.reusePort), siblings);
   }
 
   async close(): Promise<void> {

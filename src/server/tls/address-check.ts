@@ -1,6 +1,7 @@
 /** Checks that a peer connects from an address that its certificate names, directly or through DNS. */
 import type { X509Certificate } from "node:crypto";
 import { lookup, reverse } from "node:dns/promises";
+import { plainAddress } from "../../base/sockets.js";
 import { type Clock, systemClock } from "../runtime/clock.js";
 import { alternativeNamesOf, isFor } from "./names.js";
 
@@ -121,9 +122,4 @@ function lookupsFor(address: string, dnsNames: readonly string[]): readonly Look
       .map((host): Lookup => ({ kind: "addresses", subject: host, matches: (result) => result === address })),
     { kind: "reverse", subject: address, matches: isNamed },
   ];
-}
-
-/** Unmaps an IPv4 address that a dual-stack socket reports in IPv6 form. */
-function plainAddress(remote: string): string {
-  return /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(remote)?.[1] ?? remote;
 }
