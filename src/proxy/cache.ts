@@ -14,6 +14,8 @@ const ageMsMax = 5_000;
 const entriesMax = 2_048;
 const bytesMax = 64 << 20;
 const requestBytesMax = 4 << 10;
+/** Reads in a row, each within the TTL of the one before, that get a response cached. Every entry costs the member a watch. */
+const readsNeeded = { min: 2, max: 64 };
 
 export interface Answer {
   /** As it goes to the client. */
@@ -21,8 +23,18 @@ export interface Answer {
   readonly revision: number;
 }
 
+/** The recent reads of one request. */
+interface Demand {
+  lastMs: number;
+  reads: number;
+  /** Doubles whenever an entry is dropped without a hit. */
+  readsNeeded: number;
+}
+
 interface Entry {
   readonly interval: Interval;
+  readonly demand: Demand;
+  hasHit: boolean;
   /** Undefined while it is being read. */
   kept?: { readonly answer: Answer; readonly subscription: Subscription; readonly timer: Timer };
 }
@@ -40,10 +52,9 @@ export class Cache {
   hits = 0;
   misses = 0;
   private readonly feeds: Feeds;
-  /** The oldest first. */
   private readonly entries = new Map<string, Entry>();
-  /** Reads that were seen lately. What is read once is not worth a watch. */
-  private readonly seen = new Set<string>();
+  /** The least recently read first. */
+  private readonly demands = new Map<string, Demand>();
   private bytes = 0;
 
   constructor(feeds: Feeds) {
@@ -58,20 +69,24 @@ export class Cache {
     const { request, bytes, caller, revisionMin } = read;
     if (request.revision > 0n || caller.id.length + bytes.length > requestBytesMax) return ask();
     const key = caller.id + Buffer.from(bytes).toString("latin1");
+    const demand = this.countRead(key);
     const known = this.entries.get(key);
     if (known?.kept !== undefined && known.kept.answer.revision >= revisionMin) {
       this.hits += 1;
+      known.hasHit = true;
       return known.kept.answer;
     }
     this.misses += 1;
     if (known?.kept !== undefined) this.drop(key);
-    else if (known !== undefined || !this.wasSeen(key)) return ask();
+    // A full cache evicts nothing: in a scan over more keys than fit, every entry would be evicted before its first hit.
+    if (this.entries.has(key) || demand.reads < demand.readsNeeded || this.entries.size >= entriesMax) return ask();
     // It is entered before it is read, so that a write meanwhile puts it out.
-    const entry: Entry = { interval: intervalOf(request.key, request.rangeEnd) };
+    const entry: Entry = { interval: intervalOf(request.key, request.rangeEnd), demand, hasHit: false };
     this.entries.set(key, entry);
     try {
       const answer = await ask();
-      const isWorthIt = answer.bytes.length <= bytesMax / 16 && !isEmpty(entry.interval);
+      const isWorthIt =
+        answer.bytes.length <= Math.min(bytesMax / 16, bytesMax - this.bytes) && !isEmpty(entry.interval);
       if (this.entries.get(key) === entry && isWorthIt) this.keep(key, entry, read, answer);
       return answer;
     } finally {
@@ -91,12 +106,18 @@ export class Cache {
     this.written("anything");
   }
 
-  private wasSeen(key: string): boolean {
-    if (this.seen.has(key)) return true;
-    const [oldest = ""] = this.seen;
-    if (this.seen.size >= 2 * entriesMax) this.seen.delete(oldest);
-    this.seen.add(key);
-    return false;
+  private countRead(key: string): Demand {
+    const nowMs = performance.now();
+    const demand = this.demands.get(key) ?? { lastMs: nowMs, reads: 0, readsNeeded: readsNeeded.min };
+    demand.reads = nowMs - demand.lastMs < ageMsMax ? demand.reads + 1 : 1;
+    demand.lastMs = nowMs;
+    this.demands.delete(key);
+    this.demands.set(key, demand);
+    if (this.demands.size > 2 * entriesMax) {
+      const [oldest = ""] = this.demands.keys();
+      this.demands.delete(oldest);
+    }
+    return demand;
   }
 
   /** Who may read a range may watch it. */
@@ -111,16 +132,15 @@ export class Cache {
     entry.kept = { answer, subscription, timer: after(ageMsMax, () => this.drop(key)).unref() };
     this.bytes += answer.bytes.length;
     onNews();
-    for (const oldest of this.entries.keys()) {
-      if (this.entries.size <= entriesMax && this.bytes <= bytesMax) break;
-      this.drop(oldest);
-    }
   }
 
   private drop(key: string): void {
-    const kept = this.entries.get(key)?.kept;
+    const entry = this.entries.get(key);
     this.entries.delete(key);
-    if (kept === undefined) return;
+    if (entry?.kept === undefined) return;
+    const { kept, demand, hasHit } = entry;
+    demand.readsNeeded = hasHit ? readsNeeded.min : Math.min(2 * demand.readsNeeded, readsNeeded.max);
+    if (!hasHit) demand.reads = 0;
     kept.subscription.close();
     kept.timer.cancel();
     this.bytes -= kept.answer.bytes.length;
