@@ -19,6 +19,7 @@ import {
   targetsOf,
 } from "./addresses.js";
 import { type GatewayValues, StartRefused } from "./flags.js";
+import { LoopDetector } from "./gateway-loops.js";
 
 export interface Running {
   /** `host:port`, with the port that was chosen where it was 0. */
@@ -33,7 +34,12 @@ export interface Remote extends Target {
 }
 
 const connectMsMax = 5_000;
-/** At the end, so long the answers that are on their way may take. */
+/** Long enough for the connections of a loop to close, whatever `--retry-delay` is. */
+const loopPauseMsMin = 5_000;
+/**
+ * How long open connections keep working after SIGTERM. Both directions stay open: members drop their responses when a connection is
+ * half-closed, and HTTP/2 needs the client's window updates to finish a large response.
+ */
 const drainMs = 2_000;
 /** TCP's own pings find a side that has gone without a word. */
 const keepAlive = { keepAlive: true, keepAliveInitialDelay: 30_000, noDelay: true, allowHalfOpen: true };
@@ -61,7 +67,6 @@ export async function startGateway(values: GatewayValues, logger: Logger): Promi
     close: async () => {
       const closed = new Promise((resolve) => server.close(resolve));
       const cut = setTimeout(() => gateway.cut(), drainMs);
-      gateway.drain();
       await closed;
       clearTimeout(cut);
     },
@@ -136,49 +141,56 @@ class Gateway {
   private readonly remotes: readonly Remote[];
   private readonly retryDelay: bigint;
   private readonly logger: Logger;
-  /** Each client, and its member once it has one. */
-  private readonly pairs = new Map<Socket, Socket | undefined>();
+  private readonly clients = new Set<Socket>();
+  private readonly loopDetectors: ReadonlyMap<Remote, LoopDetector>;
+  /** Endpoints that lead back to this gateway, and until when they are skipped even if there is no other. */
+  private readonly loopingUntilMs = new Map<Remote, number>();
   private turn = 0;
 
   constructor(remotes: readonly Remote[], retryDelay: bigint, logger: Logger) {
     this.remotes = remotes;
     this.retryDelay = retryDelay;
     this.logger = logger;
+    this.loopDetectors = new Map(remotes.map((remote) => [remote, new LoopDetector(remote.address)]));
   }
 
   async serve(client: Socket): Promise<void> {
-    this.pairs.set(client, undefined);
+    this.clients.add(client);
     client.on("error", ({ message }) => this.logger.debug("a client's connection broke", { error: message }));
-    client.once("close", () => this.pairs.delete(client));
-    const member = await this.dial(client);
-    if (member === undefined || client.destroyed) {
-      member?.destroy();
+    client.once("close", () => this.clients.delete(client));
+    const dialed = await this.dial(client);
+    if (dialed === undefined || client.destroyed) {
+      dialed?.member.destroy();
       return void client.destroy();
     }
-    this.pairs.set(client, member);
+    const { member, remote } = dialed;
+    this.loopDetectors.get(remote)?.track(member);
+    client.once("data", (bytes: Buffer) => this.detectLoop(client, bytes));
     join(client, member);
     join(member, client);
   }
 
-  /** Members hear that nothing more will come, and end their side when they have sent what they have. */
-  drain(): void {
-    for (const [client, member] of this.pairs) {
-      if (member === undefined) client.destroy();
-      else {
-        client.unpipe(member).resume();
-        member.end();
-      }
-    }
+  cut(): void {
+    for (const client of this.clients) client.destroy();
   }
 
-  cut(): void {
-    for (const client of this.pairs.keys()) client.destroy();
+  private detectLoop(client: Socket, firstBytes: Buffer): void {
+    const [remote] = [...this.loopDetectors].find(([, detector]) => detector.isProbe(firstBytes)) ?? [];
+    if (remote === undefined) return;
+    client.destroy();
+    if (this.isLooping(remote)) return;
+    this.loopingUntilMs.set(remote, performance.now() + Math.max(milliseconds(this.retryDelay), loopPauseMsMin));
+    this.logger.warn("endpoint leads back to this gateway and is not used", { address: addressText(remote.address) });
+  }
+
+  private isLooping(remote: Remote): boolean {
+    return (this.loopingUntilMs.get(remote) ?? 0) > performance.now();
   }
 
   /** Every member is tried once at most. */
-  private async dial(client: Socket): Promise<Socket | undefined> {
+  private async dial(client: Socket): Promise<{ readonly member: Socket; readonly remote: Remote } | undefined> {
     const turn = this.turn++;
-    for (let left = this.remotes; !client.destroyed; ) {
+    for (let left = this.remotes.filter((remote) => !this.isLooping(remote)); !client.destroyed; ) {
       const remote = pick(left, turn);
       if (remote === undefined) break;
       left = left.filter((other) => other !== remote);
@@ -188,7 +200,7 @@ class Gateway {
         await once(member, "connect", { signal: AbortSignal.timeout(connectMsMax) });
         if (remote.deadUntilMs !== 0) this.logger.info("activated", { address: addressText(remote.address) });
         remote.deadUntilMs = 0;
-        return member;
+        return { member, remote };
       } catch (error) {
         member.destroy();
         this.leaveOut(remote, error as NodeJS.ErrnoException);
