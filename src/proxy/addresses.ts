@@ -4,7 +4,13 @@ import { checkServerIdentity, connect } from "node:tls";
 import { goQuote } from "../base/go.js";
 import { srvRecords } from "../base/srv-records.js";
 import { isSystemError, openFailure, systemText } from "../base/system-errors.js";
-import { discover, endpointsIn, parseEndpoint, type SrvRecord } from "../client/transport/endpoint-forms.js";
+import {
+  discover,
+  endpointsIn,
+  parseEndpoint,
+  type SrvRecord,
+  withoutSecrets,
+} from "../client/transport/endpoint-forms.js";
 import type { Logger } from "../server/runtime/logger.js";
 import { type CommonValues, StartRefused } from "./flags.js";
 
@@ -50,9 +56,12 @@ export async function targetsOf(values: CommonValues, logger: Logger): Promise<r
   if (domain === "") {
     // Without the credentials that a URL may have: endpoints appear in the log, in errors and on pages.
     const given = endpointsIn(values.endpoints);
+    refuseSplitPasswords(values.endpoints);
     if (given.length === 0) throw new StartRefused("no endpoints found: name the members with --endpoints");
     return given.map((endpoint) => ({ endpoint: readable(endpoint), priority: 0, weight: 0 }));
   }
+  if (withoutSecrets(domain) !== domain)
+    throw new StartRefused("invalid --discovery-srv: expected a domain, not a URL");
   const records: SrvRecord[] = [];
   const resolveSrv = async (name: string): Promise<readonly SrvRecord[]> => {
     const found = await srvRecords(name);
@@ -69,6 +78,20 @@ export async function targetsOf(values: CommonValues, logger: Logger): Promise<r
     const record = records.find(({ name, port }) => endpoint.endsWith(`//${name.replace(/\.$/, "")}:${port}`));
     return { endpoint, priority: record?.priority ?? 0, weight: record?.weight ?? 0 };
   });
+}
+
+/** Commas in a password split it into parts that would be logged as endpoints. */
+function refuseSplitPasswords(endpoints: readonly string[]): void {
+  const parts = endpoints.join(",").split(",");
+  const before = endpointsIn(parts.slice(0, parts.findLastIndex((part) => part.includes("@")) + 1)).slice(0, -1);
+  const hasBareUser = parts.slice(1).some((part) => part.includes("@") && !/^\s*(https?:\/\/|unixs?:)/i.test(part));
+  const complete = hasBareUser
+    ? /^unixs?:|^(https?:\/\/)?(\[[^\]]*\]|[^:/]*):\d+\/?$/i
+    : /^unixs?:|^(https?:\/\/)?(\[[^\]]*\]|[^:/]*)(:\d+)?(\/|$)/i;
+  if (before.every((endpoint) => complete.test(endpoint))) return;
+  throw new StartRefused(
+    "invalid --endpoints: an endpoint is not host:port, or a password contains a comma; remove user and password, which are not used",
+  );
 }
 
 function readable(endpoint: string): string {

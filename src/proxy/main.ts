@@ -1,7 +1,6 @@
 /** `litecd gateway` and `litecd grpc-proxy` as programs: they print what they are asked for, or run until they are told to end. */
 import { InputError } from "../base/go.js";
 import { type CommandLine, parseCommandLine, valuesOf } from "../cli/command-line/parse.js";
-import { endpointsIn } from "../client/transport/endpoint-forms.js";
 import { ListenError } from "../server/listen/port.js";
 import { createLogger, type Logger } from "../server/runtime/logger.js";
 import { boundNewSpace } from "../server/runtime/new-space.js";
@@ -41,7 +40,7 @@ export async function runProxy(name: ProgramName, words: readonly string[], worl
     line = parseCommandLine(words, programs[name].flags);
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
-    stderr.write(`Error: ${error.message.replace(/"(\w+:\/\/)?.*@/s, '"$1***@')}\n${startUsage(name)}`);
+    stderr.write(`Error: ${usageError(error, name, words)}\n${startUsage(name)}`);
     return exitFailed;
   }
   if (line.args[0] === "start" && !line.wantsHelp) return serve(name, { ...line, words }, world);
@@ -75,10 +74,22 @@ async function serve(
   return 0;
 }
 
-/** A word of the command line without the user, password and query of the URLs in it. */
+/** Masks a word of the command line up to its last "@", since a password may contain any character, and removes URL queries. */
 function withoutCredentials(word: string): string {
-  const [, flag = "", value = ""] = /^(--?[\w-]+=)?(.*)$/s.exec(word) ?? [];
-  return /@|:\/\//.test(value) ? flag + endpointsIn([value.replaceAll('"', "")]).join(",") : word;
+  const masked = word.replace(/^(-+[\w-]*=?)?("?\w+:\/\/)?.*@/s, "$1$2***@");
+  return /@|:\/\//.test(masked) ? masked.replace(/[?#].*$/s, "") : masked;
+}
+
+/** The parser's errors quote the command line, so the message comes from parsing the masked words. */
+function usageError(error: InputError, name: ProgramName, words: readonly string[]): string {
+  try {
+    parseCommandLine(words.map(withoutCredentials), programs[name].flags);
+  } catch (maskedError) {
+    if (!(maskedError instanceof InputError)) throw maskedError;
+    return maskedError.message;
+  }
+  // The cause is in the masked part, such as a quote in a password.
+  return error.message.replace(/^invalid argument ".*" for "-/s, 'invalid argument "***" for "-');
 }
 
 async function start(name: ProgramName, given: CommandLine["given"], surroundings: Surroundings): Promise<Running> {
