@@ -62,8 +62,8 @@ export const feedBytesMax = 4 << 20;
 const progressMsMax = 1_000;
 const createdMsMax = 10_000;
 const pauseAfterBreakMs = 100;
-/** The objects of an event, beside its bytes. */
-const eventObjectBytes = 400;
+/** Live heap of the objects around the bytes, measured on Node 20. */
+const objectBytes = { batch: 600, event: 500 };
 
 export class Feed {
   readonly shape: Shape;
@@ -210,6 +210,8 @@ export class Feed {
     if (events.length === 0) return this.takeProgress(response);
     this.host.leave(response);
     this.fragments.push(events);
+    // The suspended loops over the stream retain their last response, also after its batch was dropped.
+    response.events = [];
     if (!response.fragment) this.append(batchOf(header, this.fragments.splice(0)));
   }
 
@@ -271,7 +273,7 @@ export function revisionOf(event: Event | undefined): number {
 
 export function batchOf(header: ResponseHeader | undefined, parts: readonly (readonly Event[])[]): Batch {
   // Its bytes are kept twice: as they came, and as they leave.
-  const bytes = parts.flat().reduce((sum, event) => sum + 2 * eventBytes(event) + eventObjectBytes, 0);
+  const bytes = parts.flat().reduce((sum, event) => sum + 2 * eventBytes(event) + objectBytes.event, objectBytes.batch);
   return { header, parts, bytes, first: revisionOf(parts[0]?.[0]), last: revisionOf(parts.at(-1)?.at(-1)) };
 }
 

@@ -22,6 +22,7 @@ import {
 import type { Lineage } from "./lineage.js";
 import type { Members } from "./members.js";
 import { Rounds } from "./rounds.js";
+import type { WatchMemory } from "./watch-memory.js";
 
 /** What all feeds together keep. */
 const keptBytesMax = 128 << 20;
@@ -258,6 +259,8 @@ export interface SubscriptionOptions {
   readonly mayShare?: boolean;
   /** True if it serves a client's watch, which may rely on keys that were read before it began. */
   readonly servesClient?: boolean;
+  /** The connection that its feed counts for. */
+  readonly memory?: WatchMemory;
   /** There may be news to take. */
   readonly onNews: () => void;
 }
@@ -285,6 +288,7 @@ export class Subscription implements Reader {
     this.next = start === 0 ? revision + 1 : Math.min(start, revision + 1);
     this.feed = this.chooseFeed();
     this.feed.readers.add(this);
+    options.memory?.countReader(this.feed, 1);
     this.sample();
   }
 
@@ -338,7 +342,7 @@ export class Subscription implements Reader {
   }
 
   close(): void {
-    this.feed.readers.delete(this);
+    if (this.feed.readers.delete(this)) this.options.memory?.countReader(this.feed, -1);
   }
 
   private afterEnd(ending: NonNullable<Feed["ending"]>): News | undefined {
@@ -396,6 +400,7 @@ export class Subscription implements Reader {
     this.close();
     this.feed = feed;
     feed.readers.add(this);
+    this.options.memory?.countReader(feed, 1);
     this.options.onNews();
   }
 }

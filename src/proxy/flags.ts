@@ -41,6 +41,7 @@ export const grpcProxyFlags = {
   "dial-keepalive-timeout": duration("time that a member has to answer a ping", 20n),
   "enable-pprof": boolean("serve profiles at /debug/pprof/"),
   "endpoints-auto-sync-interval": duration("how often the cluster is asked for its members; 0 for never", 0n),
+  "experimental-enable-grpc-logging": boolean("log every gRPC call, without its messages"),
   "experimental-leasing-prefix": text("not supported: the proxy does not start with it"),
   "experimental-serializable-ordering": boolean("answer no serializable read from before a revision that was answered"),
   "grpc-keepalive-interval": duration("time between pings to a client; 0 for none", 7_200n),

@@ -20,6 +20,7 @@ import type { Admission } from "../server/tls/acceptor.js";
 import { commonNameOf } from "../server/tls/names.js";
 import { addressOf, listenFailure, readNamedFile, targetsOf } from "./addresses.js";
 import { Cache } from "./cache.js";
+import { withCallLog } from "./call-log.js";
 import { Feeds } from "./feeds.js";
 import { type GrpcProxyValues, StartRefused } from "./flags.js";
 import type { Running } from "./gateway.js";
@@ -29,6 +30,7 @@ import { type ProxyParts, proxyMethods } from "./methods.js";
 import { createPages } from "./pages.js";
 import { Renewals } from "./renewals.js";
 import { createWatch } from "./watch.js";
+import type { WatchMemory } from "./watch-memory.js";
 
 export interface Surroundings {
   readonly logger: Logger;
@@ -180,7 +182,9 @@ function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
   const isWhole = namespace.length === 0;
   const feeds = new Feeds(members, (response) => (isWhole ? undefined : leaveEvents(response, namespace)));
   const [cache, renewals, sharedEvents] = [new Cache(feeds), new Renewals(members), new Counter()];
+  const memoryByConnection = new Map<string, WatchMemory>();
   const watch = createWatch({
+    memoryByConnection,
     feeds,
     sharedEvents,
     enter: (request) => (isWhole ? request : enterWatch(request, namespace)),
@@ -204,6 +208,9 @@ function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
   gauge("litecd_grpc_proxy_member_watches", "Watches at members.", () => feeds.count().feeds);
   gauge("litecd_grpc_proxy_member_renewal_streams", "Streams of renewals to members.", () => renewals.count);
   gauge("litecd_grpc_proxy_kept_event_bytes", "Memory for events that are kept for watchers.", () => feeds.keptBytes);
+  gauge("litecd_grpc_proxy_watch_bytes", "Memory of watches, as counted for the limit per connection.", () =>
+    [...memoryByConnection.values()].reduce((sum, { bytes }) => sum + bytes, 0),
+  );
   const help = "Events that went to a watcher without being sent by a member for it.";
   metrics.add({ name: "etcd_grpc_proxy_events_coalescing_total", help, type: "counter", instrument: sharedEvents });
   return {
@@ -224,8 +231,9 @@ interface Serving extends Surroundings {
 }
 
 function rpcOf(parts: ProxyParts, { values, metrics, pages, logger, onFatal }: Serving): RpcServer {
+  const methods = proxyMethods(parts);
   return createRpcServer({
-    methods: proxyMethods(parts),
+    methods: values["experimental-enable-grpc-logging"] ? withCallLog(methods, logger) : methods,
     metrics,
     metricsLevel: "basic",
     logger,

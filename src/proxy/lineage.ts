@@ -15,11 +15,13 @@ import type { Members, Passage } from "./members.js";
 /** The newest key of a range is looked for among so many. */
 const sampleKeysMax = 1_000n;
 const sampleMsMax = 10_000;
+/** A proxy has thousands of lineages, so they retain neither messages nor long values. */
+const retention = { valueBytesMax: 64, messageBytesMax: 0 };
 
 const replaced = "the cluster has a different history than before, as after a restore from a backup";
 
 export class Lineage {
-  private past = new Past();
+  private past = new Past(retention);
   private clusterId = 0n;
   private isSampling = false;
   private isSampled = false;
@@ -36,7 +38,7 @@ export class Lineage {
 
   join(other: Lineage): void {
     const marks = [...new Set([...this.past.marks, ...other.past.marks])];
-    const past = new Past();
+    const past = new Past(retention);
     past.heardOf(this.past.revision);
     past.heardOf(other.past.revision);
     // A past retains the marks that were added last, and the newest are those that a backup lacks.

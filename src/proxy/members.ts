@@ -27,6 +27,7 @@ import { CheckedProgress, statusMsMax } from "../client/watch/checked-progress.j
 import { abortError } from "../server/replica/waiting.js";
 import type { Logger } from "../server/runtime/logger.js";
 import { type Caller, isFromLearner, type Metadata, passedOn } from "./callers.js";
+import { isLoop, viaThisProxy } from "./loops.js";
 
 export interface MembersOptions {
   readonly endpoints: readonly string[];
@@ -69,6 +70,8 @@ class Member {
   /** From the last probe that found it healthy again. */
   id: bigint | undefined;
   state: State = "unreachable";
+  /** Whether the endpoint leads back to this proxy. It then counts as unreachable. */
+  isLooping = false;
   /** When it was last seen to be well. */
   wellMs = performance.now();
   readonly endpoint: string;
@@ -96,6 +99,14 @@ class Member {
     const due = this.lanes.filter(isDue);
     this.lanes = this.lanes.filter((lane) => !due.includes(lane));
     for (const { connection } of due) connection.close();
+  }
+
+  /** Reads the member list over the connection for probes. Rejects with a TransportError. */
+  async list({ metadata, signal }: Passage): Promise<MemberListResponse> {
+    const { timeoutMs } = probe;
+    await this.probing.ready({ timeoutMs, signal });
+    const wire = { metadata, deadlineMs: timeoutMs, signal };
+    return this.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
   }
 
   /** A call fails if the member is down or wants a token. The probes report the former. */
@@ -199,6 +210,17 @@ export class Members {
     });
   }
 
+  /** Forwards another proxy's probe to the member in use. Rejects with a WireError at once if there is none. */
+  async checkRoute(passage: Passage): Promise<void> {
+    const member = this.choose();
+    if (member === undefined) throw new WireError(noConnection);
+    try {
+      await member.list(passage);
+    } catch (error) {
+      if (stateAfter(error) !== "well") throw passedOn(error);
+    }
+  }
+
   /** The stream holds its place until the signal aborts, which its opener sees to. It fails with a TransportError. */
   duplex<Req, Res>(method: Method<Req, Res>, passage: Passage): Promise<Duplex<Req, Res>> {
     return this.attempt(passage, async ({ connection }, release) => {
@@ -211,7 +233,7 @@ export class Members {
   /** As {@link duplex}, for a watch stream whose progress can be trusted whatever the member's version. */
   watch(passage: Passage): Promise<Duplex<WatchRequest, WatchResponse>> {
     return this.attempt(passage, async ({ connection }, release) => {
-      const stream = connection.duplex(streamMethods.watch, { ...passage, deadlineMs: undefined });
+      const stream = connection.duplex(unpooledWatch, { ...passage, deadlineMs: undefined });
       onAbort(passage.signal, release);
       const wire = { ...passage, deadlineMs: statusMsMax };
       return new CheckedProgress(stream, { status: () => connection.unary(maintenanceMethods.status, {}, wire) });
@@ -249,8 +271,8 @@ export class Members {
         return await use(lane, release);
       } catch (error) {
         release();
-        if (!(error instanceof TransportError) || error.sent || error.grpcStatus !== Code.UNAVAILABLE)
-          throw passedOn(error);
+        const isUnsent = error instanceof TransportError && !error.sent && error.grpcStatus === Code.UNAVAILABLE;
+        if (!isUnsent && !isLoop(error)) throw passedOn(error);
         if (!signal.aborted) this.found(member, "unreachable", error);
       }
     }
@@ -300,12 +322,13 @@ export class Members {
 
   /** The list of members is read from memory, and refused by a learner and by who has no leader. */
   private async probe(member: Member, turn?: "first"): Promise<void> {
-    const { timeoutMs } = probe;
     const { signal } = member.gone;
     try {
-      await member.probing.ready({ timeoutMs, signal });
-      const wire = { metadata: withLeader, deadlineMs: timeoutMs, signal };
-      const list = await member.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
+      const list = await member.list({ metadata: withLeader, signal }).catch(async (error: unknown) => {
+        // A proxy reports "no leader" before it checks for a loop. Two proxies would confirm that to each other forever.
+        if (stateAfter(error) === "leaderless") await this.refuseLoop(member);
+        throw error;
+      });
       this.header = list.header;
       if (member.state !== "well" || member.id === undefined) this.reportSeparateStores(member, list.header?.memberId);
       this.found(member, "well");
@@ -313,6 +336,12 @@ export class Members {
     } catch (error) {
       if (!signal.aborted) this.found(member, stateAfter(error), error, turn);
     }
+  }
+
+  private async refuseLoop(member: Member): Promise<void> {
+    await member.list({ metadata: viaThisProxy, signal: member.gone.signal }).catch((error: unknown) => {
+      if (isLoop(error)) throw error;
+    });
   }
 
   /** Two endpoints with one member id are two addresses of a member, or members that each started alone. */
@@ -327,25 +356,38 @@ export class Members {
 
   private found(member: Member, state: State, error?: unknown, turn?: "first"): void {
     if (state === "well") member.wellMs = performance.now();
-    if (member.state === state && turn === undefined) return;
+    const isLooping = isLoop(error);
+    if (member.state === state && turn === undefined && (member.isLooping || !isLooping)) return;
     member.state = state;
+    member.isLooping = isLooping;
+    // Shared watches and renewals have no loop header, and would wait for each other.
+    if (isLooping) member.closeLanes(() => true);
     if (member === this.chosen) this.steadyMs = performance.now();
     const { logger } = this.options;
     const { endpoint } = member;
     if (state === "well") logger.info("a member is well", { endpoint });
+    else if (isLooping) logger.warn("endpoint leads back to this proxy and is not used", { endpoint });
     else logger.warn("a member cannot serve", { endpoint, state, error: error instanceof Error ? error.message : "" });
     this.tellWaiting();
   }
 
-  /** One that is not listed stays while it is well: a cluster may advertise addresses that cannot be reached from here. */
+  /**
+   * A cluster may advertise addresses that are unreachable from here, or this proxy's. An unlisted endpoint therefore stays while it is
+   * healthy, and a configured one also while no listed endpoint is healthy or one of them is a loop.
+   */
   private sync({ members }: MemberListResponse): void {
-    const { syncMs, settings, logger } = this.options;
+    const { endpoints, syncMs, settings, logger } = this.options;
     if (syncMs === 0 || performance.now() - this.syncedMs < syncMs) return;
     this.syncedMs = performance.now();
     const listed = new Set(
       members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs.map(withoutSecrets))),
     );
-    const kept = this.all.filter(({ endpoint, state }) => listed.delete(endpoint) || state === "well");
+    const known = this.all.filter(({ endpoint }) => listed.has(endpoint));
+    const isUsable = known.some(({ state }) => state === "well") && !known.some(({ isLooping }) => isLooping);
+    const kept = this.all.filter(
+      ({ endpoint, state }) =>
+        listed.delete(endpoint) || state === "well" || (!isUsable && endpoints.includes(endpoint)),
+    );
     const added = [...listed].flatMap((endpoint) => {
       try {
         return [new Member(endpoint, settings)];
@@ -361,7 +403,16 @@ export class Members {
 }
 
 const asksForToken: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
-const withLeader: Metadata = { hasleader: "true" };
+const withLeader: Metadata = { ...viaThisProxy, hasleader: "true" };
+
+/** Events are views of their message. A small message is a slice of Node's 8 KiB buffer pool, all of which a buffered event would retain. */
+const unpooledWatch: typeof streamMethods.watch = {
+  ...streamMethods.watch,
+  decode: (bytes) =>
+    streamMethods.watch.decode(
+      bytes.length === bytes.buffer.byteLength ? bytes : Buffer.from(new Uint8Array(bytes).buffer),
+    ),
+};
 
 /** A member that asks for a token has passed the checks that matter here. */
 function stateAfter(error: unknown): State {

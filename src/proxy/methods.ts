@@ -20,8 +20,9 @@ import { type Codec, decodeMessage, decodeProblem, verbatim } from "../grpc/fram
 import { type CallContext, Encoded } from "../server/api/types.js";
 import { duplex, type Method, serverStream, unary } from "../server/grpc/types.js";
 import { type Answer, type Cache, writtenBy } from "./cache.js";
-import { callerOf, metadataOf, passedOn } from "./callers.js";
+import { callerOf, passedOn } from "./callers.js";
 import type { Feeds } from "./feeds.js";
+import { forwardedMetadata, isFromProxy } from "./loops.js";
 import { callsMax, type Members } from "./members.js";
 import type { Renewals } from "./renewals.js";
 import type { createWatch } from "./watch.js";
@@ -67,10 +68,12 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
     ...(listed === undefined
       ? []
       : [
-          unary(cluster.memberList, async () => ({
-            header: members.header ?? rpc.ResponseHeader.create(),
-            members: listed(),
-          })),
+          unary(cluster.memberList, async (_, context) => {
+            // Another proxy's probe. It must fail if calls through this proxy would return there, or reach no member.
+            if (isFromProxy(context))
+              await members.checkRoute({ metadata: forwardedMetadata(context), signal: context.signal });
+            return { header: members.header ?? rpc.ResponseHeader.create(), members: listed() };
+          }),
         ]),
   ];
   return new Map([...definitions.map((each) => passing.method(each)), ...own].map((method) => [method.path, method]));
@@ -126,7 +129,10 @@ class Passing {
 
   private async ask(route: Route, request: Uint8Array, context: CallContext): Promise<Answer> {
     const { members, keepsOrder } = this.parts;
-    const bytes = await members.unary(route.member, request, { metadata: metadataOf(context), signal: context.signal });
+    const bytes = await members.unary(route.member, request, {
+      metadata: forwardedMetadata(context),
+      signal: context.signal,
+    });
     const revision = route.path.startsWith("/etcdserverpb.KV/") ? revisionIn(bytes) : 0;
     if (keepsOrder) this.highest = Math.max(this.highest, revision);
     return { bytes: this.leave(route, bytes), revision };
@@ -151,7 +157,11 @@ class Passing {
     const { signal } = either;
     try {
       const places = bulky.has(route.path) ? callsMax / 8 : 1;
-      const stream = await this.parts.members.duplex(route.member, { metadata: metadataOf(context), signal, places });
+      const stream = await this.parts.members.duplex(route.member, {
+        metadata: forwardedMetadata(context),
+        signal,
+        places,
+      });
       stream.write(request);
       stream.end();
       for await (const response of stream) yield this.leave(route, response);

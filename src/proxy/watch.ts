@@ -12,6 +12,7 @@ import { wireFormOf } from "../server/watch/watcher.js";
 import { type Caller, callerOf, metadataOf, unavailable } from "./callers.js";
 import { type Batch, type Shape, shapeOf } from "./feed.js";
 import { type Feeds, type News, Subscription } from "./feeds.js";
+import { WatchMemory } from "./watch-memory.js";
 
 export interface WatchOptions {
   readonly feeds: Feeds;
@@ -19,11 +20,10 @@ export interface WatchOptions {
   readonly enter: (request: WatchCreateRequest) => WatchCreateRequest;
   /** Counts events that went to a client without a message from a member for them alone. */
   readonly sharedEvents: Counter;
+  /** Has an entry for each connection with a watch stream. */
+  readonly memoryByConnection: Map<string, WatchMemory>;
 }
 
-/** What the watchers of one connection may take together, and what one takes beside its keys. */
-export const connectionBytesMax = 64 << 20;
-const watcherBytes = 2 << 10;
 const tooMany = "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
 /** Answers that wait to be sent before further requests wait, too. */
 const answersMax = 128;
@@ -33,17 +33,12 @@ const holdMsMax = 250;
 type Answer = WatchResponse | Encoded;
 
 export function createWatch(options: WatchOptions): Duplex<WatchRequest, Answer> {
-  const bytesByConnection = new Map<string, number>();
-  return (requests, context) => new ClientStream({ ...options, bytesByConnection }, context).answers(requests);
-}
-
-interface Shared extends WatchOptions {
-  readonly bytesByConnection: Map<string, number>;
+  return (requests, context) => new ClientStream(options, context).answers(requests);
 }
 
 interface Watcher {
   readonly id: bigint;
-  readonly bytes: number;
+  readonly shape: Shape;
   /** The field with its id, encoded. */
   readonly idField: Uint8Array;
   /** Undefined after a compaction: as in etcd the id stays taken until the client cancels it. */
@@ -51,9 +46,10 @@ interface Watcher {
 }
 
 class ClientStream {
-  private readonly shared: Shared;
+  private readonly shared: WatchOptions;
   private readonly context: CallContext;
   private readonly caller: Caller;
+  private readonly memory: WatchMemory;
   private readonly watchers = new Map<bigint, Watcher>();
   /** Those that may have news, served in turn. */
   private readonly ready = new Set<Watcher>();
@@ -69,14 +65,17 @@ class ClientStream {
   private failure: { readonly error: unknown } | undefined;
   private isOver = false;
 
-  constructor(shared: Shared, context: CallContext) {
+  constructor(shared: WatchOptions, context: CallContext) {
     this.shared = shared;
     this.context = context;
     this.caller = callerOf(context);
+    this.memory = shared.memoryByConnection.get(context.remote) ?? new WatchMemory();
   }
 
   async *answers(requests: AsyncIterable<WatchRequest>): AsyncGenerator<Answer> {
-    const { signal } = this.context;
+    const { signal, remote } = this.context;
+    this.shared.memoryByConnection.set(remote, this.memory);
+    this.memory.countStream(1);
     const stopListening = onAbort(signal, () => this.fail(abortErrorOr(signal, status.WatchCanceled)));
     // A client that requires a leader wants to notice a partition, and resumes here or at another endpoint.
     const stopMonitoring =
@@ -99,6 +98,8 @@ class ClientStream {
       stopMonitoring?.();
       this.isOver = true;
       for (const watcher of this.watchers.values()) this.remove(watcher);
+      this.memory.countStream(-1);
+      if (this.memory.bytes === 0) this.shared.memoryByConnection.delete(remote);
       this.taken.wake();
     }
   }
@@ -128,23 +129,22 @@ class ClientStream {
     const { feeds, enter } = this.shared;
     const { caller } = this;
     const shape = shapeOf(enter(request));
+    // Also before the check, which opens a feed.
+    if (!this.memory.fits(shape)) return this.refuse(tooMany);
     const answer = await feeds.check(shape, caller, request.startRevision);
     const { header } = answer;
     this.header = header;
     if (answer.canceled) return this.say(answer);
     if (request.startRevision < -1n) {
       // Old members accept such a watch, and the SDK uses that to check their progress. Ours needs no check, which the refusal shows.
-      const cancelReason = status.Compacted.message;
-      return this.say({ header, watchId: everyWatcher, created: true, canceled: true, cancelReason });
+      return this.refuse(status.Compacted.message);
     }
     const revision = Number(header?.revision ?? 0n);
     const start = request.startRevision < 0n ? 1 : Number(request.startRevision);
     const mayShare = start === 0 || start > revision || (await feeds.mayShare(shape, caller, start));
     if (this.isOver) return;
     const cancelReason = this.refusalOf(request.watchId, shape);
-    if (cancelReason !== undefined) {
-      return this.say({ header, watchId: everyWatcher, created: true, canceled: true, cancelReason });
-    }
+    if (cancelReason !== undefined) return this.refuse(cancelReason);
     const watcher = this.add(request.watchId === 0n ? this.freeId() : request.watchId, shape);
     const { progressNotify } = request;
     const onNews = (): void => this.wake(watcher);
@@ -157,6 +157,7 @@ class ClientStream {
       progressNotify,
       mayShare,
       servesClient: true,
+      memory: this.memory,
       onNews,
     });
     onNews();
@@ -164,8 +165,12 @@ class ClientStream {
 
   private refusalOf(id: bigint, shape: Shape): string | undefined {
     if (id === everyWatcher || (id !== 0n && this.watchers.has(id))) return watchCancelReason.duplicateId;
-    const taken = this.shared.bytesByConnection.get(this.context.remote) ?? 0;
-    return taken + bytesOf(shape) > connectionBytesMax ? tooMany : undefined;
+    return this.memory.fits(shape) ? undefined : tooMany;
+  }
+
+  private refuse(cancelReason: string): void {
+    const header = this.header ?? this.shared.feeds.members.header ?? ResponseHeader.create();
+    this.say({ header, watchId: everyWatcher, created: true, canceled: true, cancelReason });
   }
 
   /** Counts up, past ids that the client chose, and never back. */
@@ -175,9 +180,9 @@ class ClientStream {
   }
 
   private add(id: bigint, shape: Shape): Watcher {
-    const watcher = { id, bytes: bytesOf(shape), idField: fieldsOf({ watchId: id }), subscription: undefined };
+    const watcher = { id, shape, idField: fieldsOf({ watchId: id }), subscription: undefined };
     this.watchers.set(id, watcher);
-    this.account(watcher.bytes);
+    this.memory.countWatcher(shape, 1);
     return watcher;
   }
 
@@ -185,15 +190,7 @@ class ClientStream {
     watcher.subscription?.close();
     this.watchers.delete(watcher.id);
     this.ready.delete(watcher);
-    this.account(-watcher.bytes);
-  }
-
-  private account(bytes: number): void {
-    const { bytesByConnection } = this.shared;
-    const { remote } = this.context;
-    const total = (bytesByConnection.get(remote) ?? 0) + bytes;
-    if (total === 0) bytesByConnection.delete(remote);
-    else bytesByConnection.set(remote, total);
+    this.memory.countWatcher(watcher.shape, -1);
   }
 
   private cancel(watchId: bigint): void {
@@ -326,9 +323,4 @@ function headerField(header: ResponseHeader = ResponseHeader.create()): Uint8Arr
 
 function headerAt(header: ResponseHeader | undefined, revision: number): ResponseHeader {
   return { ...(header ?? ResponseHeader.create()), revision: BigInt(revision) };
-}
-
-/** Its keys are kept as bytes and as the name of the shape. */
-function bytesOf({ id }: Shape): number {
-  return watcherBytes + 2 * id.length;
 }

@@ -5,7 +5,9 @@ import { litectl } from "../cli/captured.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { Front } from "../support/front.js";
+import { etcdIn } from "../support/member.js";
 import { type CallExtras, rawClient } from "../support/raw-client.js";
+import { realEtcdDirectory } from "../support/real-etcd.js";
 import { bytes, create, type Stage, startStage, text, watching } from "./stage.js";
 
 const hits = "etcd_grpc_proxy_cache_hits_total";
@@ -97,6 +99,29 @@ onClusterTargets("calls through the proxy", (target) => {
     const { key } = await client.lock({ name: bytes("door"), lease });
     expect((await stage.direct.range({ key: bytes(`team/${text(key)}`) })).count).toBe(1n);
     await expect(client.put({})).rejects.toThrow("etcdserver: key is not provided");
+  });
+
+  it("take another lock than behind etcd's proxy with the same namespace, as the guide warns", async () => {
+    const flags = [`--endpoints=${stage.member.endpoint}`, "--namespace=team/"];
+    await using proxy = await Front.start("grpc-proxy", flags, etcdIn(realEtcdDirectory));
+    const { ID: lease } = await stage.direct.leaseGrant({ TTL: 60n });
+    const { key } = await stage.connect(proxy.endpoint).lock({ name: bytes("gate"), lease });
+    expect(text(key)).toMatch(/^gate\//);
+    expect((await stage.direct.range({ key })).count).toBe(1n);
+  });
+
+  it("are logged on request, without values, passwords or tokens", async () => {
+    await using proxy = await proxyWith("--experimental-enable-grpc-logging");
+    const client = stage.connect(proxy.endpoint);
+    await client.put({ key: bytes("logged"), value: bytes("hush") });
+    const login = client.authenticate({ name: "ada", password: "hush" }, { metadata: { token: "hush" } });
+    await expect(login).rejects.toThrow("authentication is not enabled");
+    (await watching(client, "logged/")).cancel();
+    await expect.poll(() => proxy.log).toMatch(/"finished call","method":"[^"]*Watch".*"code":"CANCELLED"/);
+    expect(proxy.log).toMatch(/"method":"\/etcdserverpb.KV\/Put","remote":"127.0.0.1:\d+","code":"OK"/);
+    expect(proxy.log).toMatch(/Authenticate".*"code":"FAILED_PRECONDITION"/);
+    expect(proxy.log).toMatch(/"started call","method":"[^"]*Watch"/);
+    expect(proxy.log).not.toContain("hush");
   });
 
   it("are told of the proxy as the member, or of all that have registered, as etcd's proxies write it", async () => {

@@ -64,7 +64,8 @@ function remote(endpoint: string, priority: number, weight: number, deadUntilMs 
 describe("the programs", () => {
   it.each(["gateway", "grpc-proxy"])("%s has the flags and defaults of etcd's", (name) => {
     const [ours, theirs] = [litecd, etcdIn(realEtcdDirectory)].map((program) => run(program, `${name} start --help`));
-    expect(flagsIn(ours?.stdout ?? "")).toEqual(flagsIn(theirs?.stdout ?? ""));
+    const since36 = name === "grpc-proxy" ? ["--experimental-enable-grpc-logging undefined"] : [];
+    expect(new Set(flagsIn(ours?.stdout ?? ""))).toEqual(new Set([...flagsIn(theirs?.stdout ?? ""), ...since36]));
     expect(flagsIn(ours?.stdout ?? "").length).toBeGreaterThan(7);
     expect(run(litecd, name)).toMatchObject({
       status: 0,
@@ -93,6 +94,17 @@ describe("the programs", () => {
     expect(run(litecd, `${name} start --endpoints=http://ada:hush"@${endpoint}`).stderr).not.toContain("hush");
   });
 
+  it.each([
+    "gateway start -endpoints=http://ada:hush@127.0.0.1:1",
+    "gateway start --endpoints:http://ada:hush=x@127.0.0.1:1",
+    "gateway start --endpoints=ada:hush,hush@127.0.0.1:1",
+    "grpc-proxy start --endpoints=http://ada:hush,hush,x@127.0.0.1:1",
+    "grpc-proxy start --endpoints=http://ada:x@hush,x@127.0.0.1:1",
+    "grpc-proxy start --endpoints=http://ada:hush,http://x@127.0.0.1:1",
+  ])("refuse %s without printing the password", (line) => {
+    expect(run(litecd, line)).toMatchObject({ status: 1, stderr: expect.not.stringContaining("hush") });
+  });
+
   it.each(["gateway", "grpc-proxy"])("%s says that its port is taken", async (name) => {
     const [{ endpoint }, member] = [await greeter(""), await greeter("")];
     const stderr = expect.stringContaining(`listen tcp ${endpoint}: bind: address already in use\n`);
@@ -119,14 +131,16 @@ describe("the gateway", () => {
     await expect.poll(() => answers(front, 2)).toBe("ab");
   });
 
-  it("lets an answer that is due arrive when it is told to end", async () => {
+  it("passes data in both directions after SIGTERM, and then closes the remaining connections", async () => {
     const member = await greeter("a");
     await using front = await Front.start("gateway", [`--endpoints=${member.endpoint}`]);
-    const heard = once(member, "connection").then(([socket]) => once(socket, "data"));
+    const idle = dial(front);
+    await once(member, "connection");
     const client = dial(front);
-    client.write("!");
-    await heard;
-    expect(await Promise.all([text(client), front.end("SIGTERM")])).toEqual(["a!", 0]);
+    await once(member, "connection");
+    const ended = front.end("SIGTERM");
+    await expect.poll(() => front.log, { interval: 5 }).toContain("received a signal");
+    expect(await Promise.all([text(client.end("!")), text(idle), ended])).toEqual(["a!", "", 0]);
   });
 
   it("takes the members of the lowest priority from SRV records, and none without TLS unless it is told", async () => {

@@ -1,7 +1,7 @@
 /** Watches through the gRPC proxy: shared at the member, and for each client as exact as without it. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
-import { connectionBytesMax } from "../../src/proxy/watch.js";
+import { connectionBytesMax } from "../../src/proxy/watch-memory.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { revisionOf, take } from "../client/watching.js";
 import { onClusterTargets } from "../support/cluster-targets.js";

@@ -53,8 +53,11 @@ type Mark = PutMark | DeleteMark | CountMark;
 /** Maximum number of marks per kind. A single mark could match by chance, if a restored store repeats that change. */
 const marksMax = 4;
 /** Longer values are remembered by their digest, unless the whole message is so small that it may be kept. */
-const valueBytesMax = 1_024;
-const messageBytesMax = 16_384;
+interface Retention {
+  readonly valueBytesMax: number;
+  readonly messageBytesMax: number;
+}
+const defaultRetention: Retention = { valueBytesMax: 1_024, messageBytesMax: 16_384 };
 /** So much of a long value is in its digest. */
 const digestedBytesMax = 65_536;
 
@@ -62,6 +65,11 @@ export class Past {
   /** The highest revision that the store has shown. */
   revision = 0n;
   private readonly byKind: Readonly<Record<Mark["kind"], Mark[]>> = { put: [], delete: [], count: [] };
+  private readonly retention: Retention;
+
+  constructor(retention: Retention = defaultRetention) {
+    this.retention = retention;
+  }
 
   get marks(): readonly Mark[] {
     return Object.values(this.byKind).flat();
@@ -77,12 +85,18 @@ export class Past {
     const put = events.findLast(({ type }) => type === Event_EventType.PUT)?.kv;
     if (put !== undefined) this.takeKey(put);
     const deleted = events.findLast(({ type }) => type === Event_EventType.DELETE)?.kv;
-    if (deleted !== undefined) this.add({ kind: "delete", key: kept(deleted.key), revision: deleted.modRevision });
+    if (deleted !== undefined)
+      this.add({ kind: "delete", key: kept(deleted.key, this.retention), revision: deleted.modRevision });
   }
 
   /** Remembers a key with its value, as the wire has it. */
   takeKey({ key, modRevision, value }: KeyValue): void {
-    this.add({ kind: "put", key: kept(key), revision: modRevision, value: remembered(value) });
+    this.add({
+      kind: "put",
+      key: kept(key, this.retention),
+      revision: modRevision,
+      value: remembered(value, this.retention),
+    });
   }
 
   add(mark: Mark): void {
@@ -97,13 +111,13 @@ export class Past {
   }
 }
 
-function remembered(value: Bytes): Bytes | string {
-  const isShort = value.length <= valueBytesMax || value.buffer.byteLength <= messageBytesMax;
-  return isShort ? kept(value) : digestOf(value);
+function remembered(value: Bytes, retention: Retention = defaultRetention): Bytes | string {
+  const isShort = value.length <= retention.valueBytesMax || value.buffer.byteLength <= retention.messageBytesMax;
+  return isShort ? kept(value, retention) : digestOf(value);
 }
 
 /** A copy, if the bytes would keep a large message alive. */
-function kept(bytes: Bytes): Bytes {
+function kept(bytes: Bytes, { messageBytesMax }: Retention = defaultRetention): Bytes {
   return bytes.buffer.byteLength <= messageBytesMax ? bytes : new Uint8Array(bytes);
 }
 

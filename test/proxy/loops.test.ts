@@ -1,0 +1,70 @@
+/** Endpoints that lead back to the proxy or gateway that uses them. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { expect, it, onTestFinished } from "vitest";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import { freePort } from "../support/free-ports.js";
+import { Front } from "../support/front.js";
+import { Member, residentLitecd } from "../support/member.js";
+import { type RawClient, rawClient } from "../support/raw-client.js";
+import { bytes } from "./stage.js";
+
+const loopWarning = /endpoint leads back to this (proxy|gateway)/;
+const freeAddress = async (): Promise<string> => `127.0.0.1:${await freePort()}`;
+
+function clientOf(endpoint: string): RawClient {
+  const client = rawClient(endpoint);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+it("ignores itself after auto-sync, behind a gateway and under another name, and survives an outage of its member", async () => {
+  const port = await freePort();
+  await using member = await Member.create(residentLitecd, [`--advertise-client-urls=http://localhost:${port}`]);
+  await member.start();
+  await using line = await startTcpProxy(`http://${member.endpoint}`);
+  await using proxy = await Front.start("grpc-proxy", [
+    `--endpoints=${line.endpoint}`,
+    "--endpoints-auto-sync-interval=1ms",
+  ]);
+  await using gateway = await Front.start("gateway", [
+    `--endpoints=${proxy.endpoint}`,
+    `--listen-addr=127.0.0.1:${port}`,
+  ]);
+  await expect.poll(() => proxy.log).toMatch(loopWarning);
+  line.admit("refuse");
+  line.cut();
+  await expect.poll(() => proxy.log).toContain(`"a member cannot serve","endpoint":"${line.endpoint}"`);
+  const put = clientOf(proxy.endpoint).put({ key: bytes("k") });
+  line.admit("all");
+  expect(await put).toMatchObject({ header: { revision: 2n } });
+  expect(proxy.log).not.toContain(`"calls go to a member","endpoint":"http://localhost:${port}"`);
+  expect(gateway.log).not.toMatch(loopWarning);
+});
+
+it("does not pass a call around between two proxies that list each other", async () => {
+  await using member = await Member.create(residentLitecd);
+  await member.start();
+  await using line = await startTcpProxy(`http://${member.endpoint}`);
+  const address = await freeAddress();
+  await using first = await Front.start("grpc-proxy", [`--endpoints=${line.endpoint},${address}`]);
+  await using second = await Front.start("grpc-proxy", [`--endpoints=${first.endpoint}`, `--listen-addr=${address}`]);
+  await expect.poll(() => first.log).toMatch(loopWarning);
+  line.admit("refuse");
+  line.cut();
+  await expect.poll(() => first.log).toContain(`"a member cannot serve","endpoint":"${line.endpoint}"`);
+  const client = clientOf(address);
+  await expect(client.put({ key: bytes("k") }, { metadata: { hasleader: "true" } })).rejects.toThrow("no leader");
+  const put = client.put({ key: bytes("k") });
+  line.admit("all");
+  expect(await put).toMatchObject({ header: { revision: 2n } });
+  expect(second.log).not.toMatch(loopWarning);
+});
+
+it("closes a connection that two gateways pass to each other", async () => {
+  const address = await freeAddress();
+  await using first = await Front.start("gateway", [`--endpoints=${address}`]);
+  await using second = await Front.start("gateway", [`--endpoints=${first.endpoint}`, `--listen-addr=${address}`]);
+  const client = connect(Number(address.split(":")[1]), "127.0.0.1").resume();
+  await Promise.all([once(client, "close"), expect.poll(() => first.log + second.log).toMatch(loopWarning)]);
+});

@@ -1,0 +1,52 @@
+/** The memory that watches really hold in the proxy, measured after garbage collection. */
+import { expect, it } from "vitest";
+import { Front, metricAt } from "../support/front.js";
+import { isSingleFile, litecd, Member, residentLitecd } from "../support/member.js";
+import { rawClient } from "../support/raw-client.js";
+import { create } from "./stage.js";
+
+/** The second collection runs after the buffers of the first were freed. */
+const reporter = `process.on("SIGUSR2", () => {
+  gc();
+  gc();
+  const { heapUsed, arrayBuffers } = process.memoryUsage();
+  console.error("live bytes " + (heapUsed + arrayBuffers) + ".");
+});`;
+const nodeFlags = ["--expose-gc", "--import", `data:text/javascript,${encodeURIComponent(reporter)}`];
+
+async function liveBytes(proxy: Front): Promise<number> {
+  proxy.log = "";
+  process.kill(proxy.pid, "SIGUSR2");
+  await expect.poll(() => proxy.log).toMatch(/live bytes \d+\./);
+  return Number(/live bytes (\d+)/.exec(proxy.log)?.[1]);
+}
+
+it.skipIf(isSingleFile)("counts about as much memory for watches of different ranges as they hold", async () => {
+  await using member = await Member.create(residentLitecd);
+  await member.start();
+  const program = { ...litecd, args: [...nodeFlags, ...litecd.args] };
+  await using proxy = await Front.start("grpc-proxy", [`--endpoints=${member.endpoint}`], program);
+  const client = rawClient(proxy.endpoint);
+  try {
+    const counted = (): Promise<number> =>
+      metricAt(`http://${proxy.endpoint}/proxy/metrics`, "litecd_grpc_proxy_watch_bytes");
+    const streams = Array.from({ length: 50 }, () => client.watch());
+    let count = 0;
+    const addWatches = (perStream: number): Promise<unknown> =>
+      Promise.all(
+        streams.map(async (stream) => {
+          for (let at = 0; at < perStream; at += 1) await create(stream, `${count++}/`);
+        }),
+      );
+    await addWatches(2);
+    const [countedBefore, liveBefore] = [await counted(), await liveBytes(proxy)];
+    await addWatches(16);
+    const ratio = ((await liveBytes(proxy)) - liveBefore) / ((await counted()) - countedBefore);
+    expect(ratio).toBeGreaterThan(0.5);
+    expect(ratio).toBeLessThan(1.5);
+    for (const stream of streams) stream.cancel();
+    await expect.poll(counted).toBe(0);
+  } finally {
+    client.close();
+  }
+});
