@@ -45,6 +45,8 @@ export class KeptBytes {
   take(count: number): Buffer {
     const { all } = this;
     this.all = count < all.length ? all.subarray(count) : none;
+    // An idle stream must not retain the buffer of its last large message.
+    if (count >= all.length) this.memory = undefined;
     return count < all.length ? all.subarray(0, count) : all;
   }
 

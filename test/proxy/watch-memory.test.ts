@@ -21,7 +21,7 @@ async function liveBytes(proxy: Front): Promise<number> {
   return Number(/live bytes (\d+)/.exec(proxy.log)?.[1]);
 }
 
-it.skipIf(isSingleFile)("counts about as much memory for watches of different ranges as they hold", async () => {
+it.skipIf(isSingleFile)("counts about as much memory for watches and their events as they hold", async () => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   const program = { ...litecd, args: [...nodeFlags, ...litecd.args] };
@@ -34,8 +34,8 @@ it.skipIf(isSingleFile)("counts about as much memory for watches of different ra
     let count = 0;
     const addWatches = (perStream: number): Promise<unknown> =>
       Promise.all(
-        streams.map(async (stream) => {
-          for (let at = 0; at < perStream; at += 1) await create(stream, `${count++}/`);
+        streams.map(async (each) => {
+          for (let at = 0; at < perStream; at += 1) await create(each, `${count++}/`);
         }),
       );
     await addWatches(2);
@@ -44,7 +44,19 @@ it.skipIf(isSingleFile)("counts about as much memory for watches of different ra
     const ratio = ((await liveBytes(proxy)) - liveBefore) / ((await counted()) - countedBefore);
     expect(ratio).toBeGreaterThan(0.5);
     expect(ratio).toBeLessThan(1.5);
-    for (const stream of streams) stream.cancel();
+
+    const [idleBytes, eventCount, valueBytes] = [await liveBytes(proxy), 12, 1_000_000];
+    const stream = client.watch();
+    streams.push(stream);
+    for (let at = 0; at < eventCount; at += 1) await create(stream, `large/${at}/`);
+    for (let at = 0; at < eventCount; at += 1) {
+      await client.put({ key: Buffer.from(`large/${at}/k`), value: Buffer.alloc(valueBytes) });
+      await stream.next();
+    }
+    const buffered = await metricAt(`http://${proxy.endpoint}/proxy/metrics`, "litecd_grpc_proxy_kept_event_bytes");
+    expect(((await liveBytes(proxy)) - idleBytes) / buffered).toBeLessThan(1.3);
+
+    for (const each of streams) each.cancel();
     await expect.poll(counted).toBe(0);
   } finally {
     client.close();
