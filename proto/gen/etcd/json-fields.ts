@@ -512,12 +512,16 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
   ],
   "litecdpb.RevisionAtRequest": [
     {"number":1,"name":"seconds","kind":"int64"},
+    {"number":2,"name":"milliseconds","kind":"uint32","oneof":"_milliseconds"},
   ],
   "litecdpb.RevisionAtResponse": [
     {"number":1,"name":"header","kind":"message","type":"etcdserverpb.ResponseHeader"},
     {"number":2,"name":"revision","kind":"int64"},
     {"number":3,"name":"uncertain","kind":"bool"},
     {"number":4,"name":"earliest_seconds","alias":"earliestSeconds","kind":"int64"},
+    {"number":5,"name":"earliest_milliseconds","alias":"earliestMilliseconds","kind":"uint32","oneof":"_earliest_milliseconds"},
+    {"number":6,"name":"ordered_revision","alias":"orderedRevision","kind":"int64","oneof":"_ordered_revision"},
+    {"number":7,"name":"backup_end_ms","alias":"backupEndMs","kind":"int64","oneof":"_backup_end_ms"},
   ],
   "litecdpb.MomentsRequest": [
     {"number":1,"name":"key","kind":"bytes"},
@@ -534,6 +538,7 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
     {"number":3,"name":"uncertain","kind":"bool"},
     {"number":4,"name":"user","kind":"string"},
     {"number":5,"name":"lease","kind":"int64"},
+    {"number":6,"name":"milliseconds","kind":"uint32","oneof":"_milliseconds"},
   ],
 };
 

@@ -73,7 +73,11 @@ export interface Command {
 
 export interface Caller {
   user: string;
-  /** Revision of the auth store when the caller's credentials were looked at. */
+  /**
+   * Revision of the auth store when the caller's credentials were looked at.
+   * In a TimeMark, whose caller is the server: 100 * the leader's clock in ms since 1970 + the number of ms that the mark covers.
+   * That is a hint, 0 if absent, which the first members of version 3.8 ignore.
+   */
   authRevision: bigint;
   /** A member itself (an expired lease, an alarm, a compaction), which may do anything; then there is no user. */
   server: boolean;
@@ -163,7 +167,7 @@ export interface MemberPromote {
 
 /** The time of all revisions that follow, up to the next mark: the clock of the leader, which alone writes marks. */
 export interface TimeMark {
-  /** Since 1970. */
+  /** Since 1970; 0 if the leader does not trust its clock. Caller.auth_revision has the milliseconds. */
   seconds: bigint;
 }
 

@@ -17,6 +17,8 @@ export const protobufFileName = "litecd/times.proto";
 export interface RevisionAtRequest {
   /** Since 1970. */
   seconds: bigint;
+  /** From 0 to 999. If absent, the time is the whole second. */
+  milliseconds?: number | undefined;
 }
 
 export interface RevisionAtResponse {
@@ -25,10 +27,25 @@ export interface RevisionAtResponse {
     | undefined;
   /** 0 if nothing is left of that time, or if it is not known. */
   revision: bigint;
-  /** Further changes may have been made by then: they have no time, or one that cannot be right. */
+  /** Further changes may have been made by then: they have no reliable time, or are missing from a restored backup. */
   uncertain: boolean;
   /** The first time of which the answer is known, and 0 if there is none. */
   earliestSeconds: bigint;
+  earliestMilliseconds?:
+    | number
+    | undefined;
+  /**
+   * The newest revision that was surely written before the time. Those after it, up to `revision`, were written so close to the time
+   * that they may be later. Absent if `revision` is 0, or if the server records whole seconds and has ignored `milliseconds`.
+   */
+  orderedRevision?:
+    | bigint
+    | undefined;
+  /**
+   * Present if the cluster was restored from a backup that ends before the time, and started after it: the backup's last timestamp, in
+   * milliseconds since 1970.
+   */
+  backupEndMs?: bigint | undefined;
 }
 
 export interface MomentsRequest {
@@ -57,10 +74,12 @@ export interface Moment {
   user: string;
   /** The lease whose end has deleted the keys, and otherwise 0. */
   lease: bigint;
+  /** Within the second; absent if 0 or not known. */
+  milliseconds?: number | undefined;
 }
 
 function createBaseRevisionAtRequest(): RevisionAtRequest {
-  return { seconds: 0n };
+  return { seconds: 0n, milliseconds: undefined };
 }
 
 export const RevisionAtRequest: MessageFns<RevisionAtRequest> = {
@@ -70,6 +89,9 @@ export const RevisionAtRequest: MessageFns<RevisionAtRequest> = {
         throw new globalThis.Error("value provided for field message.seconds of type int64 too large");
       }
       writer.uint32(8).int64(message.seconds);
+    }
+    if (message.milliseconds !== undefined) {
+      writer.uint32(16).uint32(message.milliseconds);
     }
     return writer;
   },
@@ -95,6 +117,14 @@ export const RevisionAtRequest: MessageFns<RevisionAtRequest> = {
             message.seconds = reader.int64() as bigint;
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.milliseconds = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -113,12 +143,21 @@ export const RevisionAtRequest: MessageFns<RevisionAtRequest> = {
   fromPartial<I extends Exact<DeepPartial<RevisionAtRequest>, I>>(object: I): RevisionAtRequest {
     const message = createBaseRevisionAtRequest();
     message.seconds = (object.seconds !== undefined && object.seconds !== null) ? BigInt(object.seconds) : 0n;
+    message.milliseconds = object.milliseconds ?? undefined;
     return message;
   },
 };
 
 function createBaseRevisionAtResponse(): RevisionAtResponse {
-  return { header: undefined, revision: 0n, uncertain: false, earliestSeconds: 0n };
+  return {
+    header: undefined,
+    revision: 0n,
+    uncertain: false,
+    earliestSeconds: 0n,
+    earliestMilliseconds: undefined,
+    orderedRevision: undefined,
+    backupEndMs: undefined,
+  };
 }
 
 export const RevisionAtResponse: MessageFns<RevisionAtResponse> = {
@@ -140,6 +179,21 @@ export const RevisionAtResponse: MessageFns<RevisionAtResponse> = {
         throw new globalThis.Error("value provided for field message.earliestSeconds of type int64 too large");
       }
       writer.uint32(32).int64(message.earliestSeconds);
+    }
+    if (message.earliestMilliseconds !== undefined) {
+      writer.uint32(40).uint32(message.earliestMilliseconds);
+    }
+    if (message.orderedRevision !== undefined) {
+      if (BigInt.asIntN(64, message.orderedRevision) !== message.orderedRevision) {
+        throw new globalThis.Error("value provided for field message.orderedRevision of type int64 too large");
+      }
+      writer.uint32(48).int64(message.orderedRevision);
+    }
+    if (message.backupEndMs !== undefined) {
+      if (BigInt.asIntN(64, message.backupEndMs) !== message.backupEndMs) {
+        throw new globalThis.Error("value provided for field message.backupEndMs of type int64 too large");
+      }
+      writer.uint32(56).int64(message.backupEndMs);
     }
     return writer;
   },
@@ -189,6 +243,30 @@ export const RevisionAtResponse: MessageFns<RevisionAtResponse> = {
             message.earliestSeconds = reader.int64() as bigint;
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.earliestMilliseconds = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.orderedRevision = reader.int64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.backupEndMs = reader.int64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -214,6 +292,13 @@ export const RevisionAtResponse: MessageFns<RevisionAtResponse> = {
     message.earliestSeconds = (object.earliestSeconds !== undefined && object.earliestSeconds !== null)
       ? BigInt(object.earliestSeconds)
       : 0n;
+    message.earliestMilliseconds = object.earliestMilliseconds ?? undefined;
+    message.orderedRevision = (object.orderedRevision !== undefined && object.orderedRevision !== null)
+      ? BigInt(object.orderedRevision)
+      : undefined;
+    message.backupEndMs = (object.backupEndMs !== undefined && object.backupEndMs !== null)
+      ? BigInt(object.backupEndMs)
+      : undefined;
     return message;
   },
 };
@@ -384,7 +469,7 @@ export const MomentsResponse: MessageFns<MomentsResponse> = {
 };
 
 function createBaseMoment(): Moment {
-  return { revision: 0n, seconds: 0n, uncertain: false, user: "", lease: 0n };
+  return { revision: 0n, seconds: 0n, uncertain: false, user: "", lease: 0n, milliseconds: undefined };
 }
 
 export const Moment: MessageFns<Moment> = {
@@ -412,6 +497,9 @@ export const Moment: MessageFns<Moment> = {
         throw new globalThis.Error("value provided for field message.lease of type int64 too large");
       }
       writer.uint32(40).int64(message.lease);
+    }
+    if (message.milliseconds !== undefined) {
+      writer.uint32(48).uint32(message.milliseconds);
     }
     return writer;
   },
@@ -469,6 +557,14 @@ export const Moment: MessageFns<Moment> = {
             message.lease = reader.int64() as bigint;
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.milliseconds = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -491,6 +587,7 @@ export const Moment: MessageFns<Moment> = {
     message.uncertain = object.uncertain ?? false;
     message.user = object.user ?? "";
     message.lease = (object.lease !== undefined && object.lease !== null) ? BigInt(object.lease) : 0n;
+    message.milliseconds = object.milliseconds ?? undefined;
     return message;
   },
 };

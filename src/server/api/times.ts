@@ -3,7 +3,7 @@ import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { nextTurn } from "../replica/waiting.js";
 import type { Caller } from "../state/auth-types.js";
-import type { Moment } from "../state/moments.js";
+import type { MomentAnswer } from "../state/types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, headerAt, headerNow, type TimesHandlers } from "./types.js";
 
@@ -20,18 +20,25 @@ export function createTimes(deps: GuardedDependencies): TimesHandlers {
 
 async function revisionAt(
   { replica, guard }: GuardedDependencies,
-  { seconds }: times.RevisionAtRequest,
+  { seconds, milliseconds }: times.RevisionAtRequest,
   context: CallContext,
 ): Promise<times.RevisionAtResponse> {
+  if (milliseconds !== undefined && milliseconds > 999) {
+    const message = `litecd: invalid milliseconds ${milliseconds}: use a number from 0 to 999`;
+    throw new WireError({ code: Code.INVALID_ARGUMENT, message });
+  }
   await replica.linearizableRead(context);
   await guard.user(context);
-  const { revision, isDoubtful, earliestSeconds } = replica.state.revisionAt(Number(seconds));
-  const header = headerNow(replica);
+  const then = replica.state.revisionAt(Number(seconds), milliseconds);
+  const isKnown = then.revision > 0;
   return {
-    header,
-    revision: BigInt(revision),
-    uncertain: isDoubtful,
-    earliestSeconds: BigInt(earliestSeconds),
+    header: headerNow(replica),
+    revision: BigInt(then.revision),
+    uncertain: then.isDoubtful || (isKnown && then.gap !== undefined),
+    earliestSeconds: BigInt(then.earliestSeconds),
+    earliestMilliseconds: then.earliestMilliseconds === 0 ? undefined : then.earliestMilliseconds,
+    orderedRevision: isKnown ? BigInt(then.orderedRevision) : undefined,
+    backupEndMs: isKnown && then.gap !== undefined ? BigInt(then.gap.fromMs) : undefined,
   };
 }
 
@@ -54,8 +61,15 @@ async function moments(
     if (at > 0 && at % turnRevisions === 0) await nextTurn(clock);
     const moment = await momentOf(deps, { ...request, revision: Number(revision) }, { caller, context });
     if (moment === undefined) continue;
-    const { seconds, isDoubtful, user, lease } = moment;
-    found.push({ revision, seconds: BigInt(seconds), uncertain: isDoubtful && seconds > 0, user, lease });
+    const { seconds, milliseconds, isDoubtful, user, lease } = moment;
+    found.push({
+      revision,
+      seconds: BigInt(seconds),
+      uncertain: isDoubtful && seconds > 0,
+      user,
+      lease,
+      ...(milliseconds === 0 ? {} : { milliseconds }),
+    });
   }
   return { header, moments: found };
 }
@@ -70,7 +84,7 @@ async function momentOf(
   { replica, clock }: GuardedDependencies,
   keys: Keys,
   { caller, context }: { readonly caller: Caller; readonly context: CallContext },
-): Promise<Moment | undefined> {
+): Promise<Extract<MomentAnswer, { kind: "found" }>["moment"] | undefined> {
   for (let position = 0; ; await nextTurn(clock)) {
     if (context.signal.aborted) throw new WireError(status.Canceled);
     const answer = replica.state.moment({ ...keys, position }, caller);

@@ -1,15 +1,19 @@
 /**
- * Writes the leader's clock into the log, before the first command of each second: from it the state has the times of revisions. An
- * idle cluster writes nothing.
+ * Writes the leader's clock into the log, from which the state takes revision timestamps. A mark precedes the first command of each
+ * millisecond. Under sustained load one mark covers 20 ms, so that marks add almost nothing per write. An idle cluster writes none.
  *
  * A member of an older litecd stops at an entry that it does not know. So no mark is written before the cluster's version says that
  * all members know marks, nor behind an entry that changes this version, before it is applied.
  */
 import type { RaftEvent } from "../raft/types.js";
-import { theServer } from "../state/auth-types.js";
-import { encodeCommand } from "../state/command.js";
+import { encodeTimeMark } from "../state/command.js";
+import { packSpan, type TimeSpan } from "../state/milliseconds.js";
 import { knowMarks } from "../state/times.js";
+import { ClockCheck } from "./clock-check.js";
 import type { ReplicaOptions } from "./options.js";
+
+/** A token bucket: on average one mark per `intervalMs`, and `burst` marks in a row. */
+const rate = { intervalMs: 20, burst: 25 } as const;
 
 export interface TimeMarksOptions extends Pick<ReplicaOptions, "core" | "clock" | "state" | "identity" | "bootCount"> {
   readonly step: (event: RaftEvent) => void;
@@ -20,7 +24,11 @@ export class TimeMarks {
   private readonly options: TimeMarksOptions;
   /** In which marks may be written; undefined if they may not. */
   private term: number | undefined;
-  private second: number | undefined;
+  /** What the newest mark covers. */
+  private span: TimeSpan | undefined;
+  /** The monotonic time at which the bucket is full again. */
+  private fullAtMs = 0;
+  private readonly clockCheck = new ClockCheck();
   private newest: number | undefined;
   /** The request that changes the cluster's version: behind it no mark may stand before it is known what it has changed. */
   private version: { readonly requestId: number; readonly term: number } | undefined;
@@ -39,7 +47,8 @@ export class TimeMarks {
     const { core, state } = this.options;
     this.version = undefined;
     this.term = core.role === "leader" && knowMarks(state.reader.clusterVersion()) ? core.term : undefined;
-    this.second = undefined;
+    this.span = undefined;
+    this.clockCheck.startFrom(state.reader.sureSeconds());
     // What was written since the last mark gets its time from this one, and must not wait for another command.
     this.beforeCommand();
   }
@@ -48,19 +57,30 @@ export class TimeMarks {
   beforeCommand(data?: Uint8Array): void {
     const { core, clock } = this.options;
     if (core.role !== "leader" || this.term !== core.term) return;
-    const second = Math.floor(clock.wallMs() / 1000);
-    if (second === this.second || (data !== undefined && core.lacksSpaceFor(data))) return;
-    this.second = second;
-    this.write(second);
+    const wallMs = Math.floor(clock.wallMs());
+    const { span } = this;
+    if (span !== undefined && wallMs >= span.startMs && wallMs < span.startMs + span.spanMs) return;
+    if (data === undefined || !core.lacksSpaceFor(data)) this.write(wallMs);
   }
 
-  private write(second: number): void {
-    const { identity, bootCount, step, nextRequestId } = this.options;
+  private write(wallMs: number): void {
+    const { identity, bootCount, clock, step, nextRequestId } = this.options;
+    const monotonicMs = clock.monotonicMs();
+    const bucketMs = rate.burst * rate.intervalMs;
+    this.fullAtMs = Math.min(Math.max(this.fullAtMs, monotonicMs) + rate.intervalMs, monotonicMs + bucketMs);
+    const isEmpty = this.fullAtMs - monotonicMs > bucketMs - rate.intervalMs;
+    // A span ends with its second.
+    this.span = { startMs: wallMs, spanMs: isEmpty ? Math.min(rate.intervalMs, 1000 - (wallMs % 1000)) : 1 };
+    // To the state, 0 means that the time is not known.
+    const seconds = this.clockCheck.isSuspect({ wallMs, monotonicMs }) ? 0 : Math.floor(wallMs / 1000);
     const sequence = nextRequestId();
     this.newest = sequence;
     const request = { origin: identity.memberId, boot: bootCount, sequence };
-    const body = { $case: "timeMark", value: { seconds: BigInt(second) } } as const;
-    step({ kind: "propose", requestId: sequence, data: encodeCommand(request, body, theServer) });
+    step({
+      kind: "propose",
+      requestId: sequence,
+      data: encodeTimeMark(request, { seconds, span: packSpan(this.span) }),
+    });
   }
 
   /** The cluster's version is about to change. */
@@ -75,7 +95,7 @@ export class TimeMarks {
 
   /** The core has not taken it. */
   refused(requestId: number): void {
-    if (requestId === this.newest) this.second = undefined;
+    if (requestId === this.newest) this.span = undefined;
     this.applied(requestId);
   }
 }

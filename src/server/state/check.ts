@@ -49,7 +49,7 @@ export function checkSmallState(store: StateStore): void {
 /** About the size of a row that holds no pair, for the pace of the walk. */
 const keyRowBytes = 64;
 
-type Phase = "tables" | "moments" | "keys" | "changes";
+type Phase = "tables" | "moments" | "spans" | "keys" | "changes";
 
 /** One walk after the other through the file that the source has open. What is written meanwhile does no harm. */
 export class SelfCheck {
@@ -74,7 +74,8 @@ export class SelfCheck {
         this.#phase = "moments";
         return { ...this.#tables(bounds), done: false };
       case "moments":
-        return { ...this.#moments(rowsMax), done: false };
+      case "spans":
+        return { ...this.#moments(this.#phase, rowsMax), done: false };
       case "keys":
         return { ...this.#keys(rowsMax, bounds), done: false };
       case "changes":
@@ -102,12 +103,13 @@ export class SelfCheck {
     return { rows, bytes: rows * keyRowBytes };
   }
 
-  #moments(rowsMax: number): Omit<CheckStep, "done"> {
-    const { moments } = this.#source.tables;
-    const rows = moments.after(this.#moment, rowsMax);
-    for (const { first } of rows) assertSound(moments.of(first)?.first === first, "a moment is not found where it is");
-    this.#moment = rows.at(-1)?.first ?? 0;
-    if (rows.length < rowsMax) this.#phase = "keys";
+  #moments(name: "moments" | "spans", rowsMax: number): Omit<CheckStep, "done"> {
+    const table = this.#source.tables[name];
+    const rows = table.after(this.#moment, rowsMax);
+    for (const { first } of rows) assertSound(table.of(first)?.first === first, "a moment is not found where it is");
+    const isDone = rows.length < rowsMax;
+    this.#moment = isDone ? 0 : (rows.at(-1)?.first ?? 0);
+    if (isDone) this.#phase = name === "moments" ? "spans" : "keys";
     return { rows: rows.length, bytes: rows.length * keyRowBytes };
   }
 

@@ -11,12 +11,24 @@ export interface DecodedCommand {
   readonly request: RequestId;
   readonly caller: Caller;
   readonly body: CommandBody;
+  /** Of a time mark: its packed span (milliseconds.ts), if it has one. */
+  readonly span?: number;
 }
 
 export function encodeCommand(request: RequestId, body: CommandBody, caller: Caller = nobody): Uint8Array {
   const { origin, boot, sequence } = request;
   const command = { origin, boot, sequence: BigInt(sequence), caller: wireCaller(caller), body };
   return encoded((writer) => Command.encode(command, writer));
+}
+
+/** The span travels in a field of the caller that released members ignore; they would stop at a new field. */
+export function encodeTimeMark(
+  request: RequestId,
+  mark: { readonly seconds: number; readonly span: number },
+): Uint8Array {
+  const caller = { user: "", authRevision: BigInt(mark.span), server: true };
+  const body = { $case: "timeMark", value: { seconds: BigInt(mark.seconds) } } as const;
+  return encoded((writer) => Command.encode({ ...request, sequence: BigInt(request.sequence), caller, body }, writer));
 }
 
 function wireCaller(caller: Caller): Command["caller"] {
@@ -53,7 +65,9 @@ const unknown =
 export function decodeCommand(data: Uint8Array): DecodedCommand {
   const { origin, boot, sequence, caller, body } = Command.decode(new StrictReader(data));
   invariant(body !== undefined, unknown, { boot, sequence });
-  return { request: { origin, boot, sequence: safe(sequence) }, caller: callerOf(caller), body };
+  const command = { request: { origin, boot, sequence: safe(sequence) }, caller: callerOf(caller), body };
+  const span = body.$case === "timeMark" && caller?.server === true ? safe(caller.authRevision) : 0;
+  return span === 0 ? command : { ...command, span };
 }
 
 /** A number of the wire as the state's: no member writes one beyond 2^53. */

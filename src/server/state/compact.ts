@@ -2,7 +2,7 @@
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value.js";
 import type { ReadPoint } from "./range.js";
-import { revisionId } from "./revisions.js";
+import { revisionId, revisionOf } from "./revisions.js";
 import type { StateStore } from "./store.js";
 
 /**
@@ -35,7 +35,7 @@ const nothingLeft: CompactedStep = { deleted: 0, more: false };
  * and no permitted read can tell.
  */
 export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
-  const { compactCursor, revisions, moments } = store.tables;
+  const { compactCursor, revisions, moments, spans } = store.tables;
   return store.read(() => compactCursor.get()) === undefined
     ? nothingLeft
     : store.write(() => {
@@ -50,6 +50,7 @@ export function compactStep(store: StateStore, compactRevision: number, rowsMax:
         const previous = revisions.dropPrevious(first, last);
         const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
         for (const moment of touched) moments.removeEmpty(moment, compactRevision);
+        spans.removeBefore(revisionOf(last), rowsMax);
         compactCursor.put(last + 1n);
         return { deleted: previous + tombstones, more: true };
       });

@@ -95,10 +95,11 @@ function beyond(what: string, found: number, revision: number): string {
 
 /** Reading a row checks its checksum. */
 function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBounds): void {
-  const { meta, leases, members, removed, alarms, moments, users, roles, permissions } = tables;
+  const { meta, leases, members, removed, alarms, moments, spans, users, roles, permissions } = tables;
   leases.all();
   alarms.all();
   for (let after: number | undefined = 0; after !== undefined; ) after = moments.after(after, 1000).at(-1)?.first;
+  for (let after: number | undefined = 0; after !== undefined; ) after = spans.after(after, 1000).at(-1)?.first;
   const gone = new Set(removed.all());
   assertConsistent(!members.all().some(({ id }) => gone.has(id)), () => "a member is also listed as removed");
   const known = new Set(roles.all());

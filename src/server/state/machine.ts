@@ -107,7 +107,7 @@ export class CommandMachine implements Machine {
   }
 
   apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[] {
-    const { store, counters, hash } = this.#parts;
+    const { store, counters, hash, times } = this.#parts;
     if (entries.length === 0) return [];
     const before = { revision: counters.revision, appliedTerm: counters.appliedTerm, hash: hash.value };
     return store.write(() => {
@@ -119,6 +119,7 @@ export class CommandMachine implements Machine {
       });
       counters.save(store, before);
       hash.save(store, before.hash);
+      times.save(store);
       return applied;
     });
   }
@@ -174,7 +175,8 @@ export class CommandMachine implements Machine {
   }
 
   /** A failure is a result like any other, and it has changed nothing. */
-  #perform({ body, caller }: DecodedCommand, at: Position, writer: RevisionWriter): Performed {
+  #perform(command: DecodedCommand, at: Position, writer: RevisionWriter): Performed {
+    const { body, caller } = command;
     const { store, counters, alarms, hash } = this.#parts;
     const refusal = alarms.refusal(body);
     if (refusal !== undefined) return failed(counters.revision, new WireError(refusal));
@@ -182,7 +184,7 @@ export class CommandMachine implements Machine {
     const hashBefore = hash.value;
     try {
       authorize(this.#parts, caller, body);
-      const { response, ...rest } = this.#execute(body, at, operations);
+      const { response, ...rest } = this.#execute(command, at, operations);
       return { result: { kind: "ok", revision: writer.revision, response }, ...rest };
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
@@ -191,7 +193,7 @@ export class CommandMachine implements Machine {
     }
   }
 
-  #execute(body: CommandBody, { index, term }: Position, operations: Operations): Outcome {
+  #execute({ body, span = 0 }: DecodedCommand, { index, term }: Position, operations: Operations): Outcome {
     const { store, alarms, hash } = this.#parts;
     switch (body.$case) {
       case "put":
@@ -219,9 +221,11 @@ export class CommandMachine implements Machine {
         return { response: { kind: "alarm", alarms: alarms.handle(body.value, hash) }, leases: noLeases };
       case "memberPublish":
       case "clusterVersionSet":
-      case "timeMark":
       case "downgrade":
         this.#note(body);
+        return nothing;
+      case "timeMark":
+        this.#parts.times.mark(store, this.#parts.counters, Number(body.value.seconds), span);
         return nothing;
       case "auth":
         return this.#auth(body.value, index);
@@ -234,7 +238,7 @@ export class CommandMachine implements Machine {
   }
 
   /** What members tell each other. */
-  #note(body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "timeMark" | "downgrade" }>): void {
+  #note(body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" }>): void {
     const { store, counters, times } = this.#parts;
     switch (body.$case) {
       case "memberPublish":
@@ -242,8 +246,6 @@ export class CommandMachine implements Machine {
       case "clusterVersionSet":
         setClusterVersion(this.#parts, body.value);
         return times.versionSet(store, counters.revision, body.value.version);
-      case "timeMark":
-        return times.mark(store, counters.compactRevision, Number(body.value.seconds));
       case "downgrade":
         return downgrade(this.#parts, body.value);
     }

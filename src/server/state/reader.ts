@@ -20,7 +20,7 @@ import { intervalOf, range, rangePiece } from "./range.js";
 import { stateSchema } from "./schema.js";
 import { membershipOf } from "./small-tables.js";
 import { openTables, type StateSource, type StateTables, sizeOf } from "./store.js";
-import { momentOf, type RevisionThen, revisionAt } from "./times.js";
+import { momentOf, type RevisionThen, revisionAt } from "./time-queries.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
 import type {
   Alarm,
@@ -198,8 +198,12 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => this.#store.tables.meta.text("downgrade_target"));
   }
 
-  revisionAt(seconds: number): RevisionThen {
-    return this.#store.read(() => revisionAt(this.#store, this.#counters, seconds));
+  sureSeconds(): number {
+    return this.#store.read(() => this.#store.tables.meta.number("time_sure") ?? 0);
+  }
+
+  revisionAt(seconds: number, milliseconds?: number): RevisionThen {
+    return this.#store.read(() => revisionAt(this.#store, this.#counters, { seconds, milliseconds }));
   }
 
   moment(request: MomentRequest, caller: Caller = theServer): MomentAnswer {

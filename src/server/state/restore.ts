@@ -3,6 +3,7 @@ import { invariant } from "../../base/invariant.js";
 import type { StoredPermission, StoredUser } from "./auth.js";
 import { compact } from "./compact.js";
 import { hashAll } from "./hash.js";
+import { openGap } from "./history-gaps.js";
 import { encodePair, type Pair, tombstonePair } from "./key-value.js";
 import { revisionChangesMax, revisionId } from "./revisions.js";
 import type { StoredLease } from "./small-tables.js";
@@ -79,6 +80,7 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   tables.removed.clear();
   for (const alarm of tables.alarms.all()) tables.alarms.remove(alarm);
   for (const member of members) tables.members.put(member);
+  openGap(tables.meta);
   if (bumpRevision > 0n) bump(store, Number(bumpRevision));
 }
 

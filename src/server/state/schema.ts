@@ -10,6 +10,7 @@ import type { Schema, SchemaStep } from "../sqlite/migrations.js";
  * `meta`: applied_index, applied_term, revision, compact_revision, compact_cursor, cluster_id (8 bytes) and so on.
  * `moment`: from the revision `first` on, up to the next row, all were written at this time (seconds since 1970, 0: not known), by
  * this user, or by the end of this lease; doubt = 1 where a clock was wrong or the time is not known.
+ * `moment_ms` has the milliseconds; milliseconds.ts creates it. Its span is 100 * the first ms since 1970 + the length in ms.
  * `lease`: ttl and remaining in seconds (remaining = 0: full). `member`, `removed` and `alarm`: ids are 8 bytes, URLs are
  * JSON lists; removed members stay in `removed` for ever. `mark`: the rolling hash of the state (`meta` has the newest) as
  * it was when the entry idx was applied; the last few are kept, for comparing members.

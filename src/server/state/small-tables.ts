@@ -25,7 +25,13 @@ export type MetaNumber =
   /** The newest time that is sure. */
   | "time_sure"
   /** Revisions from here on get the time of the next mark; 0 if there are none. */
-  | "time_waiting";
+  | "time_waiting"
+  /** The packed span of what is written now (milliseconds.ts); 0 if there is none. */
+  | "time_ms"
+  /** The table of spans is complete up to this revision. */
+  | "time_ms_until";
+
+type MetaText = "cluster_version" | "downgrade_target" | "history_gaps";
 
 interface MetaRow {
   readonly k: string;
@@ -64,16 +70,16 @@ export class MetaTable {
     this.#store(key, BigInt(value));
   }
 
-  text(key: "cluster_version" | "downgrade_target"): string | undefined {
+  text(key: MetaText): string | undefined {
     const value = this.#value(key);
     return typeof value === "string" ? value : undefined;
   }
 
-  putText(key: "cluster_version" | "downgrade_target", value: string): void {
+  putText(key: MetaText, value: string): void {
     this.#store(key, value);
   }
 
-  removeText(key: "cluster_version" | "downgrade_target"): void {
+  removeText(key: MetaText): void {
     this.#remove.run(key);
   }
 

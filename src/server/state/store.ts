@@ -8,6 +8,7 @@ import { versionFor, versionOf } from "../sqlite/migrations.js";
 import { leaveFileTo } from "../sqlite/older-files.js";
 import { PermissionTable, RoleTable, UserTable } from "./auth.js";
 import { KeyTable, type YoungKeys } from "./keys.js";
+import { SpanTable } from "./milliseconds.js";
 import { MomentTable } from "./moments.js";
 import { RevisionTable } from "./revisions.js";
 import { Scanner } from "./scan.js";
@@ -60,6 +61,7 @@ export interface StateTables {
   readonly revisions: RevisionTable;
   readonly keys: KeyTable;
   readonly moments: MomentTable;
+  readonly spans: SpanTable;
   readonly scanner: Scanner;
   readonly meta: MetaTable;
   readonly compactCursor: CompactCursor;
@@ -284,6 +286,7 @@ export function openTables(database: Database, youngKeys?: YoungKeys): StateTabl
     revisions,
     keys,
     moments: new MomentTable(database),
+    spans: new SpanTable(database),
     scanner: new Scanner(database, revisions, keys),
     meta: new MetaTable(database),
     compactCursor: new CompactCursor(database),

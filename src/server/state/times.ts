@@ -1,6 +1,7 @@
 /**
- * Keeps the times of revisions. The leader writes its clock into the log once a second, as long as there is something else to write,
- * and what is written behind such a mark has its time. So all members agree, and nobody's clock counts but that of the leader.
+ * Records revision timestamps. The leader writes its clock into the log as a time mark, and the revisions that follow have that time.
+ * So all members agree, and only the leader's clock counts. Released members apply the same marks, so what a mark does to the table
+ * `moment` must not change; milliseconds.ts refines it.
  *
  * A clock can be wrong. Times that are taken for sure never run backwards along the revisions. Where a mark is earlier than what is
  * stored, either it is wrong or what comes after it in time: what a clock that had jumped ahead has written is short beside its
@@ -8,15 +9,14 @@
  *
  * Nothing is kept while an older litecd, which writes no marks, may be a member: the times of members would differ.
  */
-import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { compareVersions } from "../../base/versions.js";
 import type { Caller } from "./auth-types.js";
-import { keyOf } from "./key-value.js";
+import { closeGap, hasOpenGap } from "./history-gaps.js";
+import { SpanRecorder, unpackSpan } from "./milliseconds.js";
 import type { Author, Moment } from "./moments.js";
-import { contains, intervalOf, type ReadPoint, range } from "./range.js";
-import { revisionId } from "./revisions.js";
+import type { ReadPoint } from "./range.js";
 import type { StateSource, StateStore } from "./store.js";
-import type { CommandBody, MomentAnswer, MomentRequest } from "./types.js";
+import type { CommandBody } from "./types.js";
 
 /** The first version of members that know marks. */
 const keptSince = "3.8.0";
@@ -29,7 +29,7 @@ export function knowMarks(clusterVersion: string | undefined): boolean {
 /** The first of December 2026: no clock is right that is earlier, for no litecd kept times then. */
 const secondsMin = 1_796_083_200;
 /** The clock of a new leader may be so far behind that of the former one; its times stand still meanwhile. */
-const driftSecondsMax = 2;
+export const driftSecondsMax = 2;
 
 export class Times {
   #isKept = true;
@@ -40,8 +40,11 @@ export class Times {
   /** Revisions from this one on are of a term that has no mark yet, and get the time of its first one; 0 if there are none. */
   #waitingFrom = 0;
   #newest: Moment | undefined;
+  #hasOpenGap = false;
+  readonly #spans = new SpanRecorder();
 
-  load({ tables: { meta, moments } }: StateSource): void {
+  load(store: StateSource): void {
+    const { meta, moments } = store.tables;
     const version = meta.text("cluster_version");
     // A cluster without one has just been founded, or restored with the times that it had.
     this.#isKept = version === undefined || knowMarks(version);
@@ -49,15 +52,24 @@ export class Times {
     this.#sureSeconds = meta.number("time_sure") ?? 0;
     this.#waitingFrom = meta.number("time_waiting") ?? 0;
     this.#newest = moments.newest();
+    this.#hasOpenGap = hasOpenGap(meta);
+    this.#spans.load(store);
+  }
+
+  /** To be called at the end of each transaction that applies entries. */
+  save(store: StateStore): void {
+    this.#spans.save(store);
   }
 
   /** A new leader has begun: what it writes before its first mark is not of the time of the last one. */
   termBegan(store: StateStore, revision: number): void {
-    if (this.#isKept) this.#set(store, { seconds: 0, sureSeconds: this.#sureSeconds, waitingFrom: revision + 1 });
+    if (!this.#isKept) return;
+    this.#set(store, { seconds: 0, sureSeconds: this.#sureSeconds, waitingFrom: revision + 1 });
+    this.#spans.mark(store, revision, 0);
   }
 
-  /** The time of what follows. */
-  mark(store: StateStore, compactRevision: number, clockSeconds: number): void {
+  /** Sets the time of the following revisions. `span` is packed; a released leader sends none. */
+  mark(store: StateStore, { revision, compactRevision }: ReadPoint, clockSeconds: number, span: number): void {
     if (!this.#isKept) return;
     const seconds = this.#judged(store, compactRevision, clockSeconds);
     const isDoubtful = seconds === undefined;
@@ -69,6 +81,11 @@ export class Times {
       this.#newest = moments.newest();
     }
     this.#set(store, present);
+    this.#spans.mark(store, revision, span);
+    if (this.#hasOpenGap && !isDoubtful) {
+      closeGap(store.tables.meta, unpackSpan(span)?.startMs ?? clockSeconds * 1000);
+      this.#hasOpenGap = false;
+    }
   }
 
   /** The members have agreed on another version. Times are forgotten where an older litecd is to take part. */
@@ -77,13 +94,15 @@ export class Times {
     if (isKept === this.#isKept) return;
     this.#isKept = isKept;
     store.tables.moments.clear();
+    this.#spans.clear(store);
     this.#newest = undefined;
     this.#set(store, { seconds: 0, sureSeconds: 0, waitingFrom: isKept ? revision + 1 : 0 });
   }
 
   /** A revision was written. */
-  wrote({ tables: { moments } }: StateStore, revision: number, { user, lease }: Author): void {
+  wrote(store: StateStore, revision: number, { user, lease }: Author): void {
     if (!this.#isKept) return;
+    this.#spans.wrote(store, revision);
     const seconds = this.#seconds;
     const isDoubtful = seconds === 0 || seconds !== this.#sureSeconds;
     const known = this.#newest;
@@ -92,7 +111,7 @@ export class Times {
       known?.seconds === seconds && known.isDoubtful === isDoubtful && known.user === user && known.lease === lease;
     if (goesOn && revision !== this.#waitingFrom) return;
     this.#newest = { seconds, isDoubtful, user, lease };
-    moments.put({ first: revision, ...this.#newest });
+    store.tables.moments.put({ first: revision, ...this.#newest });
   }
 
   /**
@@ -135,63 +154,4 @@ export function authorOf(caller: Caller, body: CommandBody): Author {
   // Only the end of a lease is a revocation that holds for one term.
   if (body.$case === "leaseRevoke" && body.value.onlyInTerm !== 0n) return { user: "", lease: body.value.id };
   return { user: caller.kind === "user" ? caller.name : "", lease: 0n };
-}
-
-/** Which revision was the newest one at a time. */
-export interface RevisionThen {
-  /** 0 if it is not known, or compacted. */
-  readonly revision: number;
-  /** There may have been further ones, which have no time that is sure. */
-  readonly isDoubtful: boolean;
-  /** The first time of which a readable revision is known; 0 if there is none. */
-  readonly earliestSeconds: number;
-}
-
-export function revisionAt(
-  { tables: { moments } }: StateSource,
-  { revision, compactRevision }: ReadPoint,
-  seconds: number,
-): RevisionThen {
-  // What compaction has left is the state at its revision, which is that of its time.
-  const oldest = moments.of(compactRevision);
-  const first = oldest === undefined || oldest.isDoubtful ? moments.sureFrom(compactRevision) : oldest;
-  const earliestSeconds = first?.seconds ?? 0;
-  const then = moments.until(seconds);
-  if (first === undefined || then === undefined || seconds < earliestSeconds) {
-    return { revision: 0, isDoubtful: false, earliestSeconds };
-  }
-  const [next] = moments.after(then.first, 1);
-  return {
-    revision: next === undefined ? revision : next.first - 1,
-    isDoubtful: next?.isDoubtful === true,
-    earliestSeconds,
-  };
-}
-
-/** Changes of a revision that are looked at in one go, in the search for one that the caller may know of. */
-const changesMax = 1000;
-
-/** When a revision was written and through whom, if it has changed a key of the range. */
-export function momentOf(store: StateSource, point: ReadPoint, request: MomentRequest): MomentAnswer {
-  const { revision, position } = request;
-  const { revisions, moments } = store.tables;
-  if (revision > point.revision) return { kind: "none" };
-  const interval = intervalOf(request);
-  const rows = revisions.run(revisionId(revision, position), revisionId(revision + 1, 0), changesMax);
-  const isChanged = rows.some(({ kv }) => {
-    const key = keyOf(kv);
-    return contains(interval, key) && (revision >= point.compactRevision || isLeft(store, point, key, revision));
-  });
-  if (!isChanged)
-    return rows.length < changesMax ? { kind: "none" } : { kind: "more", position: position + changesMax };
-  const { seconds, isDoubtful, user, lease } = moments.of(revision) ?? unknown;
-  return { kind: "found", moment: { seconds, isDoubtful, user, lease } };
-}
-
-const unknown: Moment = { seconds: 0, isDoubtful: true, user: "", lease: 0n };
-
-/** Whether a compacted change is what the key had at the compact revision. */
-function isLeft(store: StateSource, point: ReadPoint, key: Uint8Array, revision: number): boolean {
-  const request = RangeRequest.fromPartial({ key, revision: BigInt(point.compactRevision) });
-  return range(store, point, request).kvs[0]?.modRevision === BigInt(revision);
 }

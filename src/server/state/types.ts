@@ -13,7 +13,7 @@ import type { AuthChange, AuthView, Caller } from "./auth-types.js";
 import type { Moment } from "./moments.js";
 import type { Demand, KeyRange } from "./permissions.js";
 import type { StoredLease, StoredMark } from "./small-tables.js";
-import type { RevisionThen } from "./times.js";
+import type { RevisionThen } from "./time-queries.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 
@@ -277,8 +277,10 @@ export interface StateReader {
   clusterVersion(): string | undefined;
   /** Version of members that a downgrade goes to, x.y.0; undefined if there is none under way. */
   downgradeTarget(): string | undefined;
-  /** Which revision was the newest one at a time, in seconds since 1970. */
-  revisionAt(seconds: number): RevisionThen;
+  /** The newest reliable time, in seconds since 1970; 0 if there is none. */
+  sureSeconds(): number;
+  /** The newest revision at the end of a second since 1970, or of one of its milliseconds. */
+  revisionAt(seconds: number, milliseconds?: number): RevisionThen;
   /** When a revision was written and through whom, if it has changed a key of the range. */
   moment(request: MomentRequest, caller?: Caller): MomentAnswer;
   hashKv(revision: number): HashResult;
@@ -298,7 +300,7 @@ export interface MomentRequest extends KeyRange {
 }
 
 export type MomentAnswer =
-  | { readonly kind: "found"; readonly moment: Moment }
+  | { readonly kind: "found"; readonly moment: Moment & { readonly milliseconds: number } }
   | { readonly kind: "none" }
   /** The revision has so many changes that others are to have a turn first. */
   | { readonly kind: "more"; readonly position: number };

@@ -32,6 +32,14 @@ describe("the revision at a time", () => {
     expect(await at(newYear + 5n)).toEqual([3n, false, 0n]);
     expect(replica.barriers).toBe(3);
   });
+
+  it("accepts any seconds, and milliseconds up to 999", async () => {
+    const { services, context } = await datedWorld();
+    const at = (seconds: bigint, milliseconds: number) =>
+      services.times.revisionAt({ seconds, milliseconds }, context());
+    expect([(await at(-(2n ** 63n), 0)).revision, (await at(2n ** 63n - 1n, 999)).revision]).toEqual([0n, 3n]);
+    await expect(at(newYear, 1000)).rejects.toThrow("invalid milliseconds 1000");
+  });
 });
 
 describe("the moments of revisions", () => {
@@ -45,6 +53,12 @@ describe("the moments of revisions", () => {
     expect(header?.revision).toBe(3n);
     const ofA = await services.times.moments({ key: bytes("a"), rangeEnd: bytes(""), revisions: [2n, 3n] }, context());
     expect(ofA.moments.map(({ revision }) => revision)).toEqual([2n]);
+  });
+
+  it("are missing for revisions that cannot exist", async () => {
+    const { services, context } = await datedWorld();
+    const revisions = [-(2n ** 63n), -(2n ** 44n), -1n, 0n, 2n ** 43n, 2n ** 63n - 1n];
+    expect((await services.times.moments({ ...all, revisions }, context())).moments).toEqual([]);
   });
 
   it("need a key, and are a thousand at most", async () => {

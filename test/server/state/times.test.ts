@@ -1,10 +1,15 @@
 /** Times and authors of revisions: what a mark in the log dates, what a wrong clock does, and what compaction leaves. */
+import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { rowChecksum } from "../../../src/server/sqlite/checksum.js";
 import type { Caller } from "../../../src/server/state/auth-types.js";
-import { encodeCommand } from "../../../src/server/state/command.js";
+import { encodeCommand, encodeTimeMark } from "../../../src/server/state/command.js";
+import { packSpan } from "../../../src/server/state/milliseconds.js";
+import { restoreState } from "../../../src/server/state/restore.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { AuthWorld } from "./auth-world.js";
-import { bytes, memberId, none, put, toEnd, World } from "./world.js";
+import { bytes, clusterId, memberId, none, put, toEnd, World } from "./world.js";
 
 /** The first of January 2027. */
 const newYear = 1_798_761_600;
@@ -255,5 +260,124 @@ describe("the cluster's version", () => {
     mark(newYear + 70);
     expect(times(2, 3, 4)).toEqual(["2: never?", "3: never?", "4: +70"]);
     expect([newestAt(69), newestAt(70)]).toEqual(["none, from +70 on", "4"]);
+  });
+});
+
+function restore(file: string): void {
+  world.state.exportTo(join(world.dir, file));
+  restoreState({ dir: world.dir, file, clusterId, members: [], bumpRevision: 0n });
+  world.reopen({ file, bootstrap: undefined });
+}
+
+describe("milliseconds", () => {
+  const newYearMs = newYear * 1000;
+
+  /** `seconds` is 0 if the leader does not trust its clock. */
+  function markAt(ms: number, { spanMs = 1, seconds = newYear + Math.floor(ms / 1000) } = {}): void {
+    const entry = world.entry({ $case: "timeMark", value: { seconds: 0n } });
+    const span = packSpan({ startMs: newYearMs + ms, spanMs });
+    world.state.apply([
+      { ...entry, data: encodeTimeMark({ origin: memberId, boot: 1, sequence: 1 }, { seconds, span }) },
+    ]);
+  }
+
+  function putAt(...all: number[]): void {
+    for (const ms of all) {
+      markAt(ms);
+      world.put("a", "");
+    }
+  }
+
+  const ask = (ms: number) => world.reader.revisionAt(newYear + Math.floor(ms / 1000), ms % 1000);
+
+  /** The revision, or `a..b` if the revisions after a, up to b, may be later than the time. */
+  function at(ms: number): string {
+    const { revision, orderedRevision } = ask(ms);
+    return revision === orderedRevision ? `${revision}` : `${orderedRevision}..${revision}`;
+  }
+
+  const backupEnd = (ms: number): number | undefined => {
+    const { gap } = ask(ms);
+    return gap && gap.fromMs - newYearMs;
+  };
+
+  it("separate the writes of one second, and report those whose order is not known", () => {
+    putAt(100, 1200, 1300);
+    markAt(1400, { spanMs: 20 });
+    world.reopen();
+    world.put("a", "");
+    world.put("a", "");
+    const asked = [99, 101, 1199, 1200, 1201, 1399, 1400, 1419, 1420, 2000];
+    expect(asked.map(at)).toEqual(["0", "2", "2", "2..3", "3", "4", "4..6", "4..6", "6", "6"]);
+    expect(ask(99)).toMatchObject({ earliestSeconds: newYear, earliestMilliseconds: 100 });
+    expect(world.reader.revisionAt(newYear + 1)).toMatchObject({ revision: 6, orderedRevision: 2 });
+  });
+
+  it("are not known of what a released leader proposed, or a new leader before its first mark", () => {
+    putAt(100);
+    mark(newYear);
+    world.put("a", "");
+    putAt(1100);
+    newTerm();
+    world.put("a", "");
+    putAt(1500);
+    expect([500, 1000, 1200].map(at)).toEqual(["2..3", "3..5", "4..5"]);
+  });
+
+  it("are not known of what a released member applied to the same file", () => {
+    putAt(100);
+    world.put("a", "");
+    const database = new BetterSqlite3(join(world.dir, world.state.file));
+    const crc = rowChecksum(["time_ms_until", 2n]);
+    database.prepare("UPDATE meta SET v = ?, crc = ? WHERE k = 'time_ms_until'").run(2n, crc);
+    database.close();
+    world.reopen();
+    expect(at(200)).toBe("2..3");
+    world.put("a", "");
+    putAt(300);
+    expect([200, 400].map(at)).toEqual(["2..4", "2..5"]);
+  });
+
+  it("leave the hash of the state as a released member computes it", () => {
+    const other = new World();
+    try {
+      for (const ms of [100, 200]) {
+        putAt(ms);
+        other.ok({ $case: "timeMark", value: { seconds: BigInt(newYear) } });
+        other.put("a", "");
+      }
+      expect(world.reader.hashAll()).toBe(other.reader.hashAll());
+    } finally {
+      other.close();
+    }
+  });
+
+  it("are deleted by compaction, which changes no result", () => {
+    putAt(100, 200, 300, 400);
+    world.compact(4);
+    const results = [299, 301, 401].map(at);
+    expect(results).toEqual(["0", "4", "5"]);
+    world.sweep(1);
+    expect([299, 301, 401].map(at)).toEqual(results);
+    expect(world.rows("SELECT first FROM moment_ms").flat()).toEqual([4, 5]);
+  });
+
+  it("keep the reading of a clock that the leader did not trust, as uncertain", () => {
+    putAt(10_000);
+    markAt(-3_600_000, { seconds: 0 });
+    world.put("a", "");
+    putAt(12_000);
+    expect(times(2, 3, 4)).toEqual(["2: +10", "3: +-3600?", "4: +12"]);
+    expect([-1000, 11].map(newestAt)).toEqual(["none, from +10 on", "2?"]);
+  });
+
+  it("show where the history of a restored backup ends, after each restore", () => {
+    putAt(100, 200);
+    restore("state-2.db");
+    expect([150, 201, 9000].map(backupEnd)).toEqual([undefined, 200, 200]);
+    putAt(5000, 6000);
+    restore("state-3.db");
+    markAt(8000);
+    expect([4999, 5000, 5500, 7000, 8000].map(backupEnd)).toEqual([200, undefined, undefined, 6000, undefined]);
   });
 });

@@ -1,0 +1,46 @@
+/**
+ * Decides whether the leader's clock can be trusted after it went back. Either it is wrong now, or it was ahead before, and the state
+ * cannot undo its verdict once it has given up the earlier timestamps. So such a clock is suspect until it is right again, or has
+ * kept its new time for a while.
+ */
+import { driftSecondsMax } from "../state/times.js";
+
+/** After this time a clock that went back is taken to have been corrected. */
+const probationMs = 5 * 60_000;
+const stepMsMin = driftSecondsMax * 1000;
+
+export class ClockCheck {
+  /** The latest trusted time, in seconds since 1970. */
+  private latestSeconds = 0;
+  /** Wall clock minus monotonic clock, which changes only when the wall clock is set. */
+  private offsetMs: number | undefined;
+  private offsetBeforeJumpMs: number | undefined;
+  private suspectSinceMs: number | undefined;
+
+  /** A term begins; `seconds` is the newest reliable time in the state. */
+  startFrom(seconds: number): void {
+    this.latestSeconds = this.suspectSinceMs === undefined ? seconds : Math.max(seconds, this.latestSeconds);
+  }
+
+  isSuspect({ wallMs, monotonicMs }: { readonly wallMs: number; readonly monotonicMs: number }): boolean {
+    const seconds = Math.floor(wallMs / 1000);
+    const offsetMs = wallMs - monotonicMs;
+    const stepMs = offsetMs - (this.offsetMs ?? offsetMs);
+    if (this.suspectSinceMs === undefined) {
+      if (stepMs > stepMsMin) this.offsetBeforeJumpMs = this.offsetMs;
+      // An idle cluster has no recent timestamp that would show the step.
+      if (stepMs < -stepMsMin) this.latestSeconds = Math.max(this.latestSeconds, Math.floor((wallMs - stepMs) / 1000));
+    }
+    this.offsetMs = offsetMs;
+    if (seconds < this.latestSeconds - driftSecondsMax) {
+      this.suspectSinceMs ??= monotonicMs;
+      const undoesJump = Math.abs(offsetMs - (this.offsetBeforeJumpMs ?? Infinity)) <= stepMsMin;
+      if (!undoesJump && monotonicMs - this.suspectSinceMs < probationMs) return true;
+      this.latestSeconds = seconds;
+      this.offsetBeforeJumpMs = undefined;
+    }
+    this.latestSeconds = Math.max(this.latestSeconds, seconds);
+    this.suspectSinceMs = undefined;
+    return false;
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * Periods that are missing from the history: from the last write in a backup until the cluster that was restored from it started.
+ * The original cluster may have changed keys meanwhile.
+ */
+import { unpackSpan } from "./milliseconds.js";
+import type { MetaTable } from "./small-tables.js";
+
+/** In ms since 1970, both ends excluded. */
+export interface HistoryGap {
+  readonly fromMs: number;
+  /** Undefined until the restored cluster has written a time mark. */
+  readonly untilMs?: number;
+}
+
+/** Beyond this number the two oldest gaps are merged. */
+const gapsMax = 16;
+
+export function historyGaps(meta: MetaTable): readonly HistoryGap[] {
+  return JSON.parse(meta.text("history_gaps") ?? "[]") as HistoryGap[];
+}
+
+/** Starts a gap at the newest time in a state that is being restored. */
+export function openGap(meta: MetaTable): void {
+  const seconds = meta.number("time_sure") ?? 0;
+  if (seconds === 0 || hasOpenGap(meta)) return;
+  const markMs = unpackSpan(meta.number("time_ms") ?? 0)?.startMs ?? 0;
+  const gaps = [...historyGaps(meta), { fromMs: Math.floor(markMs / 1000) === seconds ? markMs : seconds * 1000 }];
+  const [oldest, next] = gaps;
+  if (gaps.length > gapsMax && oldest && next) gaps.splice(0, 2, { ...next, fromMs: oldest.fromMs });
+  meta.putText("history_gaps", JSON.stringify(gaps));
+}
+
+export function hasOpenGap(meta: MetaTable): boolean {
+  return historyGaps(meta).some(({ untilMs }) => untilMs === undefined);
+}
+
+export function closeGap(meta: MetaTable, untilMs: number): void {
+  meta.putText("history_gaps", JSON.stringify(historyGaps(meta).map((gap) => ({ untilMs, ...gap }))));
+}
