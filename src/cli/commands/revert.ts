@@ -26,8 +26,8 @@ export default class Revert extends BaseCommand<typeof flags> {
     "the queue of a lock or an election (it is named after its lease). A key that is in such a queue now is never deleted.\n" +
     "A key that has passed from one lease to another is skipped. Without --prefix, a skipped key gives exit code 1.\n\n" +
     "With --prefix, keys that were deleted since come back, and those that were created since stay, unless --delete-new is\n" +
-    "given. Up to 128 keys change in one transaction or not at all; more are changed one by one, and those that somebody\n" +
-    "else changes meanwhile are left alone. Then the exit code is 1.\n\n" +
+    "given. All keys change in one transaction or not at all, if the server accepts one that large (by default 128 keys and\n" +
+    "1.5 MiB). Otherwise they change in batches; a key that somebody else changes meanwhile is left alone, with exit code 1.\n\n" +
     "-w json prints {key, outcome, revision, dry_run}: outcome is written, deleted or unchanged, and with --prefix also kept,\n" +
     "conflict, expired, lock or held; revision is the one of the change, or with dry_run the one that the key is at.";
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";

@@ -12,7 +12,7 @@ import { type Pen, tell } from "../output/person-or-pipe.js";
 import type { Session } from "../session/session.js";
 import { painted } from "../terminal/colours.js";
 import { harmless } from "../terminal/control-characters.js";
-import { writeStyled } from "../terminal/streams.js";
+import { writeError, writeStyled } from "../terminal/streams.js";
 
 /** The key at a revision, or now. */
 export function stateOf(session: Session, key: Uint8Array, revision?: bigint): Promise<State> {
@@ -73,17 +73,24 @@ export async function revertPrefix(
   session: Session,
   { prefix, ...rest }: Omit<RevertPlan, "range"> & { readonly prefix: Uint8Array },
 ): Promise<void> {
-  const { revertKeys } = await import("../../explore/keys/revert.js");
+  const { progressBefore, revertKeys } = await import("../../explore/keys/revert.js");
   const plan = { ...rest, range: scanRange(prefix) };
   const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
   const { isRehearsal, revision: then } = plan;
-  for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
-    counts[outcome]++;
-    const isDone = outcome === "written" || outcome === "deleted";
-    const lines = isDone ? changeLines(before?.value, after).filter((line) => !line.startsWith("@@")) : [];
-    const shown = lines.map((line) => `${paintedLine(session, line)}\n`).join("");
-    const text = (pen: Pen): string => `${pen(key, "bold")}${asides[outcome]}\n${shown}`;
-    await tell(session, [{ text, data: { key, outcome, revision, ...(isRehearsal ? { dry_run: true } : {}) } }]);
+  try {
+    for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
+      counts[outcome]++;
+      const isDone = outcome === "written" || outcome === "deleted";
+      const lines = isDone ? changeLines(before?.value, after).filter((line) => !line.startsWith("@@")) : [];
+      const shown = lines.map((line) => `${paintedLine(session, line)}\n`).join("");
+      const text = (pen: Pen): string => `${pen(key, "bold")}${asides[outcome]}\n${shown}`;
+      await tell(session, [{ text, data: { key, outcome, revision, ...(isRehearsal ? { dry_run: true } : {}) } }]);
+    }
+  } catch (error) {
+    const progress = isRehearsal ? undefined : progressBefore(error, counts.written + counts.deleted);
+    // A time such as "10m" would be another one at the next attempt.
+    if (progress !== undefined) await writeError(`${progress} To finish it, repeat the command with --to ${then}.`);
+    throw error;
   }
   if (session.printer.format === "simple") {
     const keys = `${counted(counts.written, "key")} as at revision ${then}, and ${counted(counts.deleted, "key")} deleted`;

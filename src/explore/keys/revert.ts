@@ -1,9 +1,10 @@
 /**
- * Keys go back to what they were at a revision: in one transaction if a server takes them all at once, and one by one if not. What
+ * Keys go back to what they were at a revision: in one transaction if the server accepts one that large, and in batches if not. What
  * somebody changes meanwhile is left alone.
  */
 import { Code } from "../../../proto/status.js";
 import { goQuote } from "../../base/go.js";
+import { counted } from "../../base/shown-numbers.js";
 import {
   bytes,
   type CallOptions,
@@ -16,7 +17,7 @@ import {
 } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { Comparison } from "./comparison.js";
-import { apply, type KeyChange, leaseOption } from "./key-change.js";
+import { type KeyChange, leaseOption } from "./key-change.js";
 import { type Skipped, skipReasons } from "./old-leases.js";
 
 export interface RevertPlan {
@@ -41,28 +42,43 @@ export interface Reverted extends KeyChange {
   readonly revision: bigint | undefined;
 }
 
-/** More operations or bytes are not tried as one transaction. */
-const together = { keys: 128, bytes: 1_048_576 } as const;
+/**
+ * Only the server knows its limits, so one transaction is tried first, unless the request or the values that are held for it exceed
+ * these sizes.
+ */
+const together = { requestBytes: 16 * 2 ** 20, heldBytes: 256 * 2 ** 20 } as const;
+/** Within a server's default limits. */
+const batchMax = { keys: 128, bytes: 2 ** 20 } as const;
 
-/** Tells of each key what became of it. Throws Failure (1) if all were to change at once and somebody has changed one. */
+/**
+ * Yields the outcome of each key, a written one after its transaction. Throws Failure (1) if all were to change at once and somebody
+ * has changed one.
+ */
 export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
+  const writer = new RevertWriter(client, plan);
   let changes: KeyChange[] = [];
-  let isTogether = !plan.isRehearsal;
-  let size = 0;
+  let isTogether = true;
+  let [requestBytes, heldBytes] = [0, 0];
   for await (const { change, skipped } of changesSince(client, plan)) {
     const outcome = change.after === undefined && !plan.deletesNew ? "kept" : skipped;
-    if (outcome !== undefined) {
-      yield { ...change, outcome, revision: change.before?.modRevision };
+    if (outcome !== undefined || plan.isRehearsal) {
+      yield { ...change, outcome: outcome ?? outcomeOf(change), revision: change.before?.modRevision };
       continue;
     }
     changes.push(change);
-    size += change.key.length + (change.after?.length ?? 0);
-    if (isTogether && changes.length <= together.keys && size <= together.bytes) continue;
-    isTogether = false;
-    yield* oneByOne(client, plan, changes);
-    changes = [];
+    requestBytes += sizeOf(change);
+    heldBytes += sizeOf(change) + (change.before?.value.length ?? 0);
+    isTogether &&= requestBytes <= together.requestBytes && heldBytes <= together.heldBytes;
+    if (isTogether || (changes.length < batchMax.keys && requestBytes < batchMax.bytes)) continue;
+    yield* writer.inBatches(changes);
+    [changes, requestBytes] = [[], 0];
   }
-  yield* isTogether ? atOnce(client, plan, changes) : oneByOne(client, plan, changes);
+  yield* isTogether ? writer.atOnce(changes) : writer.inBatches(changes);
+}
+
+/** Approximate bytes in a transaction, which names the key three times. */
+function sizeOf({ key, after }: KeyChange): number {
+  return 3 * key.length + (after?.length ?? 0) + 32;
 }
 
 /** What has to be done to each key, in their order. */
@@ -85,72 +101,111 @@ async function* changesSince(
   }
 }
 
-/** Writes all or nothing, and if that is too much at once, one by one. */
-async function* atOnce(client: EtcdClient, plan: RevertPlan, changes: readonly KeyChange[]): AsyncGenerator<Reverted> {
-  if (changes.length === 0) return;
-  const spec = {
-    if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
-    // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
-    then: changes.map(operationOf),
-    else: changes.map(({ key }) => op.get(key, { keysOnly: true })),
-  };
-  const options = { ...plan.options, retry: "idempotent" } as const;
-  const result = await client
-    .as(bytes)
-    .txn(spec, options)
-    .catch((error: unknown) => {
-      if (isEtcdError(error, "LeaseNotFound")) return error;
-      if (!isTooMuch(error)) throw error;
-      return undefined;
-    });
-  if (result === undefined) return yield* oneByOne(client, plan, changes);
-  if (result instanceof Error) return yield* withoutExpired(client, plan, { changes, error: result });
-  if (!result.succeeded) {
-    if (plan.until !== undefined) return yield* oneByOne(client, plan, changes); // to look again would not help
-    const touched = changes.filter(({ before }, at) => result.results[at]?.kvs[0]?.modRevision !== before?.modRevision);
-    const names = touched.slice(0, 3).map(({ key }) => goQuote(key));
-    const others = touched.length > names.length ? ` and ${touched.length - names.length} more` : "";
-    const problem = `${names.join(", ")}${others} changed at this moment, so nothing was written: look again`;
-    throw new Failure(ExitCode.Error, problem);
-  }
-  const { revision } = result.header;
-  for (const change of changes) yield { ...change, outcome: outcomeOf(change), revision };
-}
+/** Writes changes in transactions that are guarded by the revisions of their keys. */
+class RevertWriter {
+  private readonly client: EtcdClient;
+  private readonly plan: RevertPlan;
+  /** Halved whenever the server refuses a batch as too large. */
+  private keysMax: number = batchMax.keys;
 
-/** A lease has ended since it was checked. Skips its keys, and writes the others together. */
-async function* withoutExpired(
-  client: EtcdClient,
-  plan: RevertPlan,
-  { changes, error }: { readonly changes: readonly KeyChange[]; readonly error: Error },
-): AsyncGenerator<Reverted> {
-  const reasons = await skipReasons(client, changes, plan.options);
-  const others = changes.filter((_, at) => reasons[at] === undefined);
-  if (others.length === changes.length) throw error;
-  for (const [at, change] of changes.entries()) {
-    const outcome = reasons[at];
-    if (outcome !== undefined) yield { ...change, outcome, revision: change.before?.modRevision };
+  constructor(client: EtcdClient, plan: RevertPlan) {
+    this.client = client;
+    this.plan = plan;
   }
-  yield* atOnce(client, plan, others);
-}
 
-async function* oneByOne(
-  client: EtcdClient,
-  { isRehearsal, options }: RevertPlan,
-  changes: readonly KeyChange[],
-): AsyncGenerator<Reverted> {
-  for (const change of changes) {
-    if (isRehearsal) {
-      yield { ...change, outcome: outcomeOf(change), revision: change.before?.modRevision };
-      continue;
+  /** Writes all or nothing, unless the server refuses so large a transaction. */
+  async *atOnce(changes: readonly KeyChange[]): AsyncGenerator<Reverted> {
+    // With `until`, the conflict is part of the history and would be there at the next attempt too.
+    yield* this.inBatches(yield* this.write(changes, this.plan.until === undefined ? "fail" : "skip"));
+  }
+
+  async *inBatches(changes: readonly KeyChange[]): AsyncGenerator<Reverted> {
+    for (let at = 0; at < changes.length; ) {
+      const batch = firstBatch(changes.slice(at, at + this.keysMax));
+      at += batch.length;
+      const refused = yield* this.write(batch, "skip");
+      if (refused.length === 0) continue;
+      this.keysMax = Math.ceil(refused.length / 2);
+      yield* this.inBatches(refused);
     }
-    const result = await apply(client.as(bytes), change, options).catch((error: unknown) => {
-      if (isEtcdError(error, "LeaseNotFound")) return "expired" as const;
-      if (!isEtcdError(error, "Conflict")) throw error;
-      return "conflict" as const;
-    });
-    if (typeof result === "bigint") yield { ...change, outcome: outcomeOf(change), revision: result };
-    else yield { ...change, outcome: result, revision: undefined };
   }
+
+  /** One transaction, repeated without the keys that made it fail. Returns the changes that the server refused as too large. */
+  private async *write(
+    all: readonly KeyChange[],
+    onConflict: "fail" | "skip",
+  ): AsyncGenerator<Reverted, readonly KeyChange[]> {
+    for (let changes = all; changes.length > 0; ) {
+      const result = await this.attempt(changes);
+      if (result === "too large") return changes;
+      if (typeof result === "bigint") {
+        for (const change of changes) yield { ...change, outcome: outcomeOf(change), revision: result };
+        break;
+      }
+      const conflicts = changes.filter((_, at) => result[at] === "conflict");
+      if (onConflict === "fail" && conflicts.length > 0) throw conflictFailure(conflicts);
+      for (const [at, change] of changes.entries()) {
+        const outcome = result[at];
+        if (outcome === undefined) continue;
+        yield { ...change, outcome, revision: outcome === "conflict" ? undefined : change.before?.modRevision };
+      }
+      changes = changes.filter((_, at) => result[at] === undefined);
+    }
+    return [];
+  }
+
+  /** The revision of the transaction, or for each change what stood in its way: at least one has an obstacle then. */
+  private async attempt(
+    changes: readonly KeyChange[],
+  ): Promise<bigint | "too large" | readonly (Skipped | "conflict" | undefined)[]> {
+    const { client, plan } = this;
+    const spec = {
+      if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
+      // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
+      then: changes.map(operationOf),
+      // A single key needs no read to be identified, which leaves the most space for its value.
+      else: changes.length === 1 ? [] : changes.map(({ key }) => op.get(key, { keysOnly: true })),
+    };
+    try {
+      const result = await client.as(bytes).txn(spec, { ...plan.options, retry: "idempotent" });
+      if (result.succeeded) return result.header.revision;
+      return changes.map(({ before }, at) => {
+        const isUnchanged = changes.length > 1 && result.results[at]?.kvs[0]?.modRevision === before?.modRevision;
+        return isUnchanged ? undefined : "conflict";
+      });
+    } catch (error) {
+      if (isTooMuch(error) && changes.length > 1) return "too large";
+      if (!isEtcdError(error, "LeaseNotFound")) throw error;
+      // A lease has ended since it was checked.
+      const reasons = await skipReasons(client, changes, plan.options);
+      if (reasons.every((reason) => reason === undefined)) throw error;
+      return reasons;
+    }
+  }
+}
+
+/** The leading changes that fit into a batch; at least one. */
+function firstBatch(changes: readonly KeyChange[]): readonly KeyChange[] {
+  let size = 0;
+  return changes.filter((change, at) => {
+    size += sizeOf(change);
+    return at === 0 || size <= batchMax.bytes;
+  });
+}
+
+function conflictFailure(conflicts: readonly KeyChange[]): Failure {
+  const names = conflicts.slice(0, 3).map(({ key }) => goQuote(key));
+  const others = conflicts.length > names.length ? ` and ${conflicts.length - names.length} more` : "";
+  const problem = `${names.join(", ")}${others} changed at this moment, so nothing was written: look again`;
+  return new Failure(ExitCode.Error, problem);
+}
+
+/** How far a revert got before it failed, after `done` keys were written or deleted. Undefined if it surely changed nothing. */
+export function progressBefore(error: unknown, done: number): string | undefined {
+  const isUnknown = isEtcdError(error) && error.outcome === "unknown";
+  if (done === 0 && !isUnknown) return undefined;
+  const unknown = isUnknown ? ", and the outcome of the last request is unknown" : "";
+  return `The revert is not complete: ${counted(done, "key")} had been reverted when it failed${unknown}.`;
 }
 
 function outcomeOf({ after }: KeyChange): "written" | "deleted" {

@@ -4,8 +4,10 @@ import { forEach } from "../../../base/concurrently.js";
 import { bytesOf, byteText } from "../../../base/go.js";
 import type { Part } from "../../../base/key-parts.js";
 import { bytes, ConflictError, cmp, isEtcdError, type KeyRange, op, type PutOptions } from "../../../client/index.js";
+import { errorText } from "../../../explore/error-text.js";
+import { ExitCode, Failure } from "../../../explore/failure.js";
 import { intervalRange, scanRange } from "../../../explore/keys/ranges.js";
-import { type RevertPlan, revertKeys } from "../../../explore/keys/revert.js";
+import { progressBefore, type RevertPlan, revertKeys } from "../../../explore/keys/revert.js";
 import { inParts } from "../../../explore/transfer/guarded-batches.js";
 import { syntaxProblem } from "../../../explore/values/syntax.js";
 import type { Asked, Chosen, Count, DeleteAnswer, PutAnswer, RevertAnswer, Step } from "../../messages.js";
@@ -101,13 +103,21 @@ async function reverted(
   let [written, deleted] = [0, 0];
   const conflicts: string[] = [];
   const skipped: string[] = [];
-  for (const plan of plans) {
-    for await (const { key, outcome } of revertKeys(client, { ...plan, isRehearsal: false, options })) {
-      if (outcome === "written") written++;
-      else if (outcome === "deleted") deleted++;
-      else if (outcome === "conflict") conflicts.push(byteText(key));
-      else if (outcome !== "kept") skipped.push(byteText(key));
+  try {
+    for (const plan of plans) {
+      for await (const { key, outcome } of revertKeys(client, { ...plan, isRehearsal: false, options })) {
+        if (outcome === "written") written++;
+        else if (outcome === "deleted") deleted++;
+        else if (outcome === "conflict") conflicts.push(byteText(key));
+        else if (outcome !== "kept") skipped.push(byteText(key));
+      }
     }
+  } catch (error) {
+    const progress = progressBefore(error, written + deleted);
+    if (progress === undefined) throw error;
+    throw new Failure(ExitCode.Error, `${progress} Repeat it to finish. The cause: ${errorText(error)}`, {
+      cause: error,
+    });
   }
   return { written, deleted, conflicts, skipped };
 }

@@ -1,0 +1,62 @@
+/** `revert --prefix` against servers with other limits than the default ones, and its failures halfway. */
+import { describe, expect, it } from "vitest";
+import { createClient, type EtcdClient } from "../../../src/client/index.js";
+import { revertKeys } from "../../../src/explore/keys/revert.js";
+import { Member } from "../../support/member.js";
+import { litectl } from "../captured.js";
+import { serverTargets } from "../servers.js";
+
+const keyName = (at: number): string => `k/${String(at).padStart(3, "0")}`;
+
+/** Puts keys and deletes them; resolves with the revision at which they existed. */
+async function deletedKeys(client: EtcdClient, count: number, value = "old"): Promise<bigint> {
+  await Promise.all(Array.from({ length: count }, (_, at) => client.put(keyName(at), value)));
+  return (await client.delete({ prefix: "k/" })).header.revision - 1n;
+}
+
+async function transactions(client: EtcdClient): Promise<number> {
+  const { kvs } = await client.list({ prefix: "k/" }, { keysOnly: true });
+  return new Set(kvs.map(({ modRevision }) => modRevision)).size;
+}
+
+describe.each(serverTargets)("with $name", ({ program }) => {
+  it("uses one transaction whenever the server accepts it", async () => {
+    await using member = await Member.create(program);
+    await member.start(["--max-txn-ops=300"]);
+    await using client = createClient({ endpoints: member.endpoint });
+    const revision = await deletedKeys(client, 300, "x".repeat(4000));
+    await litectl(["revert", "--prefix", "k/", "--to", `${revision}`, "--endpoints", member.endpoint]);
+    expect([await client.count({ prefix: "k/" }), await transactions(client)]).toEqual([300, 1]);
+  });
+
+  it("fits its batches to the server, skips conflicts, and reports how far it got", async () => {
+    await using member = await Member.create(program);
+    await member.start(["--max-txn-ops=40"]);
+    await using client = createClient({ endpoints: member.endpoint });
+    const revision = await deletedKeys(client, 160);
+    const plan = { range: { prefix: "k/" }, revision, deletesNew: false, isRehearsal: false, options: {} };
+    const outcomes: string[] = [];
+    for await (const { outcome } of revertKeys(client, plan)) {
+      if (outcomes.push(outcome) === 1) await client.put(keyName(100), "theirs");
+    }
+    expect(outcomes.filter((outcome) => outcome !== "written")).toEqual(["conflict"]);
+    expect([outcomes.length, (await client.get(keyName(100)))?.value]).toEqual([160, "theirs"]);
+    expect(await transactions(client)).toBe(5 + 1);
+
+    await client.delete({ prefix: "k/" });
+    await client.auth.users.add("root", { password: "r" });
+    await client.auth.users.grant("root", "root");
+    await client.auth.users.add("ada", { password: "a" });
+    const ctl = (...words: string[]) => litectl([...words, "--endpoints", member.endpoint]);
+    await ctl("role", "add", "half");
+    await ctl("role", "grant-permission", "half", "read", "--prefix", "k/");
+    await ctl("role", "grant-permission", "half", "write", "k/", keyName(70));
+    await client.auth.users.grant("ada", "half");
+    await client.auth.enable();
+    const { exitCode, stderr } = await ctl("revert", "--prefix", "k/", "--to", `${revision}`, "--user", "ada:a");
+    expect(exitCode).toBe(1);
+    expect(stderr).toContain(
+      `64 keys had been reverted when it failed. To finish it, repeat the command with --to ${revision}.`,
+    );
+  });
+});
