@@ -89,6 +89,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
 
   /** The revision that `--at` or the flag beside it names, once there is a cluster to ask; 0n for none. Throws Failure (128). */
   protected async lookBack(given: GivenPast): Promise<(session: Session) => Promise<bigint>> {
+    if (this.given.get("at") === "" && given.at === "") await writeError("Warning: --at is empty and is ignored");
     if (given.at === "") return async () => given.revision;
     const { lookBack } = await import("./session/look-back.js");
     return lookBack(given);

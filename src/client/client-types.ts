@@ -131,7 +131,10 @@ export interface Kv<V = string> {
   ): Promise<KeyValue<V> | undefined>;
   /** Every change of the range, from now on or from a revision of the past. Runs at once, and has to be closed. */
   watch(range: KeyRange, options?: WatchOptions): Watch<V>;
-  /** The newest revision that the store had at a time. Rejects as a read with `at`. */
+  /**
+   * The newest revision that the store had at a time. Writes too close to the time to be ordered against it are included. The client
+   * logs a warning then, and also if history is missing at that time. Rejects as a read with `at`.
+   */
   revisionAt(time: Date, options?: CallOptions): Promise<bigint>;
   /**
    * When revisions were made that have changed keys of the range, and through whom. Others, and those that are gone, are missing in the

@@ -1,5 +1,6 @@
 /** When revisions were made, and through whom, where the server knows: litecd does, and etcd does not. */
 import type * as times from "../../proto/gen/litecd/times.js";
+import { findRevision } from "../base/revision-at.js";
 import type { Calls } from "./calls/call.js";
 import { timesMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
@@ -7,6 +8,7 @@ import { revisionOf } from "./convert.js";
 import { isEtcdError, TimeUnknownError, UnsupportedError } from "./errors.js";
 import { withJson } from "./json-form.js";
 import type { RevisionInput } from "./key-value.js";
+import { silent } from "./options.js";
 import { type KeyRange, wireRange } from "./ranges.js";
 import type { ReadOptions } from "./read-write-types.js";
 import type { Moment } from "./watch/types.js";
@@ -15,12 +17,24 @@ import type { Moment } from "./watch/types.js";
 const askedMax = 1000;
 
 export async function revisionAt(calls: Calls, time: Date, options: CallOptions): Promise<bigint> {
-  const seconds = Math.floor(timeOf(time) / 1000);
-  const request = { seconds: BigInt(seconds) };
-  const { revision, earliestSeconds } = await told(calls.unary(timesMethods.revisionAt, request, options));
-  if (revision > 0n) return revision;
-  throw new TimeUnknownError(time, earliestSeconds === 0n ? undefined : dateOf(earliestSeconds));
+  if (!(time instanceof Date) || Number.isNaN(time.getTime())) throw new TypeError("a time is a valid Date");
+  const { revision, earliest, missing, unordered } = await findRevision(
+    (request) => told(calls.unary(timesMethods.revisionAt, request, options)),
+    { time, isWholeSecond: false },
+    (each) => each.toISOString(),
+  );
+  if (revision === 0n) throw new TimeUnknownError(time, earliest);
+  const { log } = calls.context.settings;
+  for (const message of [missing, unordered]) if (message !== undefined) log({ level: "warn", message });
+  // A result that may be hours off must not pass unnoticed in a program without a logger.
+  if (missing !== undefined && log === silent && !warnedClients.has(calls)) {
+    warnedClients.add(calls);
+    process.emitWarning(missing, { code: "LITECD_HISTORY_INCOMPLETE" });
+  }
+  return revision;
 }
+
+const warnedClients = new WeakSet<Calls>();
 
 /** The options of a read with `at`, as those of a read at the revision of that time. */
 export async function asOf<Options extends ReadOptions>(calls: Calls, options: Options): Promise<Options> {
@@ -52,23 +66,13 @@ export async function momentsOf(
   return found;
 }
 
-function momentOf({ seconds, uncertain, user, lease }: times.Moment): Moment {
+function momentOf({ seconds, milliseconds = 0, uncertain, user, lease }: times.Moment): Moment {
   return withJson({
-    ...(seconds === 0n ? {} : { time: dateOf(seconds) }),
+    ...(seconds === 0n ? {} : { time: new Date(Number(seconds) * 1000 + milliseconds) }),
     ...(uncertain ? { uncertain } : {}),
     ...(user === "" ? {} : { user }),
     ...(lease === 0n ? {} : { expired: lease }),
   });
-}
-
-function dateOf(seconds: bigint): Date {
-  return new Date(Number(seconds) * 1000);
-}
-
-function timeOf(time: Date): number {
-  const ms = time instanceof Date ? time.getTime() : Number.NaN;
-  if (Number.isNaN(ms)) throw new TypeError("a time is a valid Date");
-  return ms;
 }
 
 /** The same answer; and why there is none, if the server is another one. */

@@ -1,14 +1,8 @@
 /** Times of revisions: reads as of a time, and when and by whom keys were changed. etcd keeps none, and says so. */
-import { beforeAll, expect, it, vi } from "vitest";
-import { createClient, type EtcdClient } from "../../src/client/index.js";
+import { beforeAll, expect, it } from "vitest";
+import { createClient, type EtcdClient, op } from "../../src/client/index.js";
+import { timeBetweenWrites } from "../support/instants.js";
 import { onTargets, withServer } from "./on-targets.js";
-
-/** The next one that the server can tell from this one. */
-async function nextSecond(): Promise<Date> {
-  const now = Math.floor(Date.now() / 1000);
-  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), 15_000);
-  return new Date(now * 1000);
-}
 
 onTargets("times of revisions", (target) => {
   const areKept = target.name !== "etcd";
@@ -20,7 +14,7 @@ onTargets("times of revisions", (target) => {
   beforeAll(async () => {
     endpoint = client.endpoints[0] ?? "";
     await client.put("shop/colour", "blue");
-    between = await nextSecond();
+    between = await timeBetweenWrites();
     await client.put("shop/colour", "red");
     await client.put("shop/size", "9");
   });
@@ -45,12 +39,26 @@ onTargets("times of revisions", (target) => {
       if (change.type !== "compacted") times.push(change.time);
     }
     expect(times).toHaveLength(2);
-    expect(times[0]).toEqual(between);
+    expect(times[0]?.getTime()).toBeLessThan(between.getTime());
+    expect((await client.get("shop/colour", { at: times[0] }))?.value).toBe("blue");
     expect(times[1]?.getTime()).toBeGreaterThan(between.getTime());
     const { header } = await client.leases.list().then(() => client.put("shop/size", "10"));
     const moments = await client.moments({ prefix: "shop/" }, [header.revision, header.revision + 5n]);
     expect([...moments.keys()]).toEqual([header.revision]);
     expect(await client.moments("another", [header.revision])).toEqual(new Map());
+  });
+
+  it.runIf(areKept)("log a warning if a write is too close to the time to be ordered", async () => {
+    const warnings: string[] = [];
+    await using own = createClient({
+      endpoints: endpoint,
+      log: ({ level, message }) => level === "warn" && warnings.push(message),
+    });
+    const revision = await own.revisionAt(between);
+    expect(warnings).toEqual([]);
+    const { time = between } = (await own.moments("shop/colour", [revision])).get(revision) ?? {};
+    expect(await own.revisionAt(time)).toBe(revision);
+    expect(warnings).toEqual([expect.stringMatching(`^revision ${revision} is included, but may be later than`)]);
   });
 
   it.runIf(areKept)("before the first one are unknown, and the error says which is the first", async () => {
@@ -91,5 +99,6 @@ onTargets("times of revisions", (target) => {
     await using own = createClient({ endpoints: endpoint });
     await expect(own.get("k", { at: new Date("never") })).rejects.toThrow("a time is a valid Date");
     await expect(own.get("k", { at: between, revision: 3n })).rejects.toThrow("at and revision exclude each other");
+    expect(() => op.get("k", { at: between } as object)).toThrow("pass revision: await client.revisionAt(time)");
   });
 });

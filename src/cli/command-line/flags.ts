@@ -51,7 +51,7 @@ export function list(summary: string, initial: readonly string[]): ListFlag {
 
 /** Beside every flag that names a revision of the past. */
 export const atFlag = text(
-  "a time in place of a revision: 14:00, 'yesterday 14:00', 2026-12-21T14:00, or 10m for ten minutes ago",
+  "a time in place of a revision: 14:00, 'yesterday 14:00', 2026-12-21T14:00:30.250Z or '10m ago'",
 );
 
 /** Valid before and after every command; each has its ETCDCTL_* variable. */

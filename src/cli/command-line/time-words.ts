@@ -1,57 +1,173 @@
-/** A time as people say it: `14:00`, `yesterday 14:00`, `2026-12-21T14:00`, or `10m` for ten minutes ago. */
+/**
+ * Parses the value of `--at`: a duration, a time of day, ISO 8601, or the output of litectl, `date` or `git log`. The forms are spelled
+ * out here because libraries for natural-language dates skip what they do not understand, such as the zone in git's format.
+ */
 import { goQuote } from "../../base/go.js";
+import type { PastTime } from "../../base/revision-at.js";
 import { badArguments } from "../../explore/failure.js";
 
-const forms = "give 14:00, 'yesterday 14:00', 2026-12-21T14:00, or 10m for ten minutes ago";
+const examples =
+  "use 14:00, '14:00 UTC', 'yesterday 14:00', '21 December 14:00', 2026-12-21T14:00:30.250Z or '10m ago'";
 
-/** `14:00` and `14:00:30`. */
-const clock = String.raw`(?<hour>\d{1,2}):(?<minute>\d\d)(?::(?<second>\d\d)(?:\.\d+)?)?`;
-const onDay = new RegExp(`^(?:(?<day>today|yesterday) )?${clock}$`, "i");
-const onDate = new RegExp(String.raw`^(?<date>\d{4}-\d\d-\d\d)(?:[T ]${clock}(?<zone>Z|[+-]\d\d:?\d\d)?)?$`, "i");
-const ago = /^(?:\d+(?:\.\d+)?[wdhms])+$/;
-const unitMs = { w: 604_800_000, d: 86_400_000, h: 3_600_000, m: 60_000, s: 1000 } as const;
+const months = "january february march april may june july august september october november december".split(" ");
+const weekdays = "sunday monday tuesday wednesday thursday friday saturday".split(" ");
 
-/** In the person's own zone, unless another is named. Throws Failure (128) for what is no time, or is still to come. */
-export function timeOf(words: string, now: Date): Date {
-  const time = parsed(words.trim(), now);
-  if (time === undefined || Number.isNaN(time.getTime())) throw badArguments(`${goQuote(words)} is no time: ${forms}`);
-  if (time <= now) return time;
-  const isToday = onDay.test(words.trim());
-  const advice = isToday ? `: for the day before, say 'yesterday ${words.trim().replace(/^today /i, "")}'` : "";
-  throw badArguments(`${words} is still to come${advice}`);
+const clock = String.raw`(?<hour>\d\d?):(?<minute>\d\d)(?::(?<second>\d\d)(?:[.,](?<fraction>\d+))?)?(?: ?(?<half>[ap]m))?`;
+const zone = String.raw`(?: ?(?<zone>(?:utc|gmt)?[+-]\d\d?(?::?\d\d)?|[a-z]{1,5}))?`;
+const weekday = "(?:(?<weekday>[a-z]+),? )?";
+const [day, month, year] = [String.raw`(?<day>\d\d?)`, "(?<month>[a-z]+)", String.raw`(?<year>\d{4})`];
+const forms = [
+  `(?:(?<relative>today|yesterday) )?${clock}${zone}`,
+  String.raw`${year}-(?<month>\d\d)-(?<day>\d\d)(?:[t ]${clock}${zone})?`,
+  // litectl, the console, `date -R`, and `date` in many English locales.
+  `${weekday}${day} ${month}(?: ${year})?,? ${clock}${zone}`,
+  // `date`
+  `${weekday}(?:${month} ${day}) ${clock}${zone} ${year}`,
+  `${weekday}${day} ${month} ${clock}${zone} ${year}`,
+  // `git log`
+  `${weekday}${month} ${day} ${clock} ${year}${zone}`,
+].map((form) => new RegExp(`^${form}$`));
+
+type Fields = Readonly<Record<string, string | undefined>>;
+
+const units = [
+  [/^(?:w|weeks?)$/, 604_800_000],
+  [/^(?:d|days?)$/, 86_400_000],
+  [/^(?:h|hours?)$/, 3_600_000],
+  [/^(?:m|mins?|minutes?)$/, 60_000],
+  [/^(?:s|secs?|seconds?)$/, 1000],
+  [/^ms$/, 1],
+] as const;
+
+/** In the local time zone, unless another is named. Throws Failure (128) for a time that is invalid, ambiguous or in the future. */
+export function parseTime(words: string, now: Date): PastTime {
+  const text = words
+    .toLowerCase()
+    .replace(/\s+/g, " ")
+    .trim()
+    .replace(/ \(uncertain\)$/, "");
+  const invalid = (reason: string): Error => badArguments(`invalid time ${goQuote(words)} for --at: ${reason}`);
+  const fields = forms.map((form) => form.exec(text === "yesterday" ? yesterday(now) : text)?.groups).find(Boolean);
+  const past = fields === undefined ? relativeTime(text, now) : calendarTime(fields, now, invalid);
+  if (past === undefined || Number.isNaN(past.time.getTime())) throw invalid(examples);
+  if (past.time <= now) return past;
+  const isToday = fields !== undefined && fields["day"] === undefined;
+  const advice = isToday ? `; for the day before, use 'yesterday ${words.trim().replace(/^today /i, "")}'` : "";
+  throw invalid(`it is in the future${advice}`);
 }
 
-function parsed(words: string, now: Date): Date | undefined {
-  if (ago.test(words)) {
-    const parts = words.match(/[\d.]+[wdhms]/g) ?? [];
-    const ms = parts.reduce((sum, part) => sum + Number.parseFloat(part) * unitMs[part.at(-1) as "s"], 0);
-    return new Date(now.getTime() - ms);
+/** As for `date` and git, a bare "yesterday" has the present time of day. */
+function yesterday(now: Date): string {
+  return `yesterday ${now.toTimeString().slice(0, 8)}`;
+}
+
+/** `10m`, `1h30m ago`, `2 days ago`, `now`, and `@` with seconds since 1970. */
+function relativeTime(text: string, now: Date): PastTime | undefined {
+  if (text === "now") return { time: now, isWholeSecond: false };
+  const [, seconds, fraction] = /^@(\d+)(?:\.(\d+))?$/.exec(text) ?? [];
+  if (seconds !== undefined) {
+    return { time: new Date(Number(seconds) * 1000 + milliseconds(fraction)), isWholeSecond: fraction === undefined };
   }
-  const {
-    day,
-    date,
-    zone,
-    hour = "0",
-    minute = "0",
-    second = "0",
-  } = (onDay.exec(words) ?? onDate.exec(words))?.groups ?? {};
-  const isClock = Number(hour) < 24 && Number(minute) < 60 && Number(second) < 60;
-  if (!isClock || (!onDay.test(words) && date === undefined)) return undefined;
-  const time = [hour, minute, second].map((part) => part.padStart(2, "0")).join(":");
-  if (date !== undefined) return dated(date, time, zone);
-  const back = day?.toLowerCase() === "yesterday" ? 1 : 0;
-  return new Date(
-    now.getFullYear(),
-    now.getMonth(),
-    now.getDate() - back,
-    Number(hour),
-    Number(minute),
-    Number(second),
+  const duration = text.replace(/ ago$/, "");
+  const parts = [...duration.matchAll(/(\d+(?:\.\d+)?) ?([a-z]+) ?/gy)];
+  if (duration === "" || parts.map(([part]) => part).join("") !== duration) return undefined;
+  const partsMs = parts.map(
+    ([, count, unit = ""]) => Number(count) * (units.find(([name]) => name.test(unit))?.[1] ?? NaN),
   );
+  return { time: new Date(now.getTime() - partsMs.reduce((sum, ms) => sum + ms)), isWholeSecond: false };
 }
 
-/** Undefined for a day that no month has, which would be taken for one of the next month. */
-function dated(date: string, time: string, zone = ""): Date | undefined {
-  if (new Date(`${date}T00:00:00Z`).getUTCDate() !== Number(date.slice(-2))) return undefined;
-  return new Date(`${date}T${time}${zone.toUpperCase().replace(/^([+-]\d\d)(\d\d)$/, "$1:$2")}`);
+function milliseconds(fraction = ""): number {
+  return Number(fraction.padEnd(3, "0").slice(0, 3));
+}
+
+function calendarTime(fields: Fields, now: Date, invalid: (reason: string) => Error): PastTime | undefined {
+  const { zone: zoneName = "", fraction } = fields;
+  const offsetMs = zoneOffsetMs(zoneName);
+  const wallMs = wallClockMs(fields, new Date(now.getTime() + (offsetMs ?? localOffsetMs(now.getTime()))));
+  if (wallMs === undefined) return undefined;
+  const times = offsetMs === undefined ? localTimes(wallMs) : [new Date(wallMs - offsetMs)];
+  const isNamed = offsetMs === undefined && zoneName !== "";
+  const [time, other] = isNamed ? times.filter((each) => localZoneNames(each).includes(zoneName)) : times;
+  if (time === undefined && isNamed) {
+    throw invalid(
+      `${zoneName.toUpperCase()} is not the local time zone at that time; use UTC or an offset such as +0200`,
+    );
+  }
+  if (time === undefined) throw invalid("the clocks skipped that local time; add UTC or an offset such as +0200");
+  if (other !== undefined && other <= now) {
+    throw invalid(
+      `that local time occurred twice; add ${offsetText(time)} for the first or ${offsetText(other)} for the second`,
+    );
+  }
+  return { time, isWholeSecond: fraction === undefined };
+}
+
+/** The date and time as if they were in UTC, which `today` is too. Undefined if the calendar or the clock has no such value. */
+function wallClockMs(fields: Fields, today: Date): number | undefined {
+  const { hour = "0", minute = "0", second = "0", half, fraction } = fields;
+  const isHour = half === undefined ? Number(hour) < 24 : Number(hour) >= 1 && Number(hour) <= 12;
+  const dayMs = dateMs(fields, today);
+  if (dayMs === undefined || !isHour || Number(minute) > 59 || Number(second) > 59) return undefined;
+  const hours = half === undefined ? Number(hour) : (Number(hour) % 12) + (half === "pm" ? 12 : 0);
+  return dayMs + ((hours * 60 + Number(minute)) * 60 + Number(second)) * 1000 + milliseconds(fraction);
+}
+
+function dateMs(fields: Fields, today: Date): number | undefined {
+  const { relative, month: monthName, weekday: weekdayName, year: fullYear = today.getUTCFullYear() } = fields;
+  if (monthName === undefined) {
+    return Date.UTC(
+      today.getUTCFullYear(),
+      today.getUTCMonth(),
+      today.getUTCDate() - (relative === "yesterday" ? 1 : 0),
+    );
+  }
+  const monthIndex = /\d/.test(monthName) ? Number(monthName) - 1 : indexOfName(months, monthName);
+  const date = new Date(0);
+  date.setUTCFullYear(Number(fullYear), monthIndex, Number(fields["day"]));
+  const isWeekday = weekdayName === undefined || indexOfName(weekdays, weekdayName) === date.getUTCDay();
+  return date.getUTCMonth() === monthIndex && isWeekday ? date.getTime() : undefined;
+}
+
+/** A name may be abbreviated to three letters or more. */
+function indexOfName(names: readonly string[], given: string): number {
+  return names.findIndex((name) => given.length >= 3 && name.startsWith(given));
+}
+
+/** Undefined unless the zone is UTC or a valid offset. */
+function zoneOffsetMs(name: string): number | undefined {
+  if (["z", "utc", "gmt"].includes(name)) return 0;
+  const [, sign, hours, minutes = "0"] = /([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?$/.exec(name) ?? [];
+  return sign === undefined ? undefined : Number(`${sign}1`) * (Number(hours) * 60 + Number(minutes)) * 60_000;
+}
+
+function localOffsetMs(timeMs: number): number {
+  return -new Date(timeMs).getTimezoneOffset() * 60_000;
+}
+
+/** The times at which local clocks showed this reading, in order: none or two where daylight saving time starts or ends. */
+function localTimes(wallMs: number): readonly Date[] {
+  const offsets = new Set([-86_400_000, 86_400_000].map((awayMs) => localOffsetMs(wallMs + awayMs)));
+  return [...offsets]
+    .filter((offsetMs) => localOffsetMs(wallMs - offsetMs) === offsetMs)
+    .map((offsetMs) => new Date(wallMs - offsetMs));
+}
+
+/**
+ * Abbreviations that `date` may print for the local zone. Others are refused, since CST or IST name several zones. Each English
+ * locale has only those of its region, and the initials of the full name cover zones such as JST.
+ */
+function localZoneNames(time: Date): readonly string[] {
+  const nameIn = (locale: string, timeZoneName: "short" | "long"): string =>
+    new Intl.DateTimeFormat(locale, { timeZoneName }).formatToParts(time).find(({ type }) => type === "timeZoneName")
+      ?.value ?? "";
+  const short = ["US", "GB", "CA", "AU", "NZ", "IN", "IE", "ZA", "SG", "HK"].map((region) =>
+    nameIn(`en-${region}`, "short"),
+  );
+  const known = short.filter((name) => /^[A-Z]+$/.test(name));
+  return (known.length > 0 ? known : [nameIn("en", "long").replace(/[^A-Z]/g, "")]).map((name) => name.toLowerCase());
+}
+
+function offsetText(time: Date): string {
+  return time.toTimeString().slice(12, 17);
 }

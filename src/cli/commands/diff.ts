@@ -6,6 +6,7 @@ import type { Comparison, ComparisonState } from "../../explore/keys/comparison.
 import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, integer, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
+import { harmlessLine } from "../terminal/control-characters.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import {
   comparisonOf,
@@ -80,7 +81,10 @@ async function report(session: Session, diff: Comparison): Promise<void> {
   });
   for await (const differences of diff.run()) {
     if (differences.length > 0) progress.clear();
-    for (const found of differences) await session.print({ kind: "difference", ...found });
+    for (const { difference, key } of differences) {
+      const isEscaped = session.isForPerson && !session.values.hex;
+      await session.print({ kind: "difference", difference, key: isEscaped ? Buffer.from(harmlessLine(key)) : key });
+    }
   }
 }
 

@@ -10,7 +10,7 @@ import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
 import { columnsOf, filled } from "../output/help.js";
 import { type ResultOf } from "../output/results.js";
 import { painted } from "../terminal/colours.js";
-import { harmless } from "../terminal/control-characters.js";
+import { escapeLineFeeds, harmless } from "../terminal/control-characters.js";
 import { ProgressLine } from "../terminal/progress-line.js";
 import { writeStyled } from "../terminal/streams.js";
 
@@ -89,7 +89,7 @@ export function reportOf(diagnosis: Diagnosis): ResultOf<"report"> {
 export function styledText(diagnosis: Diagnosis): string {
   const columns = columnsOf("stdout");
   return textOf(diagnosis, (paint, text) => {
-    const lines = folded(text, columns);
+    const lines = folded(escapeLineFeeds(text), columns);
     return paint === undefined ? harmless(bytesOf(lines)) : painted(paint, lines);
   });
 }

@@ -20,6 +20,7 @@ import { standardInput, writeError, writeOut } from "../terminal/streams.js";
 
 /** The flags that a line of `watch -i` may have. */
 const watchLineFlags = {
+  at: atFlag,
   "prev-kv": boolean("add the pair before the change"),
   prefix: boolean("watch all keys that start with this key"),
   "progress-notify": boolean("let the server send its position when nothing happens"),
@@ -27,7 +28,6 @@ const watchLineFlags = {
 } as const satisfies FlagTable;
 
 export const watchFlags = {
-  at: atFlag,
   interactive: boolean("read requests from stdin", { short: "i" }),
   ...decodeFlags,
   ...watchLineFlags,
@@ -53,25 +53,27 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
   protected async execute({ flags, ...line }: Call<typeof watchFlags>): Promise<void> {
     const env = watchEnvironment(exactEnvironment());
     const decoding = decodingOf(flags.decode);
-    if (flags.interactive) return this.interactive(env, decoding);
+    if (flags.interactive) return this.interactive(env, decoding, flags);
     const order = watchOrder(line, flags, env);
     const then = await this.lookBack({ revision: flags.rev, at: flags.at });
     await using session = await this.connect("watch");
-    const startRevision = flags.at === "" ? flags.rev : (await then(session)) + 1n;
-    const dated = { ...order, request: { ...order.request, startRevision } };
+    const dated = flags.at === "" ? order : startingAfter(order, await then(session));
     const watch = new PrintedWatch(session, dated, await eventPrinter(session, decoding));
     await watch.run();
     throw new Failure(ExitCode.Interrupted, "watch is canceled by the server", { cause: new Error(watch.reason) });
   }
 
-  /** Every line may start another watch; all run side by side until the input ends. */
-  private async interactive(env: WatchEnvironment, decoding: Decoding | undefined): Promise<never> {
+  /** Every line may start another watch; all run side by side until the input ends. `--at` is the default for all lines. */
+  private async interactive(env: WatchEnvironment, decoding: Decoding | undefined, flags: LineFlags): Promise<never> {
+    const byDefault = flags.at === "" ? undefined : await this.lookBack({ revision: flags.rev, at: flags.at });
     await using session = await this.connect("watch");
     const print = await eventPrinter(session, decoding);
     const watches: PrintedWatch[] = [];
     return await new Promise<never>((_, reject) => {
-      const begin = (order: WatchOrder): void => {
-        const watch = new PrintedWatch(session, order, print);
+      const begin = async (order: WatchOrder, at: string): Promise<void> => {
+        const revision = order.request.startRevision;
+        const then = at === "" ? (revision === 0n ? byDefault : undefined) : await this.lookBack({ revision, at });
+        const watch = new PrintedWatch(session, then ? startingAfter(order, await then(session)) : order, print);
         watches.push(watch);
         watch.run().catch(reject);
       };
@@ -80,15 +82,19 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
   }
 }
 
+function startingAfter(order: WatchOrder, revision: bigint): WatchOrder {
+  return { ...order, request: { ...order.request, startRevision: revision + 1n } };
+}
+
 /** Ends only by throwing Failure, at the end of the input. */
 async function readLines(
   env: WatchEnvironment,
-  begin: (order: WatchOrder) => void,
+  begin: (order: WatchOrder, at: string) => Promise<void>,
   watches: readonly PrintedWatch[],
 ): Promise<never> {
   for (let text = await standardInput.line(); text !== undefined; text = await standardInput.line()) {
     const line = parseWatchLine(byteText(text), env);
-    if (line.kind === "watch") begin(line.order);
+    if (line.kind === "watch") await begin(line.order, line.at ?? "");
     else if (line.kind === "wrong") await writeError(line.message);
     else for (const watch of watches) watch.requestProgress();
   }
@@ -284,7 +290,7 @@ function createRequest(keys: readonly string[], flags: LineFlags): WatchOrder["r
 
 /** One line of `watch -i`. */
 type WatchLine =
-  | { readonly kind: "watch"; readonly order: WatchOrder }
+  | { readonly kind: "watch"; readonly order: WatchOrder; readonly at?: string }
   | { readonly kind: "progress" }
   /** The message goes to stderr, and the next line is read. */
   | { readonly kind: "wrong"; readonly message: string };
@@ -306,7 +312,7 @@ export function parseWatchLine(line: string, env: WatchEnvironment): WatchLine {
   }
   const request = createRequest(keys, flags);
   if (request === undefined) return wrong(`Invalid command ${line} (${exclusive})`);
-  return { kind: "watch", order: { request, command } };
+  return { kind: "watch", order: { request, command }, ...(flags.at === "" ? {} : { at: flags.at }) };
 }
 
 function wrong(message: string): WatchLine {

@@ -90,7 +90,7 @@ function eventText(pen: Pen, view: PairView, { type, kv, prevKv }: Event, moment
   const line = `${clock === "" ? "" : `${pen(clock, "dim")}  `}${changeLine(pen, change, kv.key)}`;
   if (kind === "deleted") return line;
   const isDifference = prevKv !== undefined;
-  return line + (isDifference ? valueChange(pen, view, { before: prevKv, after: kv }) : `${pen(view(kv).value)}\n`);
+  return line + (isDifference ? valueChange(pen, view, { before: prevKv, after: kv }) : pen.block(view(kv).value));
 }
 
 /** Writes events for a person. */
@@ -169,6 +169,6 @@ function valueText(
   { key, view, withDifferences }: HistoryView,
 ): string {
   const after = { key, value };
-  if (!withDifferences || before === undefined) return `${pen(view(after).value)}\n`;
+  if (!withDifferences || before === undefined) return pen.block(view(after).value);
   return valueChange(pen, view, { before: { key, value: before }, after });
 }

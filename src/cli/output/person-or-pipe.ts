@@ -2,13 +2,17 @@
 import { bytesOf, byteText } from "../../base/go.js";
 import type { ReportData } from "../../explore/values/report-json.js";
 import { painted } from "../terminal/colours.js";
-import { harmless } from "../terminal/control-characters.js";
+import { escapeLineFeeds, harmless } from "../terminal/control-characters.js";
 import { writeOut, writeStyled } from "../terminal/streams.js";
 import type { ResultPrinter } from "./formats.js";
 import { hexBytes } from "./words.js";
 
 /** Makes text of what comes from elsewhere. Keys and values are given as bytes, so that `--hex` knows them. */
-export type Pen = (text: string | Uint8Array, paint?: Parameters<typeof painted>[0]) => string;
+export interface Pen {
+  (text: string | Uint8Array, paint?: Parameters<typeof painted>[0]): string;
+  /** A value on lines of its own. A terminal gets them indented, so that none can pass for a line of the listing. */
+  readonly block: (value: Uint8Array) => string;
+}
 
 /** A line, or several that belong together. */
 export interface Told {
@@ -26,21 +30,22 @@ export interface Readers {
   readonly printer: ResultPrinter;
 }
 
-/** Writes text that a terminal may get if a person reads it, and byte text otherwise. */
+/** For a terminal, control characters are escaped, line feeds too: text cannot add lines to a listing. A pipe gets exact bytes. */
 export function penOf({ isForPerson, values }: Pick<Readers, "isForPerson" | "values">): Pen {
   const spelt = (text: string | Uint8Array): string | Uint8Array => {
     return values.hex && typeof text !== "string" ? hexBytes(text) : text;
   };
-  if (!isForPerson) {
-    return (text) => {
-      const plain = spelt(text);
-      return typeof plain === "string" ? plain : byteText(plain);
-    };
-  }
-  return (text, paint) => {
+  const line = (text: string | Uint8Array, paint?: Parameters<typeof painted>[0]): string => {
     const plain = spelt(text);
-    return paint === undefined ? harmless(typeof plain === "string" ? bytesOf(plain) : plain) : painted(paint, plain);
+    if (!isForPerson) return typeof plain === "string" ? plain : byteText(plain);
+    const bytes = typeof plain === "string" ? bytesOf(plain) : plain;
+    return escapeLineFeeds(paint === undefined ? harmless(bytes) : painted(paint, bytes));
   };
+  const block = (value: Uint8Array): string => {
+    if (!isForPerson) return `${line(value)}\n`;
+    return `  ${(values.hex ? line(value) : harmless(value)).replaceAll("\n", "\n  ")}\n`;
+  };
+  return Object.assign(line, { block });
 }
 
 /** Prints results that are there together. */

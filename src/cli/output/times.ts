@@ -7,7 +7,12 @@ export function timeText(time: Date, now = new Date()): string {
   return `${time.getDate()} ${month}${year} ${clockText(time)}`;
 }
 
-/** The same without the day if that is today. */
+/** The same with milliseconds. */
+export function exactTimeText(time: Date): string {
+  return `${timeText(time)}.${String(time.getMilliseconds()).padStart(3, "0")}`;
+}
+
+/** {@link timeText} without the day if that is today. */
 export function shortTimeText(time: Date, now = new Date()): string {
   return time.toDateString() === now.toDateString() ? clockText(time) : timeText(time, now);
 }

@@ -15,6 +15,7 @@ import { ExitCode, Failure } from "../../explore/failure.js";
 import type { ReportData } from "../../explore/values/report-json.js";
 import { withoutLimit } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
+import { escapeLineFeeds } from "../terminal/control-characters.js";
 
 /** What would be done, for people and in JSON. */
 interface Told {
@@ -26,7 +27,7 @@ interface Told {
 const namedMax = 10;
 
 function print(session: Session, { lines, data }: Told): Promise<void> {
-  const text = lines.map((line) => `${line}\n`).join("");
+  const text = lines.map((line) => `${session.isForPerson ? escapeLineFeeds(line) : line}\n`).join("");
   return session.print({ kind: "report", text, data: { ...data, dry_run: true } });
 }
 

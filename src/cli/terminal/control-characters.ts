@@ -18,6 +18,11 @@ export function harmlessLine(bytes: Uint8Array): string {
   return harmless(bytes).replace(/[\n\t]/g, (character) => spelt(character.charCodeAt(0)));
 }
 
+/** For text that must stay on one line of a listing. */
+export function escapeLineFeeds(text: string): string {
+  return text.replaceAll("\n", spelt(0x0a));
+}
+
 function spelt(code: number): string {
   return `\\x${code.toString(16).padStart(2, "0")}`;
 }

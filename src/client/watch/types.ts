@@ -64,7 +64,7 @@ export type WatchEvent<V> =
     };
 /** When a revision was made, and through whom, as far as the server knows. */
 export interface Moment {
-  /** To the second, by the clock of the member that led. */
+  /** By the leader's clock: to the millisecond, up to 20 ms early under load, and to the second after compaction or from an older litecd. */
   readonly time?: Date;
   /** True if that clock was wrong, as far as later times tell. */
   readonly uncertain?: true;

@@ -2,9 +2,10 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { beforeEach, expect, it, onTestFinished, vi } from "vitest";
+import { beforeEach, expect, it, onTestFinished } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { momentsOf } from "../../../src/cli/output/change-lines.js";
+import { timeBetweenWrites } from "../../support/instants.js";
 import { onServers } from "./on-servers.js";
 
 const emptyPair = KeyValue.create();
@@ -67,21 +68,20 @@ onServers((server) => {
     expect(await said("revert", "--prefix", "app/", "--to", then)).toBe("No change\n");
   });
 
-  it("comes back one by one where there are more keys than a transaction takes", async () => {
+  it("comes back in batches where there are more keys than a transaction takes", async () => {
     const names = Array.from({ length: 150 }, (_, at) => `many/${String(at).padStart(3, "0")}`);
     for (const name of names) await server.client.put(name, "old");
     const full = (await server.client.get("many/149"))?.modRevision ?? 0n;
     await server.client.delete({ prefix: "many/" });
     const told = await said("revert", "--prefix", "many/", "--to", `${full}`);
     expect(told).toMatch(/\nOK, 150 keys as at revision \d+, and 0 keys deleted\n$/);
-    expect(await server.client.count({ prefix: "many/" })).toBe(150);
+    const { kvs } = await server.client.list({ prefix: "many/" });
+    expect([kvs.length, new Set(kvs.map(({ modRevision }) => modRevision)).size]).toEqual([150, 2]);
   });
 
   it("is found by a time, or it is said why not", async () => {
-    const second = Math.floor(Date.now() / 1000);
-    await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(second), 15_000);
+    const at = (await timeBetweenWrites()).toISOString();
     await server.client.put("app/replicas", "100");
-    const at = new Date(second * 1000).toISOString();
     const get = await run("get", "app/replicas", "--at", at);
     if (await keepsTimes()) {
       expect(get).toEqual({ exitCode: 0, stdout: "app/replicas\n99\n", stderr: "" });
@@ -140,8 +140,9 @@ onServers((server) => {
     });
     expect(await run("tree", "--at", "soon")).toMatchObject({
       exitCode: 128,
-      stderr: expect.stringMatching(/^Error: "soon" is no time: /) as string,
+      stderr: expect.stringMatching(/^Error: invalid time "soon" for --at: /) as string,
     });
+    expect((await run("get", "k", "--at", "")).stderr).toBe("Warning: --at is empty and is ignored\n");
     expect(await run("revert", "k")).toMatchObject({
       exitCode: 128,
       stderr: expect.stringMatching(/--to says which revision .* --at which time/) as string,

@@ -50,19 +50,19 @@ describe("a person", () => {
     const lines = output.replace("^C", "").trimEnd().split("\n");
     expect(lines.map((line) => line.replace(/^\d\d:\d\d:\d\d {2}/, "TIME ")).join("\n")).toBe(
       `TIME revision 2: created a/json
-{
-  "n": 1
-}
+  {
+    "n": 1
+  }
 TIME revision 3: changed a/json
  {
 -  "n": 1
 +  "n": 2
  }
 TIME revision 4: created a/object
-${object}
+  ${object}
 TIME revision 5: deleted a/object
 TIME revision 6: created a/object
-${object}`,
+  ${object}`,
     );
   });
 

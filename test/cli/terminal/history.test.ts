@@ -1,6 +1,7 @@
 /** A wrong value at a terminal: since when, by whom, and back to the minute before. */
-import { afterAll, beforeAll, expect, it, vi } from "vitest";
+import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
+import { timeBetweenWrites } from "../../support/instants.js";
 import { litecd, Member } from "../../support/member.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal } from "../on-terminal.js";
@@ -12,7 +13,7 @@ let ada: EtcdClient;
 
 beforeAll(async () => {
   [bundled, member] = await Promise.all([bundledLitectl(), Member.create(litecd)]);
-  await member.start();
+  await member.start(["--bcrypt-cost=4"]);
   const { endpoint: endpoints } = member;
   await using open = createClient({ endpoints });
   await open.auth.users.add("root", { password: "r" });
@@ -32,28 +33,21 @@ afterAll(async () => {
 async function litectl(...args: string[]): Promise<string> {
   const env = { ETCDCTL_ENDPOINTS: member.endpoint, ETCDCTL_USER: "root:r", NO_COLOR: "1", TZ: "UTC" };
   const { exitCode, output } = await onTerminal([bundled.litectl, ...args], { env });
-  expect([args[0], exitCode <= 1]).toEqual([args[0], true]);
+  expect([args[0], exitCode <= 1], output).toEqual([args[0], true]);
   return Buffer.from(output, "latin1").toString();
-}
-
-async function nextSecond(): Promise<string> {
-  const now = Math.floor(Date.now() / 1000);
-  await vi.waitFor(() => expect(Math.floor(Date.now() / 1000)).toBeGreaterThan(now), 15_000);
-  return new Date(now * 1000).toISOString();
 }
 
 it("is found, dated and attributed, and the whole prefix goes back", async () => {
   await root.put("config/web", '{"image":"web:4","replicas":7}');
   await root.put("config/motto", "we sell things");
-  const before = await nextSecond();
+  const before = (await timeBetweenWrites()).toISOString();
   await ada.put("config/web", '{"image":"web:4","replicas":99}');
   const gone = await ada.delete("config/motto");
-  await nextSecond();
 
   const month = new Date().toLocaleString("en", { month: "long", timeZone: "UTC" });
   const when = `\\d+ ${month} \\d\\d:\\d\\d:\\d\\d`;
   expect(await litectl("history", "config/web")).toMatch(
-    new RegExp(`^${when}, root: created, revision 2\\n\\{[^]*\\}\\n${when}, ada: replicas 7 → 99, revision 4\\n$`),
+    new RegExp(`^${when}, root: created, revision 2\\n  \\{[^]*\\}\\n${when}, ada: replicas 7 → 99, revision 4\\n$`),
   );
 
   expect(await litectl("diff", "--at", before, "--prefix", "config/")).toContain("- config/motto\n~ config/web\n");
@@ -67,4 +61,47 @@ it("is found, dated and attributed, and the whole prefix goes back", async () =>
   expect(way).toBe(`revert --prefix config/ --to ${gone.header.revision + 1n}`);
   await litectl(...way.split(" "));
   expect(await root.count({ prefix: "config/" })).toBe(2);
+});
+
+it("cannot be forged by a line feed in a key, value or user name", async () => {
+  const forged = "21 December 14:02:11, root: 7 → 99, revision 3";
+  const [key, username] = [`forged/a\n${forged}`, `eve\n${forged}`];
+  await root.auth.users.add(username, { password: "e" });
+  await root.auth.users.grant(username, "root");
+  await using eve = createClient({ endpoints: member.endpoint, auth: { username, password: "e" } });
+  const before = `${(await eve.put(key, `${forged}\n${forged}`)).header.revision - 1n}`;
+  const commands = [
+    ["history", key],
+    ["tree", "forged/"],
+    ["find", "forged/*"],
+    ["diff", "--rev", before, "--prefix", "forged/"],
+    ["revert", "--to", before, "--prefix", "forged/", "--dry-run"],
+    ["del", "--prefix", "forged/", "--dry-run"],
+  ];
+  for (const args of commands) {
+    const output = await litectl(...args);
+    expect(output).toContain(`\\x0a${forged}`);
+    expect(output).not.toMatch(/^21 December 14:02:11/m);
+  }
+});
+
+it("accepts the time that history prints, and warns about the writes of that second", async () => {
+  await root.put("printed", "v");
+  const [time = ""] = (await litectl("history", "printed")).split(", ");
+  expect(await litectl("get", "printed", "--at", time)).toMatch(/^Warning: .* within the same second.*\nprinted\nv\n$/);
+});
+
+it("starts the watches of watch -i at a time", async () => {
+  const first = (await timeBetweenWrites()).toISOString();
+  await root.put("dated/a", "one");
+  const second = (await timeBetweenWrites()).toISOString();
+  await root.put("dated/b", "two");
+  const env = { ETCDCTL_ENDPOINTS: member.endpoint, ETCDCTL_USER: "root:r", NO_COLOR: "1" };
+  const typings = [
+    ["", `watch --prefix dated/ --at ${second}\n`],
+    ["two", "watch dated/a\n"],
+    ["one", "\x03"],
+  ] as const;
+  const { output } = await onTerminal([bundled.litectl, "watch", "-i", "--at", first], { env, typings });
+  expect(output.match(/created dated\/./g)).toEqual(["created dated/b", "created dated/a"]);
 });

@@ -1,5 +1,6 @@
 /** The keys as they were: which revision a time has, and what is another one since. */
 import { byteText } from "../../../base/go.js";
+import { findRevision } from "../../../base/revision-at.js";
 import { leaseId } from "../../../base/shown-numbers.js";
 import { isEtcdError, type Moment } from "../../../client/index.js";
 import { Comparison, type Difference } from "../../../explore/keys/comparison.js";
@@ -9,16 +10,21 @@ import type { Asked, Differences, KeyEvent, Made, Then } from "../../messages.js
 import { type Asking, asKeyText, readableBelow } from "../question.js";
 import { shown } from "../values.js";
 
+function format(time: Date): string {
+  return time.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+}
+
 export async function revisionThen({ client, options }: Asking, { timeMs }: Asked<"at">): Promise<Then> {
   try {
-    const request = { seconds: BigInt(Math.floor(timeMs / 1000)) };
-    const { revision, uncertain, earliestSeconds } = await client.raw.times.revisionAt(request, options);
+    // The page's field has no fractions.
+    const past = { time: new Date(timeMs), isWholeSecond: timeMs % 1000 === 0 };
+    const found = await findRevision((request) => client.raw.times.revisionAt(request, options), past, format);
+    const { revision, earliest, missing, unordered } = found;
     if (revision > 0n) {
-      const doubt = "A clock of the cluster was wrong around that time: there may have been later changes.";
-      return { revision: Number(revision), note: uncertain ? doubt : "" };
+      const warnings = [missing, unordered].flatMap((text) => (text === undefined ? [] : [`Warning: ${text}.`]));
+      return { revision: Number(revision), note: warnings.join(" ") };
     }
-    const earliest = new Date(Number(earliestSeconds) * 1000).toLocaleString("en-GB");
-    const known = earliestSeconds === 0n ? "No revision has a time yet." : `The earliest is ${earliest}.`;
+    const known = earliest === undefined ? "No revision has a time yet." : `The earliest is ${format(earliest)}.`;
     return { revision: undefined, note: `What there was then is not known. ${known}` };
   } catch (error) {
     if (!isEtcdError(error, "Unsupported")) throw error;

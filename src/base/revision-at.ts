@@ -1,0 +1,61 @@
+/** Asks a server for the revision at a time, and words what is uncertain about the result. For the SDK, litectl and the console. */
+
+export interface PastTime {
+  readonly time: Date;
+  /** The time was given without a fraction, so it stands for its whole second. */
+  readonly isWholeSecond: boolean;
+}
+
+/** The RPC `Times.RevisionAt`. */
+type RevisionAtCall = (request: { seconds: bigint; milliseconds?: number | undefined }) => Promise<{
+  readonly revision: bigint;
+  readonly uncertain: boolean;
+  readonly earliestSeconds: bigint;
+  readonly earliestMilliseconds?: number | undefined;
+  readonly orderedRevision?: bigint | undefined;
+  readonly backupEndMs?: bigint | undefined;
+}>;
+
+export interface FoundRevision {
+  /** 0n if the server does not know. */
+  readonly revision: bigint;
+  /** The first time that the server knows. */
+  readonly earliest: Date | undefined;
+  /** A warning that changes made before the time may be missing. */
+  readonly missing: string | undefined;
+  /** A warning that changes made after the time may be included. */
+  readonly unordered: string | undefined;
+}
+
+/** Rejects with what the call throws. */
+export async function findRevision(
+  call: RevisionAtCall,
+  { time, isWholeSecond }: PastTime,
+  format: (time: Date) => string,
+): Promise<FoundRevision> {
+  const seconds = BigInt(Math.floor(time.getTime() / 1000));
+  const response = await call({ seconds, milliseconds: isWholeSecond ? undefined : time.getUTCMilliseconds() });
+  const { revision, earliestSeconds, earliestMilliseconds = 0, backupEndMs } = response;
+  const earliest = earliestSeconds === 0n ? undefined : new Date(Number(earliestSeconds) * 1000 + earliestMilliseconds);
+  if (revision === 0n) return { revision, earliest, missing: undefined, unordered: undefined };
+  const cause =
+    backupEndMs === undefined
+      ? "a clock of the cluster was wrong after it"
+      : `the cluster was restored from a backup whose history ends at ${format(new Date(Number(backupEndMs)))}`;
+  const missing = `revision ${revision} is the last one known at ${format(time)}, but later changes may be missing: ${cause}`;
+  // An older litecd records whole seconds.
+  const ordered = response.orderedRevision ?? (await call({ seconds: seconds - 1n })).revision;
+  const included =
+    ordered + 1n === revision
+      ? `revision ${revision} is`
+      : `revisions ${ordered === 0n ? "up" : ordered + 1n} to ${revision} are`;
+  const closeness =
+    isWholeSecond || response.orderedRevision === undefined ? "within the same second" : "too close to it to tell";
+  const unordered = `${included} included, but may be later than ${format(time)}: written ${closeness}`;
+  return {
+    revision,
+    earliest,
+    missing: response.uncertain ? missing : undefined,
+    unordered: ordered < revision ? unordered : undefined,
+  };
+}
