@@ -32,6 +32,7 @@ const program = {
 const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
 const library = {
   ...forOldNode,
+  inject: ["src/base/real-timers.ts"],
   // Names and lines stay, so that stacks can be read; what is shorter by itself saves a part of the download.
   minifySyntax: true,
   external: Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }).filter(
@@ -75,7 +76,7 @@ await Promise.all([
     { ...exported, ...threads, "grpc-resolver": "src/client/discovery/resolver.ts" },
     { ...library, plugins: [resolverApart] },
   ).then(() => finishForOldNode("dist/lib", exported)),
-  bundleCommonJs("dist/common", exported, library.external),
+  bundleCommonJs("dist/common", exported, library),
 ]);
 
 async function bundle(outdir, entryPoints, options) {

@@ -28,8 +28,8 @@ const byNode = 'import("jose")';
 const importer = "import.cjs";
 const imported = `process.getBuiltinModule("node:module").createRequire(__filename)("./${importer}")("jose")`;
 
-/** Bundles entries, file by name, into OUTDIR/NAME.cjs and the files that they share. `external` names packages. */
-export async function bundleCommonJs(outdir, entryPoints, external) {
+/** Bundles entries, file by name, into OUTDIR/NAME.cjs and the files that they share. `external` and `inject` are esbuild's options. */
+export async function bundleCommonJs(outdir, entryPoints, { external, inject }) {
   await rm(outdir, { recursive: true, force: true });
   const { outputFiles } = await build({
     ...common,
@@ -40,6 +40,7 @@ export async function bundleCommonJs(outdir, entryPoints, external) {
     splitting: true, // which esbuild has for ES modules only
     format: "esm",
     write: false,
+    inject,
     external: external.filter((name) => name !== inside),
   });
   await mkdir(outdir, { recursive: true });

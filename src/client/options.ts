@@ -155,7 +155,7 @@ export function settingsOf(options: ClientOptions): Settings {
     retry: retryOf(options.retry ?? {}),
     requestBytesMax: options.requestBytesMax ?? requestBytesMaxDefault,
     responseBytesMax: options.responseBytesMax,
-    clock: options.clock ?? performance,
+    clock: options.clock ?? { now: () => performance.now() },
     interceptors: options.interceptors ?? [],
     log: options.log ?? silent,
   };

@@ -5,6 +5,7 @@
  * @module litecd/testing
  */
 import { optionNames } from "../../base/option-names.js";
+import { useRealTimers } from "../../base/real-timers.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../client/index.js";
 import { noFaults, ProxyFaults } from "./proxy.js";
 import { type LocalServer, startLocalServer, wipe, wipePrefix } from "./server.js";
@@ -27,9 +28,13 @@ const known = optionNames<TestServerOptions>()("startTestServer()", [
   "access",
 ]);
 
-/** Starts a server and resolves when it serves, or when a running etcd has answered. */
+/**
+ * Starts a server and resolves when it serves, or when a running etcd has answered. From then on, all of litecd's servers and clients in
+ * this process ignore fake timers.
+ */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
   known.check(options);
+  useRealTimers();
   const running = [options.endpoint ?? []].flat().filter((endpoint) => endpoint !== "");
   return running.length > 0 ? joinRunning(options, running) : startLocal(options);
 }

@@ -3,6 +3,7 @@ import { webcrypto } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { performance } from "node:perf_hooks";
 import type * as X509 from "@peculiar/x509";
 import { type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
@@ -269,9 +270,10 @@ function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
   return webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
 }
 
-/** From an hour ago, since clocks differ. */
+/** From an hour ago, since clocks differ. OpenSSL checks against the real time, and a test may have faked `Date.now`. */
 function validity(): { notBefore: Date; notAfter: Date } {
-  return { notBefore: new Date(Date.now() - hourMs), notAfter: new Date(Date.now() + 24 * hourMs) };
+  const nowMs = performance.timeOrigin + performance.now();
+  return { notBefore: new Date(nowMs - hourMs), notAfter: new Date(nowMs + 24 * hourMs) };
 }
 
 /** Prepares a server for the next test: removes keys, leases, alarms, and all users and roles but root. The revision stays. */
