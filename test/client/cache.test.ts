@@ -162,6 +162,19 @@ onTargets("cache", (target) => {
     await expect.poll(() => cache.state).toBe("live");
   });
 
+  it("is not stale while live, and counts from its last change once disconnected", async () => {
+    await using cache = await createCache(client, { prefix: "age/" });
+    await live(cache);
+    const beforeChangeMs = performance.now();
+    await direct.put("age/0", "new");
+    await expect.poll(() => cache.peek("age/0")?.value).toBe("new");
+    expect(cache.staleMs).toBe(0);
+    proxy.admit("refuse");
+    proxy.cut();
+    await expect.poll(() => cache.state).toBe("disconnected");
+    expect(cache.staleMs).toBeLessThan(performance.now() - beforeChangeMs);
+  });
+
   it("does not answer from content older than maxStaleMs", async () => {
     await direct.put("stale/0", "old");
     await using cache = await createCache(client, { prefix: "stale/" }, { maxStaleMs: 0, timeoutMs: 15_000 });

@@ -82,7 +82,8 @@ class RangeCache<V> implements Cache<V> {
   }
 
   get staleMs(): number {
-    return performance.now() - this.feed.completeAtMs;
+    const { state, completeAtMs, liveAtMs } = this.feed;
+    return state === "live" ? 0 : performance.now() - Math.max(completeAtMs, liveAtMs);
   }
 
   get size(): number {
@@ -215,7 +216,8 @@ class RangeCache<V> implements Cache<V> {
   private async freshEnough(options: CacheReadOptions): Promise<void> {
     this.checkOpen();
     const { consistency = "linearizable", minRevision = 0n } = options;
-    const tooOld = this.staleMs > (this.options.maxStaleMs ?? Number.POSITIVE_INFINITY);
+    // Not `staleMs`: a connection that has just gone silent still counts as live, and `maxStaleMs` is a guarantee.
+    const tooOld = performance.now() - this.feed.completeAtMs > (this.options.maxStaleMs ?? Number.POSITIVE_INFINITY);
     if (consistency === "linearizable" || tooOld) await this.catchUp(options);
     if (minRevision <= this.revision) return;
     // Ends the wait, and with it the progress requests, when the caller gives up.

@@ -44,6 +44,8 @@ export class Feed<V> {
   readonly content: Content<V>;
   /** When the read began that last showed the content to be complete. */
   completeAtMs = Number.NEGATIVE_INFINITY;
+  /** When the watch last delivered events or a progress notification while it was live. */
+  liveAtMs = Number.NEGATIVE_INFINITY;
   private readonly kv: Kv<V>;
   private readonly range: KeyRange;
   private readonly options: CacheOptions<V>;
@@ -133,6 +135,7 @@ export class Feed<V> {
     try {
       for await (const batch of watch) {
         const taken = this.content.apply(batch);
+        if (watch.state === "live") this.liveAtMs = performance.now();
         if (taken.events.length > 0) this.onBatch(taken);
         this.settle();
       }

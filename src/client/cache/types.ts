@@ -79,7 +79,7 @@ export interface Cache<V> extends AsyncDisposable {
   readonly revision: bigint;
   /** Whether the content follows the server at this moment. */
   readonly state: CacheState;
-  /** Milliseconds since the content was last shown to be complete: by the first read of the server, or a `catchUp`. */
+  /** 0 while `state` is "live". Otherwise the milliseconds since a server last confirmed that the content was current. */
   readonly staleMs: number;
   /** Keys held. */
   readonly size: number;
