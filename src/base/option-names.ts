@@ -3,6 +3,7 @@
  * that was to end does not. A name close to a known one is an error; any other is told once, since programs hand on whole configs.
  */
 import { refuseRangeOption } from "./key-range.js";
+import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./write-options.js";
 
 /** What a client has to say; the same as its option `log`. */
 type Tell = (entry: { readonly level: "warn"; readonly message: string }) => void;
@@ -42,11 +43,23 @@ export class OptionNames<T extends object> {
   private readonly advice: Readonly<Record<string, string>>;
   /** What is meant by names that were given; undefined if nothing is known. */
   private readonly meant = new Map<string, string | undefined>();
+  private readonly writeAdvice: WriteAdvice | undefined;
 
-  constructor(call: string, names: readonly string[], advice: Readonly<Record<string, string>>) {
+  constructor(call: string, names: readonly string[], advice: Readonly<Record<string, string>>, write?: WriteAdvice) {
     this.call = call;
     this.names = new Set(names);
     this.advice = advice;
+    this.writeAdvice = write;
+  }
+
+  /** The same names for a write, which also refuses other clients' options for an expiry or a condition. */
+  forWrite(advice: WriteAdvice): OptionNames<T> {
+    return new OptionNames<T>(this.call, [...this.names], this.advice, advice);
+  }
+
+  /** For a write: throws a TypeError if `options` is a bare value, or if an argument after it asks for something. */
+  checkArguments(options: unknown, extra: readonly unknown[] = []): void {
+    if (this.writeAdvice !== undefined) refuseStrayArguments(this.call, this.writeAdvice, [options, ...extra]);
   }
 
   /**
@@ -84,6 +97,8 @@ export class OptionNames<T extends object> {
     const meant = this.meaning(name);
     // Where the right one is there too, this one belongs to somebody else.
     if (meant !== undefined && options[meant] === undefined) throw new TypeError(`${shown}: did you mean ${meant}?`);
+    const instead = this.writeAdvice && adviceForOption(this.writeAdvice, name, { options, known: this.names });
+    if (instead !== undefined) throw new TypeError(`${shown}: ${instead}`);
     const tell = client === undefined ? undefined : (Reflect.get(client, toldTo) as Tell | undefined);
     if (tell !== undefined) tellOnce(tell, name, `${shown}, and ignores it`);
   }

@@ -31,7 +31,7 @@ export function useRealTimers(): void {
 }
 
 function source(): typeof real {
-  return mode.isOn ? real : (globalThis as unknown as typeof real);
+  return mode.isOn ? real : globalThis;
 }
 
 type Call = (...args: unknown[]) => unknown;

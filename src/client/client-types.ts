@@ -120,7 +120,8 @@ export interface Kv<V = string> {
   /**
    * Reads the key, writes what `change` makes of its value (undefined if there is none), and begins again if somebody else wrote
    * in between: `change` may run several times. Resolves with the key as it was written. What is undefined is not written, and the
-   * key stays as it is. Never applied twice: if an answer is lost, it rejects with the outcome "unknown".
+   * key stays as it is. Never applied twice: if an answer is lost, it rejects with the outcome "unknown". A client runs its
+   * updates of one key one at a time, in the order of the calls.
    */
   update(key: Key, change: (old: V | undefined) => V | Promise<V>, options?: UpdateOptions): Promise<KeyValue<V>>;
   /** The same, where `change` may return undefined to leave the key as it is. Resolves with what is there then. */

@@ -18,6 +18,7 @@ import type { Header, RevisionInput } from "./key-value.js";
 import { KvView } from "./kv.js";
 import { ClientLeases } from "./lease/leases.js";
 import { Renewals } from "./lease/renewals.js";
+import { SpareLeases } from "./lease/spare-leases.js";
 import type { Leases } from "./lease/types.js";
 import { MaintenanceCalls } from "./maintenance.js";
 import { NamespacedCalls } from "./namespace.js";
@@ -37,6 +38,7 @@ import { Credentials } from "./transport/credentials.js";
 import { Endpoints } from "./transport/endpoints.js";
 import { grpcJsTransport, grpcTransport } from "./transport/lazy-grpc.js";
 import type { Method, Transport } from "./transport/transport.js";
+import { UpdateQueues } from "./update-queue.js";
 
 /** A client of the server on this machine, `http://127.0.0.1:2379`, as etcdctl has it. */
 export function createClient(): EtcdClient;
@@ -144,11 +146,14 @@ class Client extends KvView<string> implements EtcdClient {
   private readonly membership: MemberSync;
 
   constructor(calls: Calls) {
-    super(calls, utf8);
-    this.checked = new CheckedCalls(calls);
+    const checked = new CheckedCalls(calls);
     const renewals = new Renewals(calls);
-    this.leaseBook = new ClientLeases(this.checked, renewals);
-    this.leases = this.leaseBook;
+    const leases = new ClientLeases(checked, renewals);
+    const { context } = calls;
+    super(calls, utf8, { leases, spareLeases: new SpareLeases(context, renewals), updates: new UpdateQueues(context) });
+    this.checked = checked;
+    this.leaseBook = leases;
+    this.leases = leases;
     this.auth = new AuthCalls(this.checked);
     this.cluster = new ClusterCalls(this.checked);
     this.maintenance = new MaintenanceCalls(this.checked);

@@ -1,8 +1,9 @@
 /** Writes to one key that hold only if nobody else has written it meanwhile, and updates that are tried until they do. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
-import { sleep } from "../base/abort.js";
+import { linkSignals, sleep } from "../base/abort.js";
+import { keyText } from "../base/keys.js";
 import { conflictPauseMs } from "../base/timers.js";
-import type { Key } from "./bytes.js";
+import { type Key, keyBytes } from "./bytes.js";
 import type { AttemptOptions } from "./calls/attempts.js";
 import type { Calls } from "./calls/call.js";
 import { txnAs } from "./calls/methods.js";
@@ -20,10 +21,12 @@ import {
 import { ConflictError } from "./errors.js";
 import type { KeyValue } from "./key-value.js";
 import { leasesOf, underLeases } from "./lease/bound-writes.js";
+import { fullKey } from "./namespace.js";
 import { checkKey } from "./ranges.js";
 import { readRange } from "./read.js";
 import type { DeleteOptions, DeleteResult, PutResult, UpdateOptions } from "./read-write-types.js";
 import { cmp, wireCompares } from "./txn.js";
+import type { UpdateQueues } from "./update-queue.js";
 
 /** Keys with the values of one codec. */
 export interface View<V> {
@@ -63,47 +66,53 @@ export async function guardedDelete<V>(
   throw conflict(currentIn(answer));
 }
 
+interface Update<V> {
+  readonly key: Key;
+  readonly change: (old: V | undefined) => V | undefined | Promise<V | undefined>;
+  readonly queues: UpdateQueues;
+}
+
 /**
- * Reads the key, lets `change` make its next value, and writes that if the key is still as it was read; else again with what the
- * failed guard has shown. A write without an answer is not repeated: its error says that the outcome is unknown, since a value
- * like ours that stands there may be somebody else's.
+ * Waits for the client's earlier updates of the key, reads it, and writes the result of `change` if the key is still unchanged. After a
+ * conflict it backs off and starts again. A write without a response is not repeated: its error reports an unknown outcome, since an
+ * equal value in the store may be another client's.
  */
 export async function update<V>(
   { calls, codec }: View<V>,
-  {
-    key,
-    change,
-  }: { readonly key: Key; readonly change: (old: V | undefined) => V | undefined | Promise<V | undefined> },
+  { key, change, queues }: Update<V>,
   { maxAttempts = attemptsMaxDefault, lease, ...given }: UpdateOptions,
 ): Promise<KeyValue<V> | undefined> {
   checkKey(key, "update changes one key, not a range");
-  const { clock, timeoutMs } = calls.context.settings;
-  const totalMs = given.timeoutMs ?? timeoutMs;
-  const endMs = clock.now() + totalMs;
-  const bounds = (): AttemptOptions => ({
-    ...given,
-    retry: "safe",
-    totalMs,
-    timeoutMs: Math.max(0, endMs - clock.now()),
-  });
+  const { settings, closing } = calls.context;
+  const totalMs = given.timeoutMs ?? settings.timeoutMs;
+  const endMs = settings.clock.now() + totalMs;
+  const leftMs = (): number => Math.max(0, endMs - settings.clock.now());
+  const bounds = (): AttemptOptions => ({ ...given, retry: "safe", totalMs, timeoutMs: leftMs() });
   const binding = lease === undefined ? {} : { lease };
   const held = leasesOf([{ options: binding }]);
-  let [current] = (await readRange(calls, rangeRequest(key, {}), bounds(), "update")).kvs;
-  for (let attempts = 1; ; attempts++) {
-    const old = current === undefined ? undefined : keyValueOf(current, codec);
-    const next = await change(old?.value);
-    if (next === undefined) return old;
-    const kept = old === undefined ? {} : ({ lease: "keep" } as const);
-    const put = putRequest(key, codec.encode(next), { ...kept, ...binding });
-    const write = { $case: "requestPut", value: put } as const;
-    const revision = current?.modRevision ?? 0n;
-    const { answer, header } = await underLeases(held, bounds(), (bound) =>
-      guarded(calls, { key, revision, write, called: "update" }, bound),
-    );
-    if (answer?.$case === "responsePut") return keyValueOf(stored(put, current, header.revision), codec);
-    current = currentIn(answer);
-    if (attempts >= maxAttempts) throw conflict(current, attempts);
-    await sleep(conflictPauseMs(attempts), given.signal ?? calls.context.closing);
+  const slot = await queues.enter(keyText(fullKey(calls, keyBytes(key))), { ...given, timeoutMs: totalMs });
+  const stop = linkSignals(closing, given.signal);
+  try {
+    for (let attempts = 1; ; attempts++) {
+      // Also after a conflict: on a busy key, the value that the failed guard returned is outdated by the end of the backoff.
+      const [current] = (await readRange(calls, rangeRequest(key, {}), bounds(), "update")).kvs;
+      const old = current === undefined ? undefined : keyValueOf(current, codec);
+      const next = await slot.run(() => change(old?.value));
+      if (next === undefined) return old;
+      const kept = old === undefined ? {} : ({ lease: "keep" } as const);
+      const put = putRequest(key, codec.encode(next), { ...kept, ...binding });
+      const write = { $case: "requestPut", value: put } as const;
+      const revision = current?.modRevision ?? 0n;
+      const { answer, header } = await underLeases(held, bounds(), (bound) =>
+        guarded(calls, { key, revision, write, called: "update" }, bound),
+      );
+      if (answer?.$case === "responsePut") return keyValueOf(stored(put, current, header.revision), codec);
+      if (attempts >= maxAttempts) throw conflict(currentIn(answer), attempts);
+      await sleep(Math.min(conflictPauseMs(attempts), leftMs()), stop.signal);
+    }
+  } finally {
+    stop.dispose();
+    slot.release();
   }
 }
 

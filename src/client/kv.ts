@@ -2,6 +2,7 @@
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { refuseNarrowedDelete } from "../base/key-range.js";
 import { toldTo } from "../base/option-names.js";
+import { type ViewInternals, viewInternals } from "../base/view-internals.js";
 import type { Key } from "./bytes.js";
 import type { Calls } from "./calls/call.js";
 import { kvMethods, putAs, rangeAs } from "./calls/methods.js";
@@ -23,10 +24,11 @@ import {
 import { guardedDelete, guardedPut, update } from "./guarded-writes.js";
 import type { KeyValue, RevisionInput } from "./key-value.js";
 import { leasesIn, leasesOf, underLeases } from "./lease/bound-writes.js";
+import type { SpareLeases } from "./lease/spare-leases.js";
 import { ttlsIn, underTtls } from "./lease/ttl.js";
-import type { Binding } from "./lease/types.js";
-import { NamespacedCalls } from "./namespace.js";
-import { known } from "./option-names.js";
+import type { Binding, Leases } from "./lease/types.js";
+import { fullKey, NamespacedCalls } from "./namespace.js";
+import { known, withoutLease } from "./option-names.js";
 import { checkKey, type KeyRange, wireRange } from "./ranges.js";
 import { readRange, startScan } from "./read.js";
 import type {
@@ -46,8 +48,9 @@ import type {
 } from "./read-write-types.js";
 import { asOf, momentsOf, revisionAt } from "./times.js";
 import type { LogEntry } from "./transport/transport.js";
-import { anyGuardFailed, txnRequest, txnResultOf } from "./txn.js";
+import { anyGuardFailed, txnOptionNames, txnRequest, txnResultOf } from "./txn.js";
 import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
+import type { UpdateQueues } from "./update-queue.js";
 import { startFollow } from "./watch/follow.js";
 import { startHistory } from "./watch/history.js";
 import { rememberCount, rememberKeys, rememberPut, rememberTxn } from "./watch/past.js";
@@ -63,14 +66,28 @@ import type {
 } from "./watch/types.js";
 import { startWatch } from "./watch/watch.js";
 
+/** What all views of one client share. */
+export interface SharedByViews {
+  readonly leases: Leases;
+  readonly spareLeases: SpareLeases;
+  readonly updates: UpdateQueues;
+}
+
 /** The keys of a client or of a namespace, with the values of one codec. */
 export class KvView<V> implements Kv<V> {
   protected readonly calls: Calls;
   private readonly codec: Codec<V>;
+  /** A function, so that printing a view does not print all of this. */
+  private readonly shared: () => SharedByViews;
 
-  constructor(calls: Calls, codec: Codec<V>) {
+  constructor(calls: Calls, codec: Codec<V>, shared: SharedByViews) {
     this.calls = calls;
     this.codec = codec;
+    this.shared = () => shared;
+  }
+
+  get [viewInternals](): ViewInternals<Leases> {
+    return { leases: this.shared().leases, prefix: fullKey(this.calls, new Uint8Array()) };
   }
 
   /** For functions that are built on a client, and find an option that they do not know. */
@@ -115,7 +132,8 @@ export class KvView<V> implements Kv<V> {
     return sizeOf((await this.range(range, options, "count")).count);
   }
 
-  async put(key: Key, value: V, options: PutOptions = {}): Promise<PutResult<V>> {
+  async put(key: Key, value: V, options: PutOptions = {}, ...extra: unknown[]): Promise<PutResult<V>> {
+    known.put.checkArguments(options, extra);
     known.put.check(options, this);
     const request = putRequest(key, this.codec.encode(value), options);
     const guard = guardOf(options);
@@ -123,22 +141,25 @@ export class KvView<V> implements Kv<V> {
     if (ttl === undefined) {
       return underLeases(leasesOf([{ options }]), options, (bound) => this.write(request, guard, bound));
     }
-    const ttls = new Set([ttl]);
-    return underTtls(this.calls, { called: "put", ttls, options }, async (leaseFor, bound) => {
+    const ttls = new Map([[ttl, [request.key]]]);
+    const { spareLeases } = this.shared();
+    return underTtls(this.calls, { called: "put", ttls, options, spareLeases }, async (leaseFor, bound) => {
       const done = await this.write({ ...request, lease: leaseFor(ttl) }, guard, bound);
       return { done, used: ttls };
     });
   }
 
-  async bind(key: Key, lease: Binding, options: BindOptions = {}): Promise<PutResult<V>> {
-    known.bind.checkWithRange(key, options, this);
+  async bind(key: Key, lease: Binding, options: BindOptions = {}, ...extra: unknown[]): Promise<PutResult<V>> {
+    known.bind.checkArguments(options, extra);
+    known.bind.checkWithRange(key, withoutLease(options, lease), this);
     const held = typeof lease === "object" ? [lease] : [];
     const request = bindRequest(key, lease, options);
     return underLeases(held, options, (bound) => this.write(request, options.ifRevision, bound));
   }
 
-  async delete(range: KeyRange, options: DeleteOptions = {}): Promise<DeleteResult<V>> {
+  async delete(range: KeyRange, options: DeleteOptions = {}, ...extra: unknown[]): Promise<DeleteResult<V>> {
     refuseNarrowedDelete("delete()", range, options);
+    known.delete.checkArguments(options, extra);
     known.delete.checkWithRange(range, options, this);
     const { ifRevision: revision } = options;
     if (revision !== undefined) {
@@ -152,14 +173,18 @@ export class KvView<V> implements Kv<V> {
   async txn<const T extends readonly Op[], const E extends readonly Op[] = []>(
     spec: TxnSpec<T, E>,
     options: CallOptions = {},
+    ...extra: unknown[]
   ): Promise<TxnResult<T, E, V>> {
-    known.txn.check(spec, this);
-    known.call.check(options, this, "txn");
+    const names = txnOptionNames(spec);
+    names.spec.check(spec, this);
+    names.options.checkArguments(options, extra);
+    names.options.check(options, this);
     // Without leases at first, so that nothing is granted for a transaction that is not valid.
     const request = txnRequest(spec, () => 0n);
     const ttls = ttlsIn([...spec.then, ...(spec.else ?? [])]);
     if (ttls.size === 0) return this.commit(spec, request, options);
-    return underTtls(this.calls, { called: "txn", ttls, options }, async (leaseFor, bound) => {
+    const { spareLeases } = this.shared();
+    return underTtls(this.calls, { called: "txn", ttls, options, spareLeases }, async (leaseFor, bound) => {
       const done = await this.commit(spec, txnRequest(spec, leaseFor), bound);
       return { done, used: ttlsIn(done.succeeded ? spec.then : (spec.else ?? [])) };
     });
@@ -189,9 +214,15 @@ export class KvView<V> implements Kv<V> {
     key: Key,
     change: (old: V | undefined) => V | undefined | Promise<V | undefined>,
     options: UpdateOptions = {},
+    ...extra: unknown[]
   ): Promise<KeyValue<V> | undefined> {
+    known.update.checkArguments(options, extra);
     known.update.checkWithRange(key, options, this);
-    return await update({ calls: this.calls, codec: this.codec }, { key, change }, options);
+    return await update(
+      { calls: this.calls, codec: this.codec },
+      { key, change, queues: this.shared().updates },
+      options,
+    );
   }
 
   watch(range: KeyRange, options: WatchOptions = {}): Watch<V> {
@@ -226,11 +257,11 @@ export class KvView<V> implements Kv<V> {
   }
 
   namespace(prefix: Key): Kv<V> {
-    return new KvView(new NamespacedCalls(this.calls, prefix), this.codec);
+    return new KvView(new NamespacedCalls(this.calls, prefix), this.codec, this.shared());
   }
 
   as<U>(codec: Codec<U>): Kv<U> {
-    return new KvView(this.calls, codec);
+    return new KvView(this.calls, codec, this.shared());
   }
 
   private async write(put: rpc.PutRequest, revision: bigint | undefined, options: CallOptions): Promise<PutResult<V>> {

@@ -22,7 +22,7 @@ export interface Border<Req, Res> {
 
 /** Calls that see nothing but the keys under a prefix. */
 export class NamespacedCalls extends Calls {
-  private readonly prefix: Bytes;
+  readonly prefix: Bytes;
 
   /** A namespace in the store, or in the namespace, of `outer`. Everything but the prefix is shared with that. */
   constructor(outer: Calls, prefix: Key) {
@@ -81,6 +81,11 @@ export class NamespacedCalls extends Calls {
   private leaving<Req, Res>(method: Method<Req, Res>, response: Res): void {
     borderOf(method).leave?.(response, this.prefix);
   }
+}
+
+/** The key as the store has it, with the prefix of the namespace if `calls` has one. */
+export function fullKey(calls: Calls, key: Bytes): Bytes {
+  return calls instanceof NamespacedCalls ? concat(calls.prefix, key) : key;
 }
 
 export function borderOf<Req, Res>({ path }: Pick<Method<Req, Res>, "path">): Border<Req, Res> {

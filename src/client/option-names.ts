@@ -34,6 +34,16 @@ const watch = [...call, "previous", "only", "progress", "highWaterMark", "overfl
 /** A key that is to go, and would stay. */
 const noTtl = { ttl: "grant a lease, with keepAlive: false, and pass it as lease" };
 
+const withTtl = "for an expiry, pass { ttl } in seconds";
+const withLease = `for an expiry, ${noTtl.ttl}`;
+const withBinding = "for an expiry, pass a lease as the second argument";
+const withIfRevision = "for a condition, pass { ifRevision }, or use txn()";
+const withCompare = "for a condition, add a comparison such as cmp.absent(key) to the `if` of the transaction";
+const withTtlOnPut = "for an expiry, pass { ttl } in seconds to op.put()";
+
+const txnSpec = optionNames<TxnSpec<readonly Op[], readonly Op[]>>()("txn()", ["if", "then", "else"]);
+const txnOptions = optionNames<CallOptions>()("txn()", call);
+
 /** By function. */
 export const known = {
   call: optionNames<CallOptions>()("the call", call),
@@ -45,15 +55,31 @@ export const known = {
   first: optionNames<EdgeOptions>()("first()", edge),
   last: optionNames<EdgeOptions>()("last()", edge),
   count: optionNames<ReadOptions>()("count()", read),
-  put: optionNames<PutOptions>()("put()", [...call, "lease", "ttl", "ifRevision", "ifAbsent", "previous"]),
-  bind: optionNames<BindOptions>()("bind()", [...call, "ifRevision", "previous"], noTtl),
-  delete: optionNames<DeleteOptions>()("delete()", [...call, "ifRevision", "previous"]),
-  update: optionNames<UpdateOptions>()("update()", [...bounds, "maxAttempts", "lease"], noTtl),
+  put: optionNames<PutOptions>()("put()", [...call, "lease", "ttl", "ifRevision", "ifAbsent", "previous"]).forWrite({
+    expiry: withTtl,
+    condition: "for a condition, pass { ifAbsent: true } or { ifRevision }, or use txn()",
+  }),
+  bind: optionNames<BindOptions>()("bind()", [...call, "ifRevision", "previous"], noTtl).forWrite({
+    expiry: withBinding,
+    condition: withIfRevision,
+  }),
+  delete: optionNames<DeleteOptions>()("delete()", [...call, "ifRevision", "previous"]).forWrite({
+    condition: withIfRevision,
+  }),
+  update: optionNames<UpdateOptions>()("update()", [...bounds, "maxAttempts", "lease"], noTtl).forWrite({
+    expiry: withLease,
+    condition: "for a condition, return undefined from the callback to leave the key unchanged",
+  }),
   watch: optionNames<WatchOptions>()("watch()", [...watch, "from"]),
   rawWatch: optionNames<RawWatchOptions>()("raw.watch()", [...call, "maxDisconnectedMs"]),
   follow: optionNames<FollowOptions>()("follow()", [...watch, "onCompacted", "pageSize"]),
   history: optionNames<HistoryOptions>()("history()", bounds),
-  txn: optionNames<TxnSpec<readonly Op[], readonly Op[]>>()("txn()", ["if", "then", "else"]),
+  /** An expiry among a transaction's options is harmless if its puts have one already, or if it has no puts. */
+  txn: { spec: txnSpec.forWrite({ condition: withCompare }), options: txnOptions.forWrite({ condition: withCompare }) },
+  txnWithoutExpiry: {
+    spec: txnSpec.forWrite({ expiry: withTtlOnPut, condition: withCompare }),
+    options: txnOptions.forWrite({ expiry: withTtlOnPut, condition: withCompare }),
+  },
   opGet: optionNames<OpGetOptions>()(
     "op.get()",
     [
@@ -69,9 +95,15 @@ export const known = {
     ],
     { at: "pass revision: await client.revisionAt(time)" },
   ),
-  opPut: optionNames<OpPutOptions>()("op.put()", ["lease", "ttl", "previous"]),
-  opBind: optionNames<Pick<OpPutOptions, "previous">>()("op.bind()", ["previous"], noTtl),
-  opDelete: optionNames<OpDeleteOptions>()("op.delete()", ["previous"]),
+  opPut: optionNames<OpPutOptions>()("op.put()", ["lease", "ttl", "previous"]).forWrite({
+    expiry: withTtl,
+    condition: withCompare,
+  }),
+  opBind: optionNames<Pick<OpPutOptions, "previous">>()("op.bind()", ["previous"], noTtl).forWrite({
+    expiry: withBinding,
+    condition: withCompare,
+  }),
+  opDelete: optionNames<OpDeleteOptions>()("op.delete()", ["previous"]).forWrite({ condition: withCompare }),
 };
 
 /** Of a client, and of what its options consist of. */
@@ -123,3 +155,8 @@ export const knownOfPlainCalls = optionNames<PlainOptions>()("the call", [
   "physical",
   "onProgress",
 ]);
+
+/** The options of a bind without a `lease` that only repeats its argument, as when a program shares them with its puts. */
+export function withoutLease<T extends object>(options: T, lease: unknown): T {
+  return Reflect.get(Object(options), "lease") === lease ? { ...options, lease: undefined } : options;
+}

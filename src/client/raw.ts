@@ -1,5 +1,6 @@
 /** The raw client: every RPC on etcd's own messages, made from the table of methods. */
 import { type DeepPartial, WatchCreateRequest, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { adviceForOption, refuseStrayArguments } from "../base/write-options.js";
 import type { Calls } from "./calls/call.js";
 import {
   authMethods,
@@ -22,9 +23,18 @@ import type { Method } from "./transport/transport.js";
 import { WatchSession } from "./watch/session.js";
 
 export function rawClient(calls: Calls, renewals: Renewals): RawClient {
+  const kv = unaries(calls, "kv", kvMethods);
   return {
     kv: {
-      ...unaries(calls, "kv", kvMethods),
+      ...kv,
+      put: async (request, options) => {
+        refuseIgnoredFields("put", request, options);
+        return await kv.put(request, options);
+      },
+      deleteRange: async (request, options) => {
+        refuseIgnoredFields("deleteRange", request, options);
+        return await kv.deleteRange(request, options);
+      },
       rangeStream: (request, options) => written(calls.serverStream(streamMethods.rangeStream, request, options)),
     },
     lease: {
@@ -59,6 +69,26 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
       );
     },
   };
+}
+
+const condition = "for a condition, use raw.kv.txn()";
+const rawAdvice = {
+  put: { expiry: "for an expiry, grant a lease and pass its id as the request's lease", condition },
+  deleteRange: { condition },
+};
+
+/** Throws a TypeError for an expiry or a condition in the request or the options: the encoder would drop it. */
+function refuseIgnoredFields(method: keyof typeof rawAdvice, request: object, options: object | undefined): void {
+  const call = `raw.kv.${method}()`;
+  refuseStrayArguments(call, rawAdvice[method], [options]);
+  const fields: Record<string, unknown> = { ...options, ...request };
+  // A range request may be reused for a delete, and has this default.
+  if (fields["revision"] === 0n) delete fields["revision"];
+  const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
+  for (const name of Object.keys(fields)) {
+    const instead = adviceForOption(rawAdvice[method], name, given);
+    if (instead !== undefined) throw new TypeError(`${call} has no option ${JSON.stringify(name)}: ${instead}`);
+  }
 }
 
 type Unaries<T> = {

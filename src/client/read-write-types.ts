@@ -116,9 +116,9 @@ export interface PutOptions extends CallOptions {
   /** Bind to a lease; "keep" leaves the key's lease as it is. If absent, the key has none from then on. */
   readonly lease?: Lease | bigint | "keep" | undefined;
   /**
-   * Whole seconds after which the key goes, unless it is written again before: a lease is granted for it that is not renewed.
-   * Excludes `lease`. If the put surely was not applied, the lease is revoked; else, and if that fails, it runs out by itself.
-   * In a transaction, keys with the same `ttl` share a lease.
+   * Whole seconds after which the key is deleted, unless it is written again before. The key gets a lease that is not kept alive.
+   * Repeated puts of a key with the same `ttl` alternate between two leases. Excludes `lease`. In a transaction, keys with the same
+   * `ttl` share a lease.
    */
   readonly ttl?: number | undefined;
   /**
@@ -152,7 +152,7 @@ export interface DeleteOptions extends CallOptions {
   readonly previous?: boolean | undefined;
 }
 
-/** What `update` takes. `timeoutMs` bounds the whole update. */
+/** Options of `update`. `timeoutMs` bounds the whole update, including its wait for this client's earlier updates of the key. */
 export interface UpdateOptions extends Omit<CallOptions, "retry"> {
   /** How often a value is made and tried before the call rejects with a ConflictError. 100 if absent. */
   readonly maxAttempts?: number | undefined;

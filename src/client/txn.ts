@@ -13,9 +13,9 @@ import {
   rangeResultOf,
 } from "./convert.js";
 import type { Header, RevisionInput } from "./key-value.js";
-import type { LeaseFor } from "./lease/ttl.js";
+import { type LeaseFor, putsIn } from "./lease/ttl.js";
 import type { Binding, Lease } from "./lease/types.js";
-import { known } from "./option-names.js";
+import { known, withoutLease } from "./option-names.js";
 import { type KeyRange, wireRange } from "./ranges.js";
 import type {
   Compare,
@@ -37,29 +37,54 @@ export const op = {
     return { kind: "range", range, options };
   },
   /** Writes a key. The value is text or bytes: no codec is applied. */
-  put: (key: Key, value: Key, options: OpPutOptions = {}): Op<"put"> => {
+  put: withArgumentCheck(known.opPut, 2, (key: Key, value: Key, options: OpPutOptions = {}): Op<"put"> => {
     // An operation without a value would leave the key's value as it is: this throws instead.
     if (value === undefined) valueBytes(value);
     known.opPut.check(options);
     return { kind: "put", key, value, options };
-  },
+  }),
   /** Puts the key under another lease, or none, with the value it has. */
-  bind: (key: Key, lease: Binding, options: Pick<OpPutOptions, "previous"> = {}): Op<"put"> => {
-    known.opBind.check(options);
-    return { kind: "put", key, value: undefined, options: lease === "none" ? options : { ...options, lease } };
-  },
+  bind: withArgumentCheck(
+    known.opBind,
+    2,
+    (key: Key, lease: Binding, options: Pick<OpPutOptions, "previous"> = {}): Op<"put"> => {
+      known.opBind.check(withoutLease(options, lease));
+      return { kind: "put", key, value: undefined, options: lease === "none" ? options : { ...options, lease } };
+    },
+  ),
   /** Deletes a key or a range. */
-  delete: (range: KeyRange, options: OpDeleteOptions = {}): Op<"delete"> => {
+  delete: withArgumentCheck(known.opDelete, 1, (range: KeyRange, options: OpDeleteOptions = {}): Op<"delete"> => {
     refuseNarrowedDelete("op.delete()", range, options);
     known.opDelete.checkWithRange(range, options);
     return { kind: "delete", range, options };
-  },
-  /** A transaction inside of the transaction, with guards of its own. */
-  txn: <const T extends readonly Op[], const E extends readonly Op[] = []>(spec: TxnSpec<T, E>): Op<"txn", T, E> => ({
-    kind: "txn",
-    spec,
   }),
+  /** A transaction inside of the transaction, with guards of its own. */
+  txn: <const T extends readonly Op[], const E extends readonly Op[] = []>(spec: TxnSpec<T, E>): Op<"txn", T, E> => {
+    txnOptionNames(spec).spec.check(spec);
+    return { kind: "txn", spec };
+  },
 };
+
+/** Makes an operation check its arguments from the position of its options on, without changing its signature. */
+function withArgumentCheck<Make extends (...given: never[]) => unknown>(
+  names: Pick<typeof known.opPut, "checkArguments">,
+  position: number,
+  make: Make,
+): Make {
+  return ((...given: never[]) => {
+    const made = make(...given);
+    names.checkArguments(given[position], given.slice(position + 1));
+    return made;
+  }) as Make;
+}
+
+/** The option names that apply to this transaction. */
+export function txnOptionNames(spec: TxnSpec<readonly Op[], readonly Op[]>): typeof known.txn {
+  // `then` may be missing or misspelt here, which the check of the names reports.
+  const puts = putsIn([spec.then ?? [], spec.else ?? []].flat());
+  const hasExpiry = puts.some(({ options }) => options.ttl !== undefined || options.lease !== undefined);
+  return puts.length === 0 || hasExpiry ? known.txn : known.txnWithoutExpiry;
+}
 
 /**
  * Makes the guards of a transaction. A guard on a range holds if it holds for every key in it; where there is none, and

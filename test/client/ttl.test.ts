@@ -3,6 +3,7 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, op, TransportError, utf8 } from "../../src/client/index.js";
 import { hourMs } from "../support/timing.js";
+import { afterResponse } from "./after-response.js";
 import { FakeCluster } from "./fake-cluster.js";
 import { onTargets, withServer } from "./on-targets.js";
 
@@ -39,6 +40,63 @@ onTargets("a ttl", (target) => {
     const before = await client.leases.list();
     await expect(client.put("taken", "2", { ttl: 60, ifAbsent: true })).rejects.toMatchObject({ code: "Conflict" });
     expect(await client.leases.list()).toEqual(before);
+  });
+
+  async function leaseOf(key: string): Promise<bigint> {
+    return (await client.get(key))?.lease ?? 0n;
+  }
+
+  it("alternates between two leases when a key is refreshed by puts, guarded puts or transactions", async () => {
+    const before = (await client.leases.list()).length;
+    for (let round = 0; round < 4; round++) {
+      const { header } = await client.put("again/a", "1", { ttl: 600 });
+      await client.namespace("again/").put("a", "2", { ttl: 600, ifRevision: header.revision });
+      await expect(client.put("again/a", "3", { ttl: 600, ifAbsent: true })).rejects.toMatchObject({
+        code: "Conflict",
+      });
+      await client.txn({ then: [op.put("again/b", "1", { ttl: 600 }), op.put("again/c", "1", { ttl: 600 })] });
+    }
+    expect((await client.leases.list()).length - before).toBeLessThanOrEqual(4);
+    expect(await client.count({ prefix: "again/" })).toBe(3);
+  });
+
+  it("renews a lease before reusing it, and leaves the key's own lease alone if the put fails", async () => {
+    await client.put("renewed", "1", { ttl: 600 });
+    const first = await leaseOf("renewed");
+    await client.put("renewed", "2", { ttl: 600 });
+    const second = await leaseOf("renewed");
+    const leftSeconds = async (id: bigint): Promise<number> => (await client.leases.timeToLive(id))?.ttl ?? 0;
+    await expect.poll(() => leftSeconds(second), { timeout: 20_000 }).toBeLessThan(599);
+    const before = await leftSeconds(first);
+    await expect(client.put("renewed", "3", { ttl: 600, ifAbsent: true })).rejects.toMatchObject({ code: "Conflict" });
+    expect(await leftSeconds(second)).toBeLessThan(599);
+    await client.put("renewed", "3", { ttl: 600 });
+    expect(await leaseOf("renewed")).toBe(first);
+    expect(await leftSeconds(first)).toBeGreaterThan(before);
+  });
+
+  it("does not reuse a lease that has a key in another namespace, or that was revoked", async () => {
+    const view = client.namespace("own/");
+    await view.put("a", "1", { ttl: 600 });
+    const shared = await leaseOf("own/a");
+    await client.put("foreign", "1", { lease: shared });
+    await view.put("a", "2", { ttl: 600 });
+    const revoked = await leaseOf("own/a");
+    await view.put("a", "3", { ttl: 600 });
+    expect(await leaseOf("own/a")).not.toBe(shared);
+    await client.leases.revoke(revoked);
+    await view.put("a", "4", { ttl: 600 });
+    expect((await view.get("a"))?.value).toBe("4");
+    expect(await leaseOf("foreign")).toBe(shared);
+  });
+
+  it("keeps a key that another client binds to a lease just after it was found empty", async () => {
+    await client.put("raced/a", "1", { ttl: 600 });
+    const spare = await leaseOf("raced/a");
+    await client.put("raced/a", "2", { ttl: 600 });
+    using _ = afterResponse("LeaseTimeToLive", () => client.put("raced/other", "1", { lease: spare }));
+    await expect(client.put("raced/a", "3", { ttl: 600, ifAbsent: true })).rejects.toMatchObject({ code: "Conflict" });
+    expect(await leaseOf("raced/other")).toBe(spare);
   });
 
   it("works in a transaction, where the branch that does not run leaves no lease", async () => {

@@ -1,10 +1,20 @@
 /** Options of programs without types: a name that is nearly right is refused, and any other is told once. */
 /* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+import { inspect } from "node:util";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
-import { barrier, campaign, lock, semaphore, session, stm, tryLock } from "../../src/client/concurrency/index.js";
+import {
+  barrier,
+  campaign,
+  lock,
+  semaphore,
+  session,
+  stm,
+  tryLock,
+  withLock,
+} from "../../src/client/concurrency/index.js";
 import { endpoints, register } from "../../src/client/discovery/index.js";
-import { createClient, discover, type EtcdClient, keepRegistered, op } from "../../src/client/index.js";
+import { createClient, discover, type EtcdClient, keepRegistered, type Op, op } from "../../src/client/index.js";
 import { mirror } from "../../src/client/mirror/index.js";
 import { instrument } from "../../src/client/otel/index.js";
 import { startTestServer } from "../../src/server/testing/index.js";
@@ -110,6 +120,118 @@ describe("an option that does not exist", () => {
     await expect(client.bind("a", "none", ttl)).rejects.toThrow(`bind() ${advice}`);
     expect(() => op.bind("a", "none", ttl)).toThrow(`op.bind() ${advice}`);
     await expect(stm(client, async (tx) => tx.put("a", "1", ttl))).rejects.toThrow(advice);
+    expect(await client.count(all)).toBe(0);
+  });
+});
+
+type Write = (...rest: never[]) => unknown;
+/** Calls a write with arguments that its type does not allow. */
+const write =
+  (owner: () => object, name: string, ...first: unknown[]): Write =>
+  (...rest) =>
+    Reflect.apply(Reflect.get(owner(), name) as Write, owner(), [...first, ...rest]) as unknown;
+const inStm =
+  (name: string, ...first: unknown[]): Write =>
+  (...rest) =>
+    stm(client, async (tx) => write(() => tx, name, ...first)(...rest));
+
+const puts: Readonly<Record<string, Write>> = {
+  put: write(() => client, "put", "a", "1"),
+  bind: write(() => client, "bind", "a", "none"),
+  update: write(
+    () => client,
+    "update",
+    "a",
+    () => "1",
+  ),
+  txn: write(() => client, "txn", { then: [op.put("a", "1")] }),
+  "op.put": write(() => op, "put", "a", "1"),
+  "op.bind": write(() => op, "bind", "a", "none"),
+  "stm put": inStm("put", "a", "1"),
+};
+const deletes: Readonly<Record<string, Write>> = {
+  delete: write(() => client, "delete", "a"),
+  "op.delete": write(() => op, "delete", "a"),
+  "stm delete": inStm("delete", "a"),
+};
+const otherWrites: Readonly<Record<string, Write>> = {
+  "raw put": (options) => client.raw.kv.put({ key: Buffer.from("a") }, options),
+  keepRegistered: (options) => keepRegistered(client, "a", "1", options),
+  register: (options) => register(client, "shop", "10.0.0.7:80", options),
+  lock: (options) => lock(client, "l", options),
+  withLock: (options) => withLock(client, "l", async () => 1, options),
+  campaign: (options) => campaign(client, "l", "me", options),
+  session: (options) => session(client, options),
+};
+const expiries: readonly unknown[][] = [
+  [60],
+  ["EX", 60],
+  [new Date()],
+  ...["expireIn", "PX", "EXAT", "ttlMs", "expirationTtl", "time_to_live"].map((name) => [{ [name]: 60 }]),
+];
+const conditions: readonly unknown[][] = [
+  ["NX"],
+  [7n],
+  ...["NX", "XX", "ifNotExists", "onlyIfNew", "if_match"].map((name) => [{ [name]: true }]),
+  ...["overwrite", "prevExist"].map((name) => [{ [name]: false }]),
+  ...["ifVersion", "expectedRevision", "modRevision", "cas"].map((name) => [{ [name]: 0 }]),
+];
+
+async function expectRefused(call: Write, cases: readonly unknown[][]): Promise<void> {
+  for (const rest of cases) {
+    const error = await (async () => call(...(rest as never[])))().catch((reason: unknown) => reason);
+    expect(error, inspect(rest)).toBeInstanceOf(TypeError);
+    expect(String(error)).toMatch(/has no option|takes (?:its )?options/);
+  }
+  expect(transport.requests).toEqual([]);
+}
+
+describe("another client's expiry or condition", () => {
+  it.each(Object.entries({ ...puts, ...otherWrites }))("is refused by %s", async (_, call) => {
+    await expectRefused(call, [...expiries, ...conditions]);
+  });
+
+  it.each(Object.entries(deletes))("is refused by %s if it is a condition", async (_, call) => {
+    await expectRefused(call, [...conditions, [{ ifAbsent: true }]]);
+  });
+
+  it.each(Object.entries(puts))("is refused by %s after its options", async (_, call) => {
+    await expectRefused(call, [
+      [{}, 60],
+      [undefined, "NX"],
+      [{}, { ttl: 60 }],
+    ]);
+  });
+
+  it("is refused in a transaction's operations and in a raw request", async () => {
+    const calls: readonly Write[] = [
+      (others) => client.txn(withOthers({ then: [op.put("a", "1")] }, others)),
+      (others) => op.txn(withOthers({ then: [op.put("a", "1")] }, others)),
+      (others) => client.raw.kv.put(withOthers({ key: Buffer.from("a") }, others)),
+    ];
+    for (const call of calls) await expectRefused(call, [[{ ttl: 60 }], [{ when: [] }]]);
+    await expectRefused(
+      write(() => op, "put", "a", "1"),
+      [[{ ifAbsent: true }], [{ ifRevision: 3n }]],
+    );
+  });
+
+  it("is not mistaken for arguments that ask for nothing", async () => {
+    const config = {
+      cacheTtl: 5,
+      iface: "eth0",
+      version: 2,
+      revision: "9fceb02",
+      NX: false,
+      ttlMs: 0,
+      overwrite: true,
+    };
+    for (const options of [config, false, 0, { ifAbsent: true, NX: true }]) {
+      await client.delete("a", untyped({ ttl: 60 }));
+      await client.put("a", "1", untyped(options));
+    }
+    await client.put("a", "2", untyped(await client.get("a")));
+    await client.txn({ then: ["a", "b"].map<Op>(untyped(op.delete)) }, untyped({ ttl: 60 }));
     expect(await client.count(all)).toBe(0);
   });
 });

@@ -1,9 +1,11 @@
 /** `update`: read, change and write until nobody else wrote in between, and never twice. */
 import { expect, it, vi } from "vitest";
-import { ConflictError, createClient, type EtcdClient, json } from "../../src/client/index.js";
+import { ConflictError, createClient, type EtcdClient, json, observe } from "../../src/client/index.js";
+import { UpdateQueues } from "../../src/client/update-queue.js";
 import type { TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { hourMs } from "../support/timing.js";
+import { afterResponse } from "./after-response.js";
 import { onTargets, withProxy, withServer } from "./on-targets.js";
 
 function plusOne(count = "0"): string {
@@ -38,6 +40,64 @@ onTargets("update", (target) => {
     );
     expect((await client.get("update/many"))?.value).toBe("40");
     await Promise.all(clients.map((one) => one.close()));
+  });
+
+  it("needs two requests for each concurrent update of one client, in order and across namespaces", async () => {
+    const views = [
+      (): Promise<{ value: string }> => client.update("update/queue", plusOne, { timeoutMs: hourMs }),
+      (): Promise<{ value: string }> => client.namespace("update/").update("queue", plusOne, { timeoutMs: hourMs }),
+    ];
+    let calls = 0;
+    using _ = observe("litecd:call:end", () => calls++);
+    const results = await Promise.all(Array.from({ length: 20 }, () => views.map((update) => update())).flat());
+    expect(results.map(({ value }) => Number(value))).toEqual(Array.from({ length: 40 }, (__, index) => index + 1));
+    expect(calls).toBe(80);
+  });
+
+  it("reads the key again after its backoff", async () => {
+    const seen: (string | undefined)[] = [];
+    // The failed guard returns "first", which is outdated before the update goes on.
+    using _ = afterResponse("Txn", () => client.put("update/reread", "second"));
+    await client.update("update/reread", async (value) => {
+      if (seen.push(value) === 1) await client.put("update/reread", "first");
+      return "mine";
+    });
+    expect(seen).toEqual([undefined, "second"]);
+  });
+
+  /** Updates `outer` with a callback that updates `inner` on its first run. */
+  function nested(outer: string, inner: string): Promise<unknown> {
+    let runs = 0;
+    const change = async (count?: string): Promise<string> => {
+      if (runs++ === 0) await client.update(`update/${inner}`, plusOne, { timeoutMs: hourMs });
+      return plusOne(count);
+    };
+    return client.update(`update/${outer}`, change, { timeoutMs: hourMs });
+  }
+
+  it("does not deadlock when callbacks update the same key or each other's keys", async () => {
+    await Promise.all([nested("self", "self"), nested("x", "y"), nested("y", "x")]);
+    const values = await Promise.all(["self", "x", "y"].map(async (key) => (await client.get(`update/${key}`))?.value));
+    expect(values).toEqual(["2", "2", "2"]);
+  });
+
+  it("ends a queued update by its own timeout or signal", async () => {
+    await proxied.put("update/held", "0");
+    proxy.flow({ replies: "hold" });
+    const first = proxied.update("update/held", plusOne, { timeoutMs: hourMs });
+    const late = proxied.update("update/held", plusOne, { timeoutMs: 20 });
+    const last = proxied.update("update/held", plusOne, { timeoutMs: hourMs });
+    await expect(late).rejects.toMatchObject({
+      code: "TimedOut",
+      outcome: "not-applied",
+      message: "update: timed out after 20 ms while waiting for this client's earlier updates of the key",
+    });
+    const stop = new AbortController();
+    const aborted = proxied.update("update/held", plusOne, { signal: stop.signal, timeoutMs: hourMs });
+    stop.abort();
+    await expect(aborted).rejects.toMatchObject({ code: "Aborted", outcome: "not-applied" });
+    proxy.flow({ replies: "pass" });
+    expect([(await first).value, (await last).value]).toEqual(["1", "2"]);
   });
 
   it("names its whole time limit when that runs out between two calls", async () => {
@@ -107,4 +167,21 @@ onTargets("update", (target) => {
     await expect(attempt).rejects.toMatchObject({ outcome: "unknown" });
     expect((await client.get("update/lost"))?.value).toBe("2");
   });
+});
+
+it("bounds a key's queue, and frees it when its last update ends, also after waiters have left", async () => {
+  const closer = new AbortController();
+  const queues = new UpdateQueues({ closing: closer.signal, settings: { clock: performance } } as never, 2);
+  const first = await queues.enter("a", { timeoutMs: hourMs });
+  const second = queues.enter("a", { timeoutMs: hourMs });
+  await expect(queues.enter("a", { timeoutMs: 0 })).rejects.toMatchObject({ code: "TimedOut" });
+  const third = queues.enter("a", { timeoutMs: hourMs });
+  await expect(queues.enter("a", { timeoutMs: hourMs })).rejects.toMatchObject({ code: "TooManyRequests" });
+  first.release();
+  first.release();
+  closer.abort();
+  await expect(third).rejects.toMatchObject({ code: "ClientClosed" });
+  expect(queues.size).toBe(1);
+  (await second).release();
+  expect(queues.size).toBe(0);
 });

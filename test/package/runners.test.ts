@@ -1,4 +1,4 @@
-/** The suites of the guide for tests pass in their runners, with the packed package. */
+/** The packed package in each test runner: the suites of the testing guide pass, and the test server works under fake timers. */
 import { readFileSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -44,3 +44,58 @@ it.each([
   const { stdout, stderr } = await project.command(process.execPath, args, none);
   expect(stdout + stderr).toMatch(passed);
 });
+
+/** Needs the server's event loop, the client's reconnect and a deadline; then the same server with real timers again. */
+const scenario = (fake: string, restore: string): string => `
+  const server = await startTestServer({ faults: true, tls: true });
+  try {
+    ${fake};
+    const client = server.client();
+    await client.put("a", "1", { ttl: 60 });
+    server.fault.cut();
+    await client.get("a");
+    server.fault.blackHole();
+    assert.equal(await client.get("a", { timeoutMs: 50 }).catch((error) => error.code), "TimedOut");
+    await server.reset();
+    ${restore};
+    await server.client().put("b", "1");
+  } finally {
+    await server.close();
+  }`;
+
+const withFakeTimers = [
+  {
+    runner: "vitest",
+    file: "vitest.test.mjs",
+    args: ["node_modules/vitest/vitest.mjs", "run"],
+    passed: /Tests +1 passed/,
+    code: `import assert from "node:assert"; import { it, vi } from "vitest"; import { startTestServer } from "litecd/testing";
+      it("works", async () => { vi.useFakeTimers({ now: 0 }); ${scenario("", "vi.useRealTimers()")} }, 30_000);`,
+  },
+  {
+    runner: "node:test",
+    file: "node.test.mjs",
+    args: ["--test"],
+    passed: /pass 1\n/,
+    code: `import assert from "node:assert"; import { it, mock } from "node:test"; import { startTestServer } from "litecd/testing";
+      it("works", { timeout: 30_000 }, async () => { ${scenario("mock.timers.enable()", "mock.timers.reset()")} });`,
+  },
+  {
+    runner: "jest, enabled before litecd is loaded",
+    file: "jest.test.js",
+    args: [jest],
+    passed: /Tests: +1 passed/,
+    code: `jest.useFakeTimers(); const assert = require("node:assert"); const { startTestServer } = require("litecd/testing");
+      it("works", async () => { ${scenario("", "jest.useRealTimers()")} }, 30_000);`,
+  },
+];
+
+it.each(withFakeTimers)(
+  "the test server works under the fake timers of $runner",
+  async ({ file, args, passed, code }) => {
+    await writeFile(join(project.directory, file), code);
+    const env = { VITEST: "", NODE_ENV: "", NO_COLOR: "1" };
+    const { stdout, stderr } = await project.command(process.execPath, [...args, file], env);
+    expect(stdout + stderr).toMatch(passed);
+  },
+);

@@ -6,17 +6,8 @@
  */
 // oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
 import { throwIfAborted } from "../../base/stacks.js";
-import {
-  cmp,
-  type EtcdClient,
-  formatId,
-  isHistoryGone,
-  type KeyRange,
-  type KeyValue,
-  op,
-  type RangeResult,
-} from "../index.js";
-import { allUnder, Bounds, checkPatience, keyUnder, type Patience, textOf } from "./bounds.js";
+import { cmp, formatId, isHistoryGone, type KeyRange, type KeyValue, type Kv, op, type RangeResult } from "../index.js";
+import { allUnder, Bounds, checkPatience, keyUnder, type Patience, textOf, textView } from "./bounds.js";
 import { acquire, Claim } from "./claim.js";
 import type { LockOptions, Name } from "./types.js";
 
@@ -30,7 +21,7 @@ export interface Entered extends AsyncDisposable {
 
 /** Waits until `parties` are there, in groups of that size in the order of their coming. */
 export async function barrier(
-  client: EtcdClient,
+  client: Kv<unknown>,
   name: Name,
   parties: number,
   options: LockOptions = {},
@@ -39,14 +30,16 @@ export async function barrier(
     throw new RangeError(`a barrier is for one or more, not ${parties}`);
   const waiters = keyUnder(name, "waiters");
   const unique = crypto.randomUUID();
-  const settings: BarrierSettings = { client, name, parties };
+  const settings: BarrierSettings = { client: textView(client), name, parties };
   let admitted = 0n;
   const claim = await acquire(
-    client,
+    settings.client,
     {
       what: `barrier ${textOf(name)}`,
       value: "",
       keyed: "claim",
+      // The party's group may have been admitted during the outage, and it would then wait for a group that never comes.
+      onOutage: "reject",
       keyFor: (lease) => keyUnder(waiters, `${formatId(lease.id)}-${unique}`),
       make: (parts) => new Claim(parts),
       wait: async (own, bounds) => {
@@ -59,7 +52,7 @@ export async function barrier(
 }
 
 interface BarrierSettings {
-  readonly client: EtcdClient;
+  readonly client: Kv;
   readonly name: Name;
   readonly parties: number;
 }
@@ -114,7 +107,7 @@ async function admit(
 }
 
 /** Waits until something changes in the range, or may have changed before a compaction. */
-async function change(client: EtcdClient, range: KeyRange, from: bigint, bounds: Bounds): Promise<void> {
+async function change(client: Kv, range: KeyRange, from: bigint, bounds: Bounds): Promise<void> {
   const watch = client.watch(range, { from, signal: bounds.signal });
   try {
     for await (const { events } of watch) if (events.length > 0) return;

@@ -6,7 +6,7 @@ import { onAbort, sleep } from "../../base/abort.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stacks.js";
 import { timerMsMax } from "../../base/timers.js";
-import { type EtcdClient, EtcdError, isEtcdError, type Key, type KeyRange, keyBytes, utf8 } from "../index.js";
+import { EtcdError, isEtcdError, type Key, type KeyRange, type Kv, keyBytes, utf8 } from "../index.js";
 import type { LockOptions, Name } from "./types.js";
 
 /** Between attempts at a call that may yet succeed. Each pause is a random part of it. */
@@ -24,23 +24,25 @@ export interface Patience {
 }
 
 const patience = ["signal", "timeoutMs"] as const;
-const known = {
-  locks: optionNames<LockOptions>()("the call", [...patience, "lease", "ttl"]),
-  waits: optionNames<Patience>()("the call", patience),
-};
+export const knownOfLocks = optionNames<LockOptions>()("the call", [...patience, "lease", "ttl"]).forWrite({
+  expiry: "for an expiry, pass { ttl } in seconds",
+  condition: "to limit the wait, pass { timeoutMs }, or use tryLock()",
+});
+const knownOfWaits = optionNames<Patience>()("the call", patience);
 
 /** Of all that is held. Throws a TypeError for a name that is nearly right, as the next one does. */
-export function checkLockOptions(options: LockOptions, client: EtcdClient): void {
-  known.locks.check(options, client);
+export function checkLockOptions(options: LockOptions, client: Kv<unknown>): void {
+  knownOfLocks.checkArguments(options);
+  knownOfLocks.check(options, client);
 }
 
 /** Of waits without a lease. */
-export function checkPatience(options: Patience, client: EtcdClient): void {
-  known.waits.check(options, client);
+export function checkPatience(options: Patience, client: Kv): void {
+  knownOfWaits.check(options, client);
 }
 
 export class Bounds {
-  private readonly what: string;
+  readonly what: string;
   private readonly deadlineMs: number;
   private readonly options: Patience;
   private readonly controller = new AbortController();
@@ -135,6 +137,11 @@ export function keyUnder(name: Name, part: string): Key {
 /** Everything that belongs to a name. */
 export function allUnder(name: Name): KeyRange {
   return { prefix: keyUnder(name, "") };
+}
+
+/** Recipes store text, whatever codec a view has. A client is returned unchanged, since the program may have wrapped it. */
+export function textView(client: Kv<unknown>): Kv {
+  return "leases" in client ? (client as Kv<unknown> as Kv) : client.as(utf8);
 }
 
 export function textOf(key: Key): string {

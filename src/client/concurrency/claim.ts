@@ -9,18 +9,26 @@ import {
   type Compare,
   ConflictError,
   cmp,
-  type EtcdClient,
   EtcdError,
   formatId,
   isEtcdError,
   isHistoryGone,
   type Key,
+  type Kv,
   keyBytes,
   type Lease,
   op,
 } from "../index.js";
 import { Bounds, checkLockOptions, textOf } from "./bounds.js";
-import { type EndTurn, openSession, type Session, turn } from "./session.js";
+import {
+  awaitSession,
+  type EndTurn,
+  isLostToOutage,
+  openSession,
+  revokeLostSession,
+  type Session,
+  turn,
+} from "./session.js";
 import type { Held, LockOptions } from "./types.js";
 
 // oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
@@ -32,6 +40,11 @@ export interface Wanted<C extends Claim> {
   readonly value: string;
   /** "lease": one key a lease, as in Go's locks, so that holders that share a lease take turns. "claim": one each. */
   readonly keyed: "lease" | "claim";
+  /**
+   * "requeue": a waiter whose own lease is lost in an outage joins the line again with a new lease. "wait": the same, and the first lease
+   * is also requested until the cluster responds. "reject": neither.
+   */
+  readonly onOutage: "wait" | "requeue" | "reject";
   keyFor(lease: Lease): Key;
   make(parts: ClaimParts): C;
   /** From when the key is there until it is held. Rejects with the reason of the bounds, which end with the claim. */
@@ -41,15 +54,36 @@ export interface Wanted<C extends Claim> {
 }
 
 /** Resolves when it is held. After a failure nothing is left in line, or the error says so. */
-export async function acquire<C extends Claim>(
-  client: EtcdClient,
-  wanted: Wanted<C>,
-  options: LockOptions,
-): Promise<C> {
+export async function acquire<C extends Claim>(client: Kv, wanted: Wanted<C>, options: LockOptions): Promise<C> {
   checkLockOptions(options, client);
   const bounds = new Bounds(wanted.what, options);
   try {
-    const session = await openSession(client, options, bounds);
+    let session = await (wanted.onOutage === "wait" ? awaitSession : openSession)(client, options, bounds);
+    for (;;) {
+      try {
+        return await acquireUnder(client, session, wanted, bounds);
+      } catch (error) {
+        const isLoss = isEtcdError(error, "LeaseLost") || isEtcdError(error, "LockLost");
+        if (wanted.onOutage === "reject" || !isLoss || !isLostToOutage(session)) throw error;
+      }
+      await revokeLostSession(client, session, bounds);
+      session = await awaitSession(client, options, bounds);
+    }
+  } finally {
+    bounds.dispose();
+  }
+}
+
+/** Waits in line for as long as one session lasts. */
+async function acquireUnder<C extends Claim>(
+  client: Kv,
+  session: Session,
+  wanted: Wanted<C>,
+  whole: Bounds,
+): Promise<C> {
+  const bounds = new Bounds(wanted.what, {});
+  try {
+    bounds.until(whole.signal);
     bounds.until(session.lease.signal);
     const claim = await newClaim(client, session, wanted, bounds);
     return await withdrawOnFailure(claim, async () => {
@@ -74,15 +108,10 @@ export async function withdrawOnFailure<T>(claim: Claim, work: () => Promise<T>)
   }
 }
 
-async function newClaim<C extends Claim>(
-  client: EtcdClient,
-  session: Session,
-  wanted: Wanted<C>,
-  bounds: Bounds,
-): Promise<C> {
+async function newClaim<C extends Claim>(client: Kv, session: Session, wanted: Wanted<C>, bounds: Bounds): Promise<C> {
   const key = wanted.keyFor(session.lease);
   const alone = wanted.keyed === "claim" || session.ownership === "own";
-  const endTurn = alone ? undefined : await turn(session.lease, key, bounds);
+  const endTurn = alone ? undefined : await turn(client, session.lease, key, bounds);
   return wanted.make({ client, session, key, endTurn });
 }
 
@@ -106,7 +135,7 @@ const otherError = { message: "not acquired", code: "Other", grpcStatus: 0 } as 
 const withdrawMs = 3_000;
 
 export interface ClaimParts {
-  readonly client: EtcdClient;
+  readonly client: Kv;
   readonly session: Session;
   readonly key: Key;
   /** Ends the turn among holders that share the lease, if turns were taken. */

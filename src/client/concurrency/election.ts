@@ -7,33 +7,37 @@ import { throwIfAborted } from "../../base/stacks.js";
 import {
   type CallOptions,
   cmp,
-  type EtcdClient,
   formatId,
   isHistoryGone,
   type KeyValue,
+  type Kv,
   op,
   type ReadOptions,
   type WatchBatch,
 } from "../index.js";
-import { allUnder, identityOf, keyUnder, textOf } from "./bounds.js";
+import { allUnder, identityOf, keyUnder, textOf, textView } from "./bounds.js";
 import { acquire, Claim, LockLostError } from "./claim.js";
 import { waitInLine } from "./line.js";
 import type { Leadership, LockOptions, Name } from "./types.js";
 
-/** Waits to be the leader. Others see `value` as soon as the candidate leads. */
+/**
+ * Waits to be the leader, through outages of any length unless `lease` is given and lost. Others see `value` as soon as the candidate leads.
+ */
 export function campaign(
-  client: EtcdClient,
+  client: Kv<unknown>,
   election: Name,
   value: string,
   options: LockOptions = {},
 ): Promise<Leadership> {
+  const kv = textView(client);
   return acquire<LeadershipClaim>(
-    client,
+    kv,
     {
       what: `campaign ${textOf(election)}`,
-      wait: (claim, bounds) => waitInLine(client, claim, { ahead: allUnder(election), permits: 1 }, bounds),
+      wait: (claim, bounds) => waitInLine(kv, claim, { ahead: allUnder(election), permits: 1 }, bounds),
       value,
       keyed: "lease",
+      onOutage: "wait",
       keyFor: (lease) => keyUnder(election, formatId(lease.id)),
       make: (parts) => new LeadershipClaim(parts),
       resume: (claim) => claim.proclaim(value),
@@ -44,11 +48,11 @@ export function campaign(
 
 /** The leader now: the oldest candidate. */
 export function leader(
-  client: EtcdClient,
+  client: Kv<unknown>,
   election: Name,
   options: ReadOptions = {},
 ): Promise<KeyValue<string> | undefined> {
-  return client.first(allUnder(election), { ...options, by: "create" });
+  return textView(client).first(allUnder(election), { ...options, by: "create" });
 }
 
 class LeadershipClaim extends Claim implements Leadership {
@@ -91,20 +95,21 @@ class LeadershipClaim extends Claim implements Leadership {
  * out and none comes twice, except where the store was compacted while no server could be reached.
  */
 export async function* observeLeader(
-  client: EtcdClient,
+  client: Kv<unknown>,
   election: Name,
   options: {
     /** Ends the loop, which rejects with code "Aborted". */
     readonly signal?: AbortSignal | undefined;
   } = {},
 ): AsyncGenerator<KeyValue<string> | undefined> {
+  const view = textView(client);
   let seen: KeyValue<string> | "nothing yet" | undefined = "nothing yet";
   for (;;) {
-    const { kvs, header } = await client.list(allUnder(election), options);
+    const { kvs, header } = await view.list(allUnder(election), options);
     const candidates = new Map(kvs.map((kv) => [identityOf(kv.keyBytes), kv]));
     const now = oldest(candidates);
     if (seen === "nothing yet" || !isSame(seen, now)) yield (seen = now);
-    const watch = client.watch(allUnder(election), { ...options, from: header.revision + 1n });
+    const watch = view.watch(allUnder(election), { ...options, from: header.revision + 1n });
     try {
       for await (const batch of watch) {
         for (const leading of leadersIn(candidates, batch)) {

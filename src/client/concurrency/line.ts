@@ -5,7 +5,7 @@
  */
 // oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
 import { throwIfAborted } from "../../base/stacks.js";
-import { type EtcdClient, isHistoryGone, type Key, type KeyRange, op, type RangeResult } from "../index.js";
+import { isHistoryGone, type Key, type KeyRange, type Kv, op, type RangeResult } from "../index.js";
 import { type Bounds, identityOf } from "./bounds.js";
 import type { Claim } from "./claim.js";
 
@@ -17,7 +17,7 @@ export interface Line {
 }
 
 /** Resolves when the claim holds. Rejects with the reason of the bounds, which must end with the claim. */
-export async function waitInLine(client: EtcdClient, claim: Claim, line: Line, bounds: Bounds): Promise<void> {
+export async function waitInLine(client: Kv, claim: Claim, line: Line, bounds: Bounds): Promise<void> {
   for (;;) {
     const { older, revision } = await look(client, claim, line, bounds);
     throwIfAborted(bounds.signal);
@@ -28,7 +28,7 @@ export async function waitInLine(client: EtcdClient, claim: Claim, line: Line, b
 
 /** Reads at one revision whether the claim's own key is there, and which keys are ahead of it. */
 async function look(
-  client: EtcdClient,
+  client: Kv,
   claim: Claim,
   { ahead, permits }: Line,
   bounds: Bounds,
@@ -51,7 +51,7 @@ async function look(
 
 /** Waits until so many keys are gone that the claim may hold. A gap in the history of the store ends the wait too. */
 async function departures(
-  client: EtcdClient,
+  client: Kv,
   wait: { readonly older: readonly Key[]; readonly permits: number; readonly from: bigint; readonly ahead: KeyRange },
   bounds: Bounds,
 ): Promise<void> {

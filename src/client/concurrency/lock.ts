@@ -6,8 +6,8 @@
 import { onAbort } from "../../base/abort.js";
 import { thrownHere } from "../../base/stacks.js";
 import { after, type Timer } from "../../base/timers.js";
-import { cmp, type EtcdClient, formatId, isEtcdError, type Lease, op } from "../index.js";
-import { allUnder, Bounds, checkLockOptions, keyUnder, textOf } from "./bounds.js";
+import { cmp, formatId, isEtcdError, type Kv, type Lease, op } from "../index.js";
+import { allUnder, Bounds, checkLockOptions, keyUnder, knownOfLocks, textOf, textView } from "./bounds.js";
 import { acquire, Claim, LockLostError, type Wanted, withdrawOnFailure } from "./claim.js";
 import { type Line, waitInLine } from "./line.js";
 import { type EndTurn, openSession, tryTurn } from "./session.js";
@@ -16,30 +16,32 @@ import type { Held, LockOptions, Name, WithLockOptions } from "./types.js";
 // oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
 
 /** Waits until the lock is held: in the order of asking, across processes and languages. */
-export function lock(client: EtcdClient, name: Name, options: LockOptions = {}): Promise<Held> {
-  return acquire(client, lockWanted(client, name), options);
+export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
+  const kv = textView(client);
+  return acquire(kv, lockWanted(kv, name), options);
 }
 
 /** The lock if nobody holds it or waits for it; undefined otherwise, without having stood in line. */
-export async function tryLock(client: EtcdClient, name: Name, options: LockOptions = {}): Promise<Held | undefined> {
-  const wanted = lockWanted(client, name);
+export async function tryLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held | undefined> {
+  const kv = textView(client);
+  const wanted = lockWanted(kv, name);
   checkLockOptions(options, client);
   const bounds = new Bounds(wanted.what, options);
   try {
     // A read is cheaper than a session in vain. It is left out for a shared session, whose own key may be there
     // already.
-    if (options.lease === undefined && (await isTaken(client, name, bounds))) return undefined;
-    const session = await openSession(client, options, bounds);
+    if (options.lease === undefined && (await isTaken(kv, name, bounds))) return undefined;
+    const session = await openSession(kv, options, bounds);
     bounds.until(session.lease.signal);
     const key = wanted.keyFor(session.lease);
-    const endTurn = session.ownership === "own" ? noTurn : tryTurn(session.lease, key);
+    const endTurn = session.ownership === "own" ? noTurn : tryTurn(kv, session.lease, key);
     if (endTurn === undefined) return undefined;
-    const claim = new Claim({ client, session, key, endTurn });
+    const claim = new Claim({ client: kv, session, key, endTurn });
     const held = await withdrawOnFailure(claim, async () => {
       const found = await claim.enter("", bounds, [cmp.createRevision(allUnder(name)).equal(0n)]);
       if (found === undefined) return false;
       bounds.until(claim.signal);
-      return isFirst(client, claim, name, bounds);
+      return isFirst(kv, claim, name, bounds);
     });
     if (held) return claim;
     await claim.withdraw();
@@ -49,12 +51,13 @@ export async function tryLock(client: EtcdClient, name: Name, options: LockOptio
   }
 }
 
-function lockWanted(client: EtcdClient, name: Name): Wanted<Claim> {
+function lockWanted(client: Kv, name: Name): Wanted<Claim> {
   return {
     what: `lock ${textOf(name)}`,
     wait: (claim, bounds) => waitInLine(client, claim, { ahead: allUnder(name), permits: 1 }, bounds),
     value: "",
     keyed: "lease",
+    onOutage: "requeue",
     keyFor: (lease: Lease) => keyUnder(name, formatId(lease.id)),
     make: (parts) => new Claim(parts),
   };
@@ -62,13 +65,13 @@ function lockWanted(client: EtcdClient, name: Name): Wanted<Claim> {
 
 const noTurn: EndTurn = () => {};
 
-async function isTaken(client: EtcdClient, name: Name, bounds: Bounds): Promise<boolean> {
+async function isTaken(client: Kv, name: Name, bounds: Bounds): Promise<boolean> {
   const { kvs } = await bounds.call((call) => client.list(allUnder(name), { ...call, limit: 1, keysOnly: true }));
   return kvs.length > 0;
 }
 
 /** A key that was there before may stand behind others. */
-async function isFirst(client: EtcdClient, claim: Claim, name: Name, bounds: Bounds): Promise<boolean> {
+async function isFirst(client: Kv, claim: Claim, name: Name, bounds: Bounds): Promise<boolean> {
   const oldest = op.get(allUnder(name), { limit: 1, keysOnly: true, sort: { by: "create" } });
   const result = await bounds.persist((call) => client.txn({ then: [oldest] }, { ...call, retry: "idempotent" }));
   return result.results[0]?.kvs[0]?.createRevision === claim.fencingToken;
@@ -82,12 +85,14 @@ async function isFirst(client: EtcdClient, claim: Claim, name: Name, bounds: Bou
  * The second argument is one signal for all that should end the work: the loss of the lock, `workTimeoutMs`, and the caller's signal.
  */
 export async function withLock<T>(
-  client: EtcdClient,
+  client: Kv<unknown>,
   name: Name,
   work: (held: Held, signal: AbortSignal) => Promise<T>,
-  { workTimeoutMs, ...options }: WithLockOptions = {},
+  options: WithLockOptions = {},
 ): Promise<T> {
-  const held = await lock(client, name, options);
+  knownOfLocks.checkArguments(options);
+  const { workTimeoutMs, ...waiting } = options;
+  const held = await lock(client, name, waiting);
   const { signal } = options;
   const bounds = new Bounds(`the work under lock ${textOf(name)}`, { signal, timeoutMs: workTimeoutMs });
   bounds.until(held.signal);
@@ -135,13 +140,13 @@ function lossOf({ signal }: Held): LockLostError | undefined {
 }
 
 /** Waits until no writer is before. */
-export function readLock(client: EtcdClient, name: Name, options: LockOptions = {}): Promise<Held> {
+export function readLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
   const place = { part: "read/", ahead: allUnder(keyUnder(name, "write")), permits: 1 };
   return acquireWithOwnKey(client, { what: `read lock ${textOf(name)}`, name, ...place }, options);
 }
 
 /** Waits until nobody is before. */
-export function writeLock(client: EtcdClient, name: Name, options: LockOptions = {}): Promise<Held> {
+export function writeLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
   const place = { part: "write/", ahead: allUnder(name), permits: 1 };
   return acquireWithOwnKey(client, { what: `write lock ${textOf(name)}`, name, ...place }, options);
 }
@@ -150,7 +155,7 @@ export function writeLock(client: EtcdClient, name: Name, options: LockOptions =
  * Waits for one of `permits` permits. Each caller names the number: one that names a smaller number waits until fewer
  * are out. Not in one line with `lock`, though a semaphore of one under the name of a lock excludes it.
  */
-export function semaphore(client: EtcdClient, name: Name, permits: number, options: LockOptions = {}): Promise<Held> {
+export function semaphore(client: Kv<unknown>, name: Name, permits: number, options: LockOptions = {}): Promise<Held> {
   if (!Number.isSafeInteger(permits) || permits < 1) {
     return Promise.reject(new RangeError(`a semaphore has one permit or more, not ${permits}`));
   }
@@ -163,10 +168,11 @@ export function semaphore(client: EtcdClient, name: Name, permits: number, optio
  * The parts of readers and writers are those of Go's RWMutex recipe.
  */
 function acquireWithOwnKey(
-  client: EtcdClient,
+  view: Kv<unknown>,
   { what, name, part, ...line }: { readonly what: string; readonly name: Name; readonly part: string } & Line,
   options: LockOptions,
 ): Promise<Held> {
+  const client = textView(view);
   const unique = crypto.randomUUID();
   return acquire(
     client,
@@ -175,6 +181,7 @@ function acquireWithOwnKey(
       wait: (claim, bounds) => waitInLine(client, claim, line, bounds),
       value: "",
       keyed: "claim",
+      onOutage: "requeue",
       keyFor: (lease) => keyUnder(name, `${part}${formatId(lease.id)}-${unique}`),
       make: (parts) => new Claim(parts),
     },

@@ -32,10 +32,14 @@ import {
 import { Bounds, identityOf, type Patience, textOf } from "./bounds.js";
 
 const attemptsMaxDefault = 100;
-const knownOfStm = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]);
+const condition = "for a condition, read the key in the transaction and decide whether to write it";
+const knownOfStm = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]).forWrite({
+  condition,
+});
 const knownOfPut = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
   ttl: "grant a lease, with keepAlive: false, and pass it as lease",
-});
+}).forWrite({ expiry: "for an expiry, grant a lease, with keepAlive: false, and pass it as lease", condition });
+const knownOfDelete = optionNames<object>()("the transaction's delete()", []).forWrite({ condition });
 
 /**
  * Runs the function until its transaction commits, and resolves with what it returned then. What it throws ends the
@@ -179,13 +183,15 @@ class View<V> implements StmTransaction<V> {
     }));
   }
 
-  put(key: Key, value: V, options: StmPutOptions = {}): void {
+  put(key: Key, value: V, options: StmPutOptions = {}, ...extra: unknown[]): void {
+    knownOfPut.checkArguments(options, extra);
     knownOfPut.check(options);
     this.current.write({ key, value: this.codec.encode(value), lease: options.lease });
   }
 
-  delete(key: Key, stray?: object): void {
-    refuseRangeOptions("the transaction's delete()", key, stray);
+  delete(key: Key, stray?: object, ...extra: unknown[]): void {
+    knownOfDelete.checkArguments(stray, extra);
+    knownOfDelete.checkWithRange(key, stray);
     this.current.write({ key, value: undefined, lease: undefined });
   }
 

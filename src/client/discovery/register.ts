@@ -1,6 +1,6 @@
 /** Services that register their addresses, and the list of a service's endpoints. */
 import { optionNames } from "../../base/option-names.js";
-import { type EtcdClient, type Kv, keepRegistered, type Lease, type Registration, type WatchEvent } from "../index.js";
+import { type Kv, keepRegistered, type Lease, type Registration, type WatchEvent } from "../index.js";
 
 /** What `register` takes. */
 export interface RegisterOptions {
@@ -28,14 +28,17 @@ export interface ServiceRegistration extends AsyncDisposable {
   update(metadata: unknown): Promise<void>;
 }
 
-const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "signal", "timeoutMs"]);
+const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "signal", "timeoutMs"]).forWrite({
+  expiry: "for an expiry, pass { ttl } in seconds",
+  condition: "a registration always overwrites its key",
+});
 
 /**
  * Puts the service under a lease that is kept alive, and again under a new one when that is lost. Resolves when the
  * service can be found; rejects if it could not be written down.
  */
 export async function register(
-  client: EtcdClient,
+  client: Kv<unknown>,
   service: string,
   addr: string,
   options: RegisterOptions = {},
@@ -45,6 +48,7 @@ export async function register(
     const given = addr === "" ? "empty text" : addr === undefined ? "undefined: is a variable not set?" : typeof addr;
     throw new TypeError(`the address of a service is text such as "10.0.0.7:8080", and not ${given}`);
   }
+  known.checkArguments(options);
   known.check(options, client);
   const { metadata, ...rest } = options;
   const key = endpointKey(service, addr);

@@ -5,12 +5,13 @@
 import { Code } from "../../../proto/status.js";
 import { onAbort, sleep } from "../../base/abort.js";
 import { optionNames } from "../../base/option-names.js";
+import { internalsOf } from "../../base/view-internals.js";
 import { type Bytes, type Key, keyBytes, valueBytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
-import type { EtcdClient } from "../client-types.js";
+import type { Kv } from "../client-types.js";
 import { bytes } from "../codecs.js";
 import { EtcdError, isEtcdError } from "../errors.js";
-import type { Lease } from "./types.js";
+import type { Lease, Leases } from "./types.js";
 
 /** What `keepRegistered` takes. */
 export interface RegistrationOptions {
@@ -40,7 +41,10 @@ export interface Registration extends AsyncDisposable {
 }
 
 const ttlDefault = 10;
-const known = optionNames<RegistrationOptions>()("keepRegistered()", ["ttl", "signal", "timeoutMs"]);
+const known = optionNames<RegistrationOptions>()("keepRegistered()", ["ttl", "signal", "timeoutMs"]).forWrite({
+  expiry: "for an expiry, pass { ttl } in seconds",
+  condition: "a registration always overwrites its key; for exclusive ownership, use lock()",
+});
 /** Between attempts to register again. Each pause is a random part of it, so that processes do not retry in step. */
 const pauseMs = 1_000;
 
@@ -49,11 +53,12 @@ const pauseMs = 1_000;
  * the first time; rejects if that fails.
  */
 export async function keepRegistered(
-  client: EtcdClient,
+  client: Kv<unknown>,
   key: Key,
   value: Key,
   options: RegistrationOptions = {},
 ): Promise<Registration> {
+  known.checkArguments(options);
   known.check(options, client);
   const registration = new KeptRegistration(client, { key, value }, options);
   await registration.begin();
@@ -69,7 +74,7 @@ interface Waiter {
 
 class KeptRegistration implements Registration {
   readonly key: Key;
-  private readonly client: EtcdClient;
+  private readonly client: Kv<unknown>;
   private readonly options: RegistrationOptions;
   private readonly ended = new AbortController();
   private readonly closer = new AbortController();
@@ -84,7 +89,7 @@ class KeptRegistration implements Registration {
   private running: Promise<void> = Promise.resolve();
   private withdrawal: { readonly error: unknown } | undefined;
 
-  constructor(client: EtcdClient, entry: { readonly key: Key; readonly value: Key }, options: RegistrationOptions) {
+  constructor(client: Kv<unknown>, entry: { readonly key: Key; readonly value: Key }, options: RegistrationOptions) {
     this.client = client;
     this.key = entry.key;
     // A key or value that cannot be put is refused here, before a lease is asked for.
@@ -172,7 +177,7 @@ class KeptRegistration implements Registration {
   private async settle(): Promise<void> {
     const call = this.call();
     if (this.held === undefined || this.held.signal.aborted) {
-      this.held = await this.client.leases.grant(this.options.ttl ?? ttlDefault, call);
+      this.held = await internalsOf<Leases>(this.client).leases.grant(this.options.ttl ?? ttlDefault, call);
     }
     const { held, version } = this;
     await this.client.as(bytes).put(this.key, this.value, { ...call, lease: held, retry: "idempotent" });

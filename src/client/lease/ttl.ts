@@ -1,13 +1,16 @@
 /**
- * Puts whose keys go by themselves: a lease is granted for them that nobody renews. One to which nothing was bound in the end is
- * revoked, so that guarded puts that are tried over and over leave no pile of leases; where that fails, it runs out.
+ * Puts with a `ttl`: each gets a lease that nobody keeps alive, either a spare one or a new one. A new lease that no key was ever bound to is
+ * revoked, so that failing guarded puts leave no leases behind. No other lease is ever revoked.
  */
+import { type Bytes, keyBytes } from "../bytes.js";
 import type { AttemptOptions } from "../calls/attempts.js";
 import type { Calls } from "../calls/call.js";
 import { grantAs, leaseMethods } from "../calls/methods.js";
 import type { CallOptions } from "../calls/options.js";
 import { EtcdError, isEtcdError } from "../errors.js";
+import { fullKey } from "../namespace.js";
 import type { Op } from "../txn-types.js";
+import { leaseGroup, type SpareLeases } from "./spare-leases.js";
 
 /** The id of the lease that was granted for so many seconds. */
 export type LeaseFor = (ttl: number) => bigint;
@@ -15,62 +18,77 @@ export type LeaseFor = (ttl: number) => bigint;
 /** What the program has called. */
 type Called = keyof typeof grantAs;
 
-const none: ReadonlySet<number> = new Set();
+/** The keys of a write's puts, by `ttl`. */
+type Ttls = ReadonlyMap<number, readonly Bytes[]>;
 
-/** What the puts among these operations have as `ttl`, those of inner transactions too. */
-export function ttlsIn(operations: readonly Op[]): ReadonlySet<number> {
-  let found: Set<number> | undefined;
-  for (const operation of operations) {
-    const inner =
-      operation.kind === "txn"
-        ? ttlsIn([...operation.spec.then, ...(operation.spec.else ?? [])])
-        : operation.kind === "put" && operation.options.ttl !== undefined
-          ? [operation.options.ttl]
-          : none;
-    for (const ttl of inner) found = (found ?? new Set()).add(ttl);
+/** The puts among these operations, including those of nested transactions. */
+export function putsIn(operations: readonly Op[]): Extract<Op, { kind: "put" }>[] {
+  return operations.flatMap((operation) => {
+    if (operation.kind === "txn") return putsIn([...operation.spec.then, ...(operation.spec.else ?? [])]);
+    return operation.kind === "put" ? [operation] : [];
+  });
+}
+
+export function ttlsIn(operations: readonly Op[]): Ttls {
+  const ttls = new Map<number, Bytes[]>();
+  for (const { key, options } of putsIn(operations)) {
+    if (options.ttl === undefined) continue;
+    const keys = ttls.get(options.ttl) ?? [];
+    keys.push(keyBytes(key));
+    ttls.set(options.ttl, keys);
   }
-  return found ?? none;
+  return ttls;
+}
+
+interface TtlWrite {
+  readonly called: Called;
+  readonly ttls: Ttls;
+  readonly options: CallOptions;
+  readonly spareLeases: SpareLeases;
 }
 
 /**
- * Makes a write with a lease for each ttl. It says which of them have keys now. `timeoutMs` bounds all calls together. A lease may
- * only be revoked if no key can be under it: if the outcome of the write is unknown, it is left to run out.
+ * Makes a write with a lease for each ttl. `write` returns the ttls whose leases have keys now. `timeoutMs` bounds all calls together. If
+ * the outcome of the write is unknown, its leases are neither revoked nor reused, since the write may still be applied.
  */
 export async function underTtls<T>(
   calls: Calls,
-  {
-    called,
-    ttls,
-    options,
-  }: { readonly called: Called; readonly ttls: ReadonlySet<number>; readonly options: CallOptions },
-  write: (
-    leaseFor: LeaseFor,
-    options: CallOptions,
-  ) => Promise<{ readonly done: T; readonly used: ReadonlySet<number> }>,
+  { called, ttls, options, spareLeases }: TtlWrite,
+  write: (leaseFor: LeaseFor, options: CallOptions) => Promise<{ readonly done: T; readonly used: Ttls }>,
 ): Promise<T> {
   const { clock } = calls.context.settings;
   const { timeoutMs: totalMs } = options;
   const endMs = clock.now() + (totalMs ?? 0);
   const bounds = (): AttemptOptions =>
     totalMs === undefined ? options : { ...options, totalMs, timeoutMs: Math.max(0, endMs - clock.now()) };
-  const leases = new Map<number, bigint>();
+  const leases = new Map<number, { readonly id: bigint; readonly group: string; readonly isNew: boolean }>();
   const leaseFor: LeaseFor = (ttl) => {
-    const id = leases.get(ttl);
-    if (id === undefined) throw new Error(`no lease was granted for ${ttl} s`);
-    return id;
+    const lease = leases.get(ttl);
+    if (lease === undefined) throw new Error(`no lease was granted for ${ttl} s`);
+    return lease.id;
   };
-  let used = none;
+  const settle = async (used: Ttls): Promise<void> => {
+    for (const [ttl, { id, group, isNew }] of leases) {
+      if (used.has(ttl)) spareLeases.add(group, id, "used");
+      else if (isNew) await revoke(calls, id, bounds());
+      else spareLeases.add(group, id, "empty");
+    }
+  };
   try {
-    for (const ttl of ttls) leases.set(ttl, await grant(calls, called, ttl, bounds()));
-    used = ttls;
-    const written = await write(leaseFor, bounds());
-    used = written.used;
-    return written.done;
+    for (const [ttl, keys] of ttls) {
+      const group = leaseGroup(
+        ttl,
+        keys.map((key) => fullKey(calls, key)),
+      );
+      const spare = await spareLeases.take(group, bounds());
+      leases.set(ttl, { id: spare ?? (await grant(calls, called, ttl, bounds())), group, isNew: spare === undefined });
+    }
+    const { done, used } = await write(leaseFor, bounds());
+    await settle(used);
+    return done;
   } catch (error) {
-    if (isEtcdError(error) && error.outcome === "not-applied") used = none;
+    if (isEtcdError(error) && error.outcome === "not-applied") await settle(new Map());
     throw error;
-  } finally {
-    for (const [ttl, id] of leases) if (!used.has(ttl)) await revoke(calls, id, bounds());
   }
 }
 

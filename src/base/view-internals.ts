@@ -1,0 +1,23 @@
+/** What recipes such as locks need from a namespace or codec view, beyond its public API. */
+
+/** The property under which a view has its `ViewInternals`. Registered, so that all copies of the package agree. */
+export const viewInternals: unique symbol = Symbol.for("litecd.viewInternals") as never;
+
+export interface ViewInternals<Leases> {
+  /** The leases of the view's client. */
+  readonly leases: Leases;
+  /** The view's namespace, including outer ones; empty if it has none. */
+  readonly prefix: Uint8Array;
+}
+
+/** Throws a TypeError if `view` is neither a client nor a view of one. */
+export function internalsOf<Leases>(view: object): ViewInternals<Leases> {
+  const given = Object(view) as { readonly leases?: Leases; readonly [viewInternals]?: ViewInternals<Leases> };
+  const internals = given[viewInternals];
+  // The public property comes first: a program may have wrapped or mocked its client.
+  const leases = given.leases ?? internals?.leases;
+  if (leases === undefined) {
+    throw new TypeError("the first argument must be a client from createClient(), or a namespace of one");
+  }
+  return { leases, prefix: internals?.prefix ?? new Uint8Array() };
+}

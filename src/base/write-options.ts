@@ -1,0 +1,77 @@
+/**
+ * Recognizes arguments with which other key-value clients set an expiry or a condition. Ignoring one would leave a key in the store forever
+ * or overwrite it, so writes refuse them.
+ */
+
+/** What a write suggests instead of an unknown expiry or condition. Without `expiry`, such options are harmless for the write. */
+export interface WriteAdvice {
+  readonly expiry?: string;
+  readonly condition: string;
+}
+
+type Options = Readonly<Record<string, unknown>>;
+
+// Names are matched from their start, in lower case and without separators: `cacheTtl` in a program's configuration is not about this key.
+const expiryName =
+  /^(?:ttl|expir|timetolive|lifetime|lifespan|maxage|keepttl|ephemeral$|valid(?:for|until)$|delete(?:after|at)|[ep]x(?:at)?$|(?:with)?lease(?:id|ttl.*)?$)/;
+const conditionName =
+  /^(?:[nx]x|setnx|cas|if(?:eq|ne|absent|(?:not)?exists?)?|when|unless|onlyif.*|guards?|compares?|(?:pre)?conditions?|conditionexpression|createonly|must(?:not)?exist|(?:fail|error)if.*|nooverwrite|etag|versionstamp|(?:expect(?:ed)?|prev(?:ious)?|old)(?:value|version|index|rev|(?:mod)?revision))$/;
+/** `ifVersion`, `IfNoneMatch` and `if_match`, but not `iface`. */
+const ifPrefix = /^(?:[iI]f|[uU]nless)[A-Z_-]/;
+/** These set a condition when they are false. */
+const permissionName = /^(?:overwrite|upsert|replace|clobber|createifmissing)$/;
+
+/** What to use instead of an unknown option; undefined if the write may ignore it. `known` are the write's own option names. */
+export function adviceForOption(
+  advice: WriteAdvice,
+  name: string,
+  { options, known }: { readonly options: Options; readonly known: ReadonlySet<string> },
+): string | undefined {
+  // A key that was read may be passed back whole, for its lease.
+  if (options["key"] !== undefined && options["createRevision"] !== undefined) return undefined;
+  // A program that passes the supported option as well gets what it asked for.
+  const isSet = (own: string): boolean => known.has(own) && options[own] !== undefined && options[own] !== false;
+  if (isExpiry(name, options[name])) return ["ttl", "lease"].some(isSet) ? undefined : advice.expiry;
+  if (isCondition(name, options[name])) return ["ifRevision", "ifAbsent"].some(isSet) ? undefined : advice.condition;
+  return undefined;
+}
+
+/** Throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`, or if an argument after it would be lost. */
+export function refuseStrayArguments(call: string, advice: WriteAdvice, [options, ...extra]: readonly unknown[]): void {
+  // `keys.map(op.delete)` passes an index and the array.
+  if (typeof options === "number" && Array.isArray(extra[0])) return;
+  const isStray = (given: unknown): boolean =>
+    isBareValue(given) ||
+    Object.entries(given ?? {}).some(
+      ([name, value]) => (advice.expiry !== undefined && isExpiry(name, value)) || isCondition(name, value),
+    );
+  if (!isBareValue(options) && !extra.some(isStray)) return;
+  const hints = [advice.expiry, advice.condition].filter((hint) => hint !== undefined).join("; ");
+  throw new TypeError(`${call} takes its options as one object, and would ignore this argument: ${hints}`);
+}
+
+/** A duration, a flag such as "EX", a date, a list of flags or a lease. Falsy values ask for nothing, as in `isTemporary && { ttl }`. */
+function isBareValue(given: unknown): boolean {
+  if (typeof given !== "object" || given === null) return typeof given !== "function" && Boolean(given);
+  if (Array.isArray(given)) return given.length > 0;
+  return "getTime" in given || ("revoke" in given && "ttl" in given);
+}
+
+function isExpiry(name: string, value: unknown): boolean {
+  return Boolean(value) && value !== Infinity && expiryName.test(normalize(name));
+}
+
+function isCondition(name: string, value: unknown): boolean {
+  const normal = normalize(name);
+  if (permissionName.test(normal)) return value === false;
+  // etcd v2's option is a condition with either value.
+  if (normal === "prevexist") return typeof value === "boolean";
+  // A configuration's `revision` can be a commit hash.
+  if (/^(?:mod|create)?revision$/.test(normal))
+    return typeof value === "string" ? /^\d+$/.test(value) : typeof value === "number" || typeof value === "bigint";
+  return value !== undefined && value !== false && (ifPrefix.test(name) || conditionName.test(normal));
+}
+
+function normalize(name: string): string {
+  return name.replace(/[-_]/g, "").toLowerCase();
+}

@@ -1,0 +1,128 @@
+/**
+ * Runs a client's updates of one key one at a time, so that they do not conflict with each other. The queue only saves requests: the guard
+ * of each write is what makes an update correct, so an update may safely skip the queue where waiting could deadlock.
+ */
+import { Code } from "../../proto/status.js";
+import { after } from "../base/timers.js";
+import type { ClientContext } from "./calls/context.js";
+import type { CallOptions } from "./calls/options.js";
+import { CallScope } from "./calls/scope.js";
+import { EtcdError, type EtcdErrorFacts } from "./errors.js";
+
+/** Maximum number of updates that wait for one key. */
+const waitersMaxDefault = 10_000;
+/** A callback that is pending for this long may be waiting for an update that is queued behind it. */
+const callbackMsMax = 250;
+
+/** An update's place in the queue of its key. */
+export interface UpdateSlot {
+  /** Runs the update's callback. A slow callback loses the slot. */
+  run<T>(callback: () => T | Promise<T>): Promise<T>;
+  /** Lets the next update start. Does nothing the second time. */
+  release(): void;
+}
+
+interface Waiter {
+  /** Position in the order of arrival. */
+  readonly number: number;
+  readonly start: (slot: UpdateSlot) => void;
+}
+
+/** For an update that skips the queue. */
+const noSlot: UpdateSlot = { run: async (callback) => await callback(), release: () => {} };
+
+export class UpdateQueues {
+  private readonly context: ClientContext;
+  /** By full key. An entry exists only while an update holds the key's slot. */
+  private readonly queues = new Map<string, Set<Waiter>>();
+  private readonly waitersMax: number;
+  private arrivals = 0;
+
+  constructor(context: ClientContext, waitersMax: number = waitersMaxDefault) {
+    this.waitersMax = waitersMax;
+    this.context = context;
+  }
+
+  /** Number of keys that are being updated. */
+  get size(): number {
+    return this.queues.size;
+  }
+
+  /** Waits for the key's slot, which the caller must release. Rejects with code "TimedOut", "Aborted", "ClientClosed" or "TooManyRequests". */
+  async enter(key: string, { signal, timeoutMs }: CallOptions & { readonly timeoutMs: number }): Promise<UpdateSlot> {
+    const queue = this.queues.get(key);
+    if (queue === undefined) {
+      const empty = new Set<Waiter>();
+      this.queues.set(key, empty);
+      return this.slot(key, empty);
+    }
+    if (queue.size >= this.waitersMax) {
+      const facts = { code: "TooManyRequests", grpcStatus: Code.RESOURCE_EXHAUSTED, retryable: true } as const;
+      throw notStarted(`${this.waitersMax} updates of this key are already queued; start fewer at once`, facts);
+    }
+    const { closing, settings } = this.context;
+    const signals = signal === undefined ? { closing } : { closing, caller: signal };
+    const scope = new CallScope(settings.clock, { timeoutMs, endless: false }, signals);
+    let slot: UpdateSlot | undefined;
+    let wake: (() => void) | undefined;
+    const waiter: Waiter = {
+      number: ++this.arrivals,
+      start: (given) => {
+        slot = given;
+        wake?.();
+      },
+    };
+    queue.add(waiter);
+    await scope.within(new Promise<void>((resolve) => void (wake = resolve)));
+    scope.dispose();
+    queue.delete(waiter);
+    // A slot that arrived together with the deadline is returned too, so that the caller releases it.
+    if (slot !== undefined) return slot;
+    throw waitFailure(closing, { signal, timeoutMs });
+  }
+
+  private slot(key: string, queue: Set<Waiter>): UpdateSlot {
+    let isHeld = true;
+    const release = (): void => {
+      if (!isHeld) return;
+      isHeld = false;
+      const [next] = queue;
+      if (next === undefined) this.queues.delete(key);
+      else start(queue, next, this.slot(key, queue));
+    };
+    const run = async <T>(callback: () => T | Promise<T>): Promise<T> => {
+      const arrivedBefore = this.arrivals;
+      const timer = after(callbackMsMax, () => {
+        // The callback itself may have started any of the later updates, directly or through an update of another key.
+        for (const waiter of queue) if (waiter.number > arrivedBefore) start(queue, waiter, noSlot);
+        release();
+      });
+      try {
+        return await callback();
+      } finally {
+        timer.cancel();
+      }
+    };
+    return { run: (callback) => (isHeld ? run(callback) : noSlot.run(callback)), release };
+  }
+}
+
+function start(queue: Set<Waiter>, waiter: Waiter, slot: UpdateSlot): void {
+  queue.delete(waiter);
+  waiter.start(slot);
+}
+
+function waitFailure(closing: AbortSignal, { signal, timeoutMs }: CallOptions): EtcdError {
+  if (closing.aborted) return notStarted("the client is closed", { code: "ClientClosed", grpcStatus: Code.CANCELLED });
+  const where = "while waiting for this client's earlier updates of the key";
+  if (signal?.aborted === true) {
+    const facts = { code: "Aborted", grpcStatus: Code.CANCELLED, cause: signal.reason as unknown } as const;
+    return notStarted(`aborted by the caller ${where}`, facts);
+  }
+  const facts = { code: "TimedOut", grpcStatus: Code.DEADLINE_EXCEEDED, retryable: true } as const;
+  return notStarted(`timed out after ${timeoutMs} ms ${where}`, facts);
+}
+
+function notStarted(reason: string, facts: Omit<EtcdErrorFacts, "outcome">): EtcdError {
+  return new EtcdError(`update: ${reason}`, { ...facts, outcome: "not-applied" });
+}
