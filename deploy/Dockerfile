@@ -17,7 +17,8 @@ RUN useradd --uid 1000 --user-group --create-home litecd \
  && install --directory --owner=litecd --group=litecd --mode=0700 /var/lib/litecd \
  && ln --symbolic litecd /usr/bin/litectl
 COPY LICENSE $TARGETARCH/THIRD-PARTY-LICENSES.txt /usr/share/doc/litecd/
-COPY $TARGETARCH/litecd /usr/bin/litecd
+# A workflow artifact is a zip file, which does not keep the executable bit.
+COPY --chmod=0755 $TARGETARCH/litecd /usr/bin/litecd
 USER litecd
 VOLUME /var/lib/litecd
 # Without --data-dir, the data is in a directory here.

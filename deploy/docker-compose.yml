@@ -6,8 +6,8 @@
 # A cluster that is to outlive a machine needs a machine for each member.
 x-member: &member
   image: litecd
-  # "npm run release" makes this folder.
-  build: ../release/container
+  # m1 builds the image for all members: concurrent builds of one tag conflict.
+  pull_policy: never
   restart: unless-stopped
   # Calls under way may take as long as a request may.
   stop_grace_period: 30s
@@ -31,6 +31,9 @@ x-cluster: &cluster
 services:
   m1:
     <<: *member
+    # "npm run release" makes this folder.
+    build: ../release/container
+    pull_policy: build
     environment:
       <<: *cluster
       ETCD_NAME: m1

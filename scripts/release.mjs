@@ -28,6 +28,8 @@ if (problem !== undefined) {
 }
 const { version, files } = JSON.parse(readFileSync("package.json", "utf8"));
 const time = execFileSync("git", ["log", "-1", "--format=%ct"], { encoding: "utf8" }).trim();
+/** Debian requires a contact address. That of the commit's author is the same for everyone who builds the commit. */
+const email = execFileSync("git", ["log", "-1", "--format=%ae"], { encoding: "utf8" }).trim();
 for (const old of ["release", work, "dist/runtimes", "dist/src", "dist/proto"])
   rmSync(old, { recursive: true, force: true });
 mkdirSync(out, { recursive: true });
@@ -69,7 +71,7 @@ async function pack(system) {
   mkdirSync(folder);
   copyFileSync(program, join(folder, "litecd"));
   writeFileSync(join(folder, "THIRD-PARTY-LICENSES.txt"), licences);
-  await debianPackage({ program, licences, version, architecture, time, work: join(work, architecture), out });
+  await debianPackage({ program, licences, version, architecture, email, time, work: join(work, architecture), out });
 }
 
 function partsOf(system) {

@@ -1,6 +1,6 @@
-/** What people download who have no Debian: both programs and their licences, to be unpacked anywhere. */
+/** What people download who have no Debian: both programs, their licences and deploy/, to be unpacked anywhere. */
 import { execFile } from "node:child_process";
-import { copyFile, link, mkdir, writeFile } from "node:fs/promises";
+import { copyFile, cp, link, mkdir, writeFile } from "node:fs/promises";
 import { extname, join } from "node:path";
 import { promisify } from "node:util";
 
@@ -15,6 +15,7 @@ export async function archive({ name, program, licences, time, work, out }) {
   const suffix = extname(program);
   await mkdir(folder, { recursive: true });
   await copyFile("LICENSE", join(folder, "LICENSE"));
+  await cp("deploy", join(folder, "deploy"), { recursive: true });
   await writeFile(join(folder, "THIRD-PARTY-LICENSES.txt"), licences);
   for (const called of ["litecd", "litectl"]) await link(program, join(folder, `${called}${suffix}`));
   await run("tar", [

@@ -1,4 +1,4 @@
-/** The Debian package: the program, its service, manual pages and completions. */
+/** The Debian package: the program, its service, manual pages, completions, a sample config and the monitoring files. */
 import { execFile } from "node:child_process";
 import { copyFile, mkdir, readdir, readFile, stat, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -16,6 +16,9 @@ const files = {
   "etc/default/litecd": "scripts/release/debian/default",
   "usr/lib/systemd/system/litecd.service": "deploy/litecd.service",
   "usr/share/doc/litecd/NEWS": "CHANGELOG.md",
+  "usr/share/lintian/overrides/litecd": "scripts/release/debian/lintian-overrides",
+  "usr/share/litecd/monitoring/alerts.yml": "deploy/monitoring/alerts.yml",
+  "usr/share/litecd/monitoring/grafana-dashboard.json": "deploy/monitoring/grafana-dashboard.json",
 };
 const completions = {
   bash: "usr/share/bash-completion/completions/litectl",
@@ -28,11 +31,19 @@ const copyright = `litecd is Copyright (c) its authors, and licensed under the A
 
 `;
 
+/** Debian policy requires a reference instead of this text. The notices around it, which name the copyright holders, stay. */
+const apacheTerms =
+  /Apache License\s+Version 2\.0, January 2004[^]*?such warranty or additional liability\.(?:\s+END OF TERMS AND CONDITIONS)?/g;
+const apacheReference = "Apache License, Version 2.0: see /usr/share/common-licenses/Apache-2.0";
+
 /**
  * Writes litecd_VERSION_ARCHITECTURE.deb into `out`: the same bytes each time for a `time` in seconds. `work` is an empty folder for what
- * is to be packed. The clone must be built, since `litectl` writes the completions.
+ * is to be packed. The clone must be built, since `litectl` writes the completions. `email` is the maintainers' address.
  */
-export async function debianPackage({ version, architecture, program, licences, time, work, out }) {
+export async function debianPackage({ version, architecture, program, licences, email, time, work, out }) {
+  // A "-" would begin the revision of a package, and "~" sorts before the end: 1.1.0~rc.1 comes before 1.1.0.
+  const called = version.replace("-", "~");
+  const maintainer = `litecd maintainers <${email}>`;
   const add = async (place, from) => {
     await mkdir(dirname(join(work, place)), { recursive: true });
     await copyFile(from, join(work, place));
@@ -42,17 +53,21 @@ export async function debianPackage({ version, architecture, program, licences, 
   await symlink("litecd", join(work, "usr/bin/litectl"));
   const pages = (await readdir(join(root, "man"))).map((name) => [`usr/share/man/man${name.at(-1)}/${name}`, name]);
   for (const [place, name] of pages) await add(place, join(root, "man", name));
-  const compressed = [...pages.map(([place]) => place), "usr/share/doc/litecd/NEWS"];
+  await write(work, "usr/share/litecd/litecd.conf.yml", await sampleConfig());
+  await write(work, "usr/share/doc/litecd/changelog", changelog({ version: called, maintainer, time }));
+  const compressed = [...pages.map(([place]) => place), "usr/share/doc/litecd/NEWS", "usr/share/doc/litecd/changelog"];
   await run("gzip", ["-9", "--no-name", ...compressed.map((place) => join(work, place))]);
   for (const [shell, place] of Object.entries(completions)) {
     const { stdout } = await run(process.execPath, [join(root, "bin/litectl.js"), "completion", shell]);
     await write(work, place, stdout);
   }
-  await write(work, "usr/share/doc/litecd/copyright", `${copyright}${licences}`);
+  await write(work, "usr/share/doc/litecd/copyright", `${copyright}${licences.replace(apacheTerms, apacheReference)}`);
   await write(work, "DEBIAN/conffiles", "/etc/default/litecd\n");
-  // A "-" would begin the revision of a package, and "~" sorts before the end: 1.1.0~rc.1 comes before 1.1.0.
-  const called = version.replace("-", "~");
-  await write(work, "DEBIAN/control", await control({ VERSION: called, ARCHITECTURE: architecture }, work));
+  await write(
+    work,
+    "DEBIAN/control",
+    await control({ VERSION: called, ARCHITECTURE: architecture, MAINTAINER: maintainer }, work),
+  );
   await run("chmod", ["--recursive", "u=rwX,go=rX", work]);
   await run("find", [work, "-exec", "touch", "--no-dereference", `--date=@${time}`, "{}", "+"]);
   const file = join(out, `litecd_${called}_${architecture}.deb`);
@@ -60,6 +75,23 @@ export async function debianPackage({ version, architecture, program, licences, 
   await run("dpkg-deb", ["--root-owner-group", "-Zxz", "-z1", "--build", work, file], {
     env: { ...process.env, SOURCE_DATE_EPOCH: `${time}` },
   });
+}
+
+/** A config file replaces the unit's ETCD_DATA_DIR. Without this line, a member that switches to the file would start an empty store. */
+async function sampleConfig() {
+  const text = await readFile(join(root, "deploy/litecd.conf.yml"), "utf8");
+  return text.replace(/^#data-dir: "[^"]*"/m, 'data-dir: "/var/lib/litecd"');
+}
+
+/** In the format of deb-changelog(5). */
+function changelog({ version, maintainer, time }) {
+  const date = new Date(Number(time) * 1000).toUTCString().replace("GMT", "+0000");
+  return `litecd (${version}) stable; urgency=medium
+
+  * Release ${version}. NEWS.gz in this directory lists the changes.
+
+ -- ${maintainer}  ${date}
+`;
 }
 
 async function write(work, place, text) {
@@ -74,5 +106,5 @@ async function control(values, work) {
   );
   const sum = (await Promise.all(sizes)).reduce((total, size) => total + size, 0);
   const text = await readFile(join(root, "scripts/release/debian/control"), "utf8");
-  return text.replace(/VERSION|ARCHITECTURE|KIBIBYTES/g, (name) => values[name] ?? `${sum}`);
+  return text.replace(/VERSION|ARCHITECTURE|MAINTAINER|KIBIBYTES/g, (name) => values[name] ?? `${sum}`);
 }

@@ -16,6 +16,7 @@ import { parse, parseAllDocuments } from "yaml";
 import { createClient } from "../../src/client/index.js";
 import { bootstrapProblem } from "../../src/server/config/bootstrap-checks.js";
 import { parseConfig } from "../../src/server/config/parse.js";
+import { StorageFailure } from "../../src/server/sqlite/failure.js";
 import { isInstalled } from "../support/programs.js";
 import { runDescribed } from "./loopback.js";
 
@@ -49,6 +50,16 @@ describe("the compose file", () => {
     const validator = new Ajv2019({ strict: false, logger: false }).compile(schema);
     validator(parse(await read("docker-compose.yml"), { merge: true }));
     expect(validator.errors).toBe(null);
+  });
+
+  it("builds its image once, and pulls it from no registry", async () => {
+    const { services } = parse(await read("docker-compose.yml"), { merge: true }) as {
+      services: Record<string, object>;
+    };
+    expect(Object.values(services).filter((service) => "build" in service)).toHaveLength(1);
+    expect(Object.values(services)).toMatchObject(
+      ["build", "never", "never"].map((policy) => ({ image: "litecd", pull_policy: policy })),
+    );
   });
 
   it("describes three members that are a cluster", async () => {
@@ -94,6 +105,12 @@ describe("the Kubernetes manifests", () => {
 });
 
 describe("the Dockerfile", () => {
+  it("makes the program executable, whatever its mode in the build context", async () => {
+    expect((await read("Dockerfile")).match(/^COPY .* \/usr\/bin\/.*/gm)).toEqual([
+      expect.stringContaining(" --chmod=0755 "),
+    ]);
+  });
+
   it("has no fault that its language server would mark, and runs programs of the package", async () => {
     const text = await read("Dockerfile");
     expect(validate(text)).toEqual([]);
@@ -104,6 +121,11 @@ describe("the Dockerfile", () => {
 });
 
 describe("the unit of systemd", () => {
+  it("does not restart a member after a storage failure", async () => {
+    const [, statuses = ""] = /^RestartPreventExitStatus=(.*)$/m.exec(await read("litecd.service")) ?? [];
+    expect(statuses.split(" ")).toEqual(["2", `${new StorageFailure("corrupt", "").exitCode}`, "SIGBUS"]);
+  });
+
   it.skipIf(!isInstalled("systemd-analyze"))("is one, and leaves little open", async () => {
     const directory = await mkdtemp(join(tmpdir(), "litecd-unit-"));
     try {

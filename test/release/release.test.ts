@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Ajv } from "ajv";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { parse } from "yaml";
 import { archive } from "../../scripts/release/archive.mjs";
 import { contentsOf } from "../../scripts/release/contents.mjs";
 import { debianPackage } from "../../scripts/release/debian.mjs";
@@ -160,11 +161,23 @@ async function archived(): Promise<Buffer> {
 }
 
 async function packaged(version: string, name: string): Promise<Buffer> {
-  await debianPackage({ ...small(), version, architecture: "arm64" });
+  const licences = `${licencesOf(["node_modules/@grpc/grpc-js", "node_modules/@bufbuild/protobuf"])}Theirs\n`;
+  await debianPackage({ ...small(), version, architecture: "arm64", email: "ada@example.org", licences });
   return readFileSync(join(folder, "out", name));
 }
 
+const monitoringFiles = ["monitoring/alerts.yml", "monitoring/grafana-dashboard.json"];
+const deployed = (name: string): string => readFileSync(join(root, "deploy", name), "utf8");
+
 describe("the archive", () => {
+  it("has the config file, the unit, the alerts and the dashboard", async () => {
+    await archived();
+    run("tar", "-xf", "out/litecd-1.2.0-linux-x64.tar.gz");
+    for (const name of ["litecd.conf.yml", "litecd.service", ...monitoringFiles]) {
+      expect(run("cat", `litecd-1.2.0-linux-x64/deploy/${name}`)).toBe(deployed(name));
+    }
+  });
+
   it("has both programs under their names, and the same bytes each time", async () => {
     const first = await archived();
     expect((await archived()).equals(first)).toBe(true);
@@ -195,5 +208,19 @@ describe.skipIf(!isInstalled("dpkg-deb"))("the Debian package (skipped without d
     const listed = run("dpkg-deb", "--contents", `out/${name}`);
     expect(listed).toMatch(/^-rwxr-xr-x root\/root .* \.\/usr\/bin\/litecd$/m);
     expect(listed).toMatch(/^-rw-r--r-- root\/root .* \.\/usr\/lib\/systemd\/system\/litecd\.service$/m);
+  });
+
+  it("has the config file, the alerts and the dashboard, and the metadata that Debian policy requires", async () => {
+    await packaged("1.2.0", "litecd_1.2.0_arm64.deb");
+    run("dpkg-deb", "--raw-extract", "out/litecd_1.2.0_arm64.deb", "root");
+    for (const name of monitoringFiles) expect(run("cat", `root/usr/share/litecd/${name}`)).toBe(deployed(name));
+    expect(parse(run("cat", "root/usr/share/litecd/litecd.conf.yml"))).toEqual({ "data-dir": "/var/lib/litecd" });
+    expect(run("cat", "root/DEBIAN/control")).toContain("\nMaintainer: litecd maintainers <ada@example.org>\n");
+    expect(run("zcat", "root/usr/share/doc/litecd/changelog.gz")).toMatch(
+      /^litecd \(1\.2\.0\) [^]*\n -- litecd maintainers <ada@example\.org> {2}Tue, 14 Nov 2023 22:13:20 \+0000\n$/,
+    );
+    const copyright = run("cat", "root/usr/share/doc/litecd/copyright");
+    expect(copyright).not.toContain("TERMS AND CONDITIONS FOR USE");
+    for (const holder of ["Buf Technologies", "Google Inc."]) expect(copyright).toContain(holder);
   });
 });

@@ -19,7 +19,7 @@ declare module "*/release/contents.mjs" {
 }
 declare module "*/release/debian.mjs" {
   export function debianPackage(
-    parts: Packed & { readonly version: string; readonly architecture: string },
+    parts: Packed & { readonly version: string; readonly architecture: string; readonly email: string },
   ): Promise<void>;
 }
 declare module "*/release/licences.mjs" {

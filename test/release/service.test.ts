@@ -1,12 +1,13 @@
-/** The Debian package with the real program on a machine with systemd. */
+/** The Debian package with the real program on a machine with systemd, and under lintian. */
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { debianPackage } from "../../scripts/release/debian.mjs";
+import { licencesOf } from "../../scripts/release/licences.mjs";
 import { isInPath } from "../support/programs.js";
 import { programsDirectory } from "../support/settings.js";
 
@@ -19,7 +20,7 @@ function reasonToSkip(): string | undefined {
 }
 
 const reason = reasonToSkip();
-const title = `the service of the Debian package${reason === undefined ? "" : ` (skipped: ${reason})`}`;
+const title = `has a service that starts only when asked to, survives upgrades, stays down on damaged data, and leaves its data when removed${reason === undefined ? "" : ` (skipped: ${reason})`}`;
 
 /** Each command prints what is compared; what dpkg says in between is left out. */
 const script = `
@@ -33,6 +34,13 @@ echo "started: $(systemctl is-enabled litecd) $(systemctl is-active litecd) $(st
 litectl put kept yes
 quiet dpkg --install /srv/*.deb
 echo "upgraded: $(systemctl is-active litecd) $(litectl get kept --print-value-only)"
+systemctl stop litecd
+cp --archive /var/lib/litecd/member /srv/member
+head --bytes 8192 /dev/zero | tr '\\0' x | dd of=/var/lib/litecd/member/raft.db conv=notrunc status=none
+systemctl start litecd 2>/dev/null
+echo "damaged: $(systemctl show --value --property ExecMainStatus litecd) $(systemctl show --value --property SubState litecd)"
+cp --archive /srv/member /var/lib/litecd
+quiet systemctl start litecd
 quiet systemctl disable litecd
 quiet dpkg --install /srv/*.deb
 echo "disabled before an upgrade: $(systemctl is-enabled litecd)"
@@ -42,7 +50,9 @@ dpkg --purge litecd | tail -n 1
 ls /var/lib/litecd
 `;
 
-describe.skipIf(reason !== undefined)(title, { timeout: 300_000 }, () => {
+const hasLintian = isInPath("lintian");
+
+describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { timeout: 300_000 }, () => {
   let folder: string;
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), "litecd-service-"));
@@ -55,7 +65,8 @@ describe.skipIf(reason !== undefined)(title, { timeout: 300_000 }, () => {
       program: join(programs, "litecd"),
       architecture,
       version: "1.2.0",
-      licences: "",
+      licences: licencesOf(JSON.parse(readFileSync(join(programs, "packages.json"), "utf8")) as string[]),
+      email: "ada@example.org",
       time: "1700000000",
       work,
       out,
@@ -64,7 +75,13 @@ describe.skipIf(reason !== undefined)(title, { timeout: 300_000 }, () => {
   }, 900_000);
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  it("starts only when asked to, lives through upgrades, ends with the removal and leaves its data", () => {
+  it.skipIf(!hasLintian)("has no lintian errors (skipped without lintian)", () => {
+    const options = { cwd: join(folder, "machine"), encoding: "utf8" } as const;
+    const { status, stdout } = spawnSync("sh", ["-c", "lintian --fail-on error *.deb"], options);
+    expect({ status, errors: stdout.match(/^E: .*/gm) }).toEqual({ status: 0, errors: null });
+  });
+
+  it.skipIf(reason !== undefined)(title, () => {
     const args = ["--mount", join(root, "test/release/machine.sh"), join(folder, "machine")];
     expect(execFileSync("unshare", args, { encoding: "utf8" }).split("\n")).toEqual([
       "installed: disabled inactive",
@@ -72,6 +89,7 @@ describe.skipIf(reason !== undefined)(title, { timeout: 300_000 }, () => {
       "started: enabled active litecd 700",
       "OK",
       "upgraded: active yes",
+      "damaged: 70 failed",
       "disabled before an upgrade: disabled",
       "removed: inactive 0",
       "The data of litecd is kept in /var/lib/litecd. To delete it, too: rm -r /var/lib/litecd",

@@ -112,7 +112,10 @@ export const chapters: readonly Chapter[] = [
       ["member/state-N.db", "Keys, leases, users and members: SQLite, to be read with sqlite3 while it runs."],
       ["member/origin.json", "Which data the cluster started from, and whether --force-new-cluster was used."],
       ["fixtures/", "Certificates that --auto-tls and --peer-auto-tls have made."],
-      ["litecd.conf.yml", "In the package's deploy/: a config file with every option and its default."],
+      [
+        "litecd.conf.yml",
+        "A config file with every option and its default: in deploy/, or on Debian in /usr/share/litecd/.",
+      ],
     ],
   },
   {
