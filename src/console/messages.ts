@@ -52,7 +52,7 @@ export interface Questions {
   put: { ask: Put; answer: PutAnswer };
   /** How many keys a delete would take. */
   count: { ask: { readonly prefix: string } | Chosen; answer: Count };
-  /** Deletes a key, all keys below a prefix, or several of both, unless one of them has changed since a revision. */
+  /** Deletes a key, all keys below a prefix, or several of both, unless one has changed since a revision or `force` is set. */
   delete: { ask: Delete; answer: DeleteAnswer };
   /** Gives all keys below a prefix the values that they had at a revision. */
   revert: { ask: Revert; answer: RevertAnswer };
@@ -65,7 +65,12 @@ export interface Questions {
 }
 export type Question = keyof Questions;
 export type Asked<Q extends Question> = Questions[Q]["ask"];
-export type Answer<Q extends Question> = Questions[Q]["answer"];
+export type Answer<Q extends Question> = Questions[Q]["answer"] & Staleness;
+
+export interface Staleness {
+  /** Set if the response was read from one member without a quorum. */
+  readonly isStale?: true;
+}
 
 type Nothing = Readonly<Record<string, never>>;
 
@@ -146,6 +151,8 @@ export interface News {
   readonly problem: string | undefined;
   /** undefined until the cluster has been measured. */
   readonly health: Health | undefined;
+  /** False while the console's endpoints cannot serve linearizable reads. */
+  readonly hasQuorum: boolean;
 }
 
 export interface Health {
@@ -231,8 +238,8 @@ export interface KeyView {
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
-  /** With the seconds that are left; undefined without one. */
-  readonly lease: { readonly id: string; readonly ttl: number } | undefined;
+  /** undefined without one. `ttl` is the remaining time in seconds, which is unknown without a quorum. */
+  readonly lease: { readonly id: string; readonly ttl: number | undefined } | undefined;
 }
 export interface KeyAnswer {
   /** undefined if it is not there. */
@@ -279,6 +286,8 @@ export interface Load {
 export interface MemberView extends Load {
   readonly id: string;
   readonly name: string;
+  readonly clientUrls: readonly string[];
+  readonly peerUrls: readonly string[];
   readonly role: string;
   /** Why it does not answer. */
   readonly problem: string | undefined;
@@ -366,7 +375,9 @@ export interface Count {
   readonly first: readonly string[];
 }
 
-export type Delete = { readonly revision: number } & ({ readonly key: string } | { readonly prefix: string } | Chosen);
+/** Guarded by the revision that the user has seen. `force` instead deletes whatever is there now. */
+export type Delete = ({ readonly revision: number } | { readonly force: true }) &
+  ({ readonly key: string } | { readonly prefix: string } | Chosen);
 export type DeleteAnswer =
   | { readonly kind: "done"; readonly keys: number; readonly steps: readonly Step[] }
   /** Something was written since that revision. Of more parts than one transaction takes, some may be deleted by then. */

@@ -157,6 +157,23 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     await page.getByText("This key is not there.").waitFor();
   });
 
+  it("offers to delete a busy prefix anyway, but only after a guarded delete has failed", async () => {
+    await stage.put({ "jobs/old": "x", "jobs/beat": "0", jobsite: "stays" });
+    const page = await stage.open("/below/jobs/");
+    await stage.choose("More", "Delete all …");
+    await page.getByRole("dialog", { name: "Delete 2 keys?" }).waitFor();
+    expect(await stage.button("Delete anyway").count()).toBe(0);
+    await stage.put({ "jobs/beat": "1", "jobs/new": "" });
+    await stage.button("Delete").click();
+    await page.getByRole("dialog", { name: "Delete 3 keys?" }).waitFor();
+    await stage.put({ "jobs/beat": "2" });
+    await stage.button("Delete anyway").click();
+    await page.getByText("Deleted: 3 keys below jobs/.").waitFor();
+    expect(await stage.keys()).toEqual(["jobsite"]);
+    await stage.button("Undo").click();
+    await expect.poll(() => stage.stored("jobs/beat")).toBe("2");
+  });
+
   it("copies and downloads what is stored, not how it is shown", async () => {
     const [value, binary] = ['{"a":1,"b":[1,2]}', Buffer.from([0, 255, 13, 10])];
     await stage.put({ "x/ a ": value });

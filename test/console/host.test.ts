@@ -351,6 +351,16 @@ describe("writing", () => {
     const { answer } = await ask(writing, "delete", { prefix: "old/", revision: again["revision"] });
     expect(answer).toMatchObject({ kind: "done", keys: 3 });
   });
+
+  it("deletes without a guard only with force: true, and never without --write", async () => {
+    await client.put("busy/beat", "");
+    for (const guard of [{}, { force: false }, { force: "true" }, { force: true, revision: 1 }]) {
+      expect((await ask(writing, "delete", { prefix: "busy/", ...guard })).status).toBe(400);
+    }
+    const forced = { prefix: "busy/", force: true };
+    expect((await ask(looking, "delete", forced)).status).toBe(404);
+    expect((await ask(writing, "delete", forced)).answer).toMatchObject({ kind: "done", keys: 1 });
+  });
 });
 
 it("more than a key can hold is refused, and the next question on the connection answered", async () => {

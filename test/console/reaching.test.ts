@@ -125,8 +125,10 @@ describe.skipIf(!hasBrowser)("the console", () => {
       await page.getByText("read-only").waitFor();
       expect([await page.title(), await stage.button("Edit").count()]).toEqual(["stage – prod", 0]);
       const headers = { "x-litectl-secret": running.secret, "x-litectl-context": "prod" };
-      const data = { key: "stage", revision: 99 };
-      expect((await page.request.post(`${running.origin}/delete`, { headers, data })).status()).toBe(404);
+      for (const guard of [{ revision: 99 }, { force: true }]) {
+        const data = { key: "stage", ...guard };
+        expect((await page.request.post(`${running.origin}/delete`, { headers, data })).status()).toBe(404);
+      }
       await stage.button("prod: change the cluster").click();
       await page.getByRole("menuitemradio", { name: "locked" }).click();
       await page.getByText("the context locked needs the password of ada").waitFor();

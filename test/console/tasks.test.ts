@@ -152,7 +152,7 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     await stage.audit();
   });
 
-  it("judges a cluster that loses one member after the other", async () => {
+  it("reports the loss of members, shows stale values without a quorum, and recovers", async () => {
     await using cluster = await Cluster.start({ program, size: 3, flags: quickTicks });
     const [, second, third] = cluster.members;
     await using client = createClient({ endpoints: [...cluster.endpoints] });
@@ -177,5 +177,14 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     await stage.audit();
     await press(/^litectl doctor/);
     await expect.poll(() => stage.clipboard()).toBe(`litectl doctor --endpoints ${cluster.endpoints.join(",")}`);
+    await page.getByRole("listitem", { name: "m3" }).getByText(`http://${third?.endpoint}`, { exact: true }).waitFor();
+    await stage.go("/keys/a");
+    await stage.textbox("Value", "1").waitFor();
+    const mark = page.getByText("Possibly stale");
+    await mark.waitFor();
+    await banner.getByText("Keys and values may be stale").waitFor();
+    await second?.start();
+    await mark.waitFor({ state: "detached" });
+    await stage.button(/created · r2/).waitFor();
   });
 });

@@ -21,6 +21,8 @@ import { find, levelOf, previewsOf, search, sizesOf } from "./answers/keys.js";
 import { leaseOf, leasesOf } from "./answers/leases.js";
 import { differencesOf, revisionThen } from "./answers/past.js";
 import type { Asking, Scope } from "./question.js";
+import { Quorum } from "./quorum.js";
+import { keepTokenAlive } from "./token-refresh.js";
 
 type Table = { readonly [Q in Question]?: (asking: Asking, asked: Asked<Q>) => Answer<Q> | Promise<Answer<Q>> };
 
@@ -45,9 +47,10 @@ export async function answersOf(outlook: Outlook): Promise<Answers> {
   const { cluster, separator, downloads } = outlook;
   const { client } = cluster;
   const canWrite = outlook.whyReadOnly === "";
-  const writable = canWrite ? writableIn(cluster) : () => Promise.resolve([]);
+  const quorum = new Quorum(cluster);
+  const writable = canWrite ? writableIn(cluster, quorum) : () => Promise.resolve([]);
   const scope: Scope = { cluster, separator, readable: await readableBy(cluster), writable };
-  const feed = new Feed(client, scope.readable);
+  const feed = new Feed(client, scope.readable, quorum);
   const pulse = new Pulse(cluster, () => void feed[Symbol.asyncDispose]()); // the next question begins anew
   // So that the page has something to say of the cluster from its start, and misses no change.
   pulse.start();
@@ -56,19 +59,27 @@ export async function answersOf(outlook: Outlook): Promise<Answers> {
     ...reading,
     ...(canWrite ? await writingTable() : {}),
     about: () => aboutOf(scope, outlook),
-    news: async (_, asked) => ({ ...(await feed.since(asked)), health: pulse.health }),
+    news: async (_, asked) => {
+      if (quorum.isLost || pulse.isQuorumInDoubt) void quorum.probe();
+      return { ...(await feed.since(asked)), health: pulse.health, hasQuorum: !quorum.isLost };
+    },
     cluster: (_, { since }) => pulse.since(since),
     snapshot: (asking) => downloads.snapshot(asking),
     download: (asking, asked) => downloads.value(asking, asked),
     export: (asking, asked) => downloads.export(asking, asked),
   };
+  const tokenRefresh = keepTokenAlive(cluster);
   return {
     answer: async (question, asked, signal) => {
       const give = Object.hasOwn(table, question) ? table[question as Question] : undefined;
+      if (give === undefined) return undefined;
       const asking = { scope, client, options: { ...cluster.deadline(), signal } };
-      return await give?.(asking, asked as never);
+      const run = async (how: Asking): Promise<object> => await give(how, asked as never);
+      if (serializableReads.has(question as Question)) return await quorum.readOrStale(asking, run);
+      return await (quorumReads.has(question as Question) ? quorum.readOrExplain(() => run(asking)) : run(asking));
     },
     [Symbol.asyncDispose]: async () => {
+      tokenRefresh[Symbol.dispose]();
       pulse[Symbol.dispose]();
       await feed[Symbol.asyncDispose]();
     },
@@ -93,6 +104,20 @@ const reading: Table = {
   favourites: favouritesOf,
 };
 
+/** Requests that consist of range reads, which one member can serve without a quorum. */
+const serializableReads = new Set<Question>([
+  "level",
+  "sizes",
+  "previews",
+  "search",
+  "find",
+  "key",
+  "compare",
+  "download",
+]);
+/** Reads that need a quorum. */
+const quorumReads = new Set<Question>(["history", "change", "at", "leases", "lease", "access", "export", "count"]);
+
 async function writingTable(): Promise<Table> {
   const { put, count, remove, revert, undo } = await import("./answers/writing.js");
   const { relocate, importFile } = await import("./answers/transfer.js");
@@ -103,14 +128,18 @@ async function writingTable(): Promise<Table> {
 const rightsAgeMsMax = 30_000;
 const rightsWaitMsMax = 2_000;
 
-/** Where the server does not tell, the page offers everything, and the server says what it refuses. */
-function writableIn(cluster: ReachedCluster): Scope["writable"] {
+/**
+ * Reading permissions needs a quorum, so the last known ones stay in effect without one. If none are known, the page offers everything,
+ * and the server refuses what is not allowed.
+ */
+function writableIn(cluster: ReachedCluster, quorum: Quorum): Scope["writable"] {
   let known: { readonly untilMs: number; readonly intervals: Promise<readonly Interval[]> } | undefined;
   return () => {
-    if (known === undefined || performance.now() > known.untilMs) {
+    if (known === undefined || (performance.now() > known.untilMs && !quorum.isLost)) {
+      const before = known?.intervals ?? everything;
       const intervals = writableBy(cluster, { timeoutMs: rightsWaitMsMax }).catch((error: unknown) => {
         if (!isEtcdError(error)) throw error;
-        return everything;
+        return before;
       });
       known = { untilMs: performance.now() + rightsAgeMsMax, intervals };
     }

@@ -1,4 +1,5 @@
 /** What every answer of the host needs: the cluster, and which keys the user may read. */
+import { Code } from "../../../proto/status.js";
 import { bytesOf, byteText } from "../../base/go.js";
 import type { Part } from "../../base/key-parts.js";
 import {
@@ -11,8 +12,9 @@ import {
   keyBytes,
   keyText,
 } from "../../base/keys.js";
-import type { CallOptions, EtcdClient } from "../../client/index.js";
+import { type CallOptions, type EtcdClient, isEtcdError, type ReadOptions } from "../../client/index.js";
 import { deadlineText, errorText } from "../../explore/error-text.js";
+import { Failure } from "../../explore/failure.js";
 import type { ReachedCluster } from "../../explore/reached-cluster.js";
 
 export interface Scope {
@@ -28,7 +30,7 @@ export interface Scope {
 export interface Asking {
   readonly scope: Scope;
   readonly client: EtcdClient;
-  readonly options: CallOptions;
+  readonly options: CallOptions & Pick<ReadOptions, "consistency">;
 }
 
 /** What the user may read of the keys below a prefix, from one on. */
@@ -46,8 +48,20 @@ export function intervalOfPart({ kind, name }: Part): Interval {
 
 /** What a failure is called on the page, whose readers have typed no command. */
 export function wordsOf(error: unknown): string {
+  if (isEtcdError(error, "CredentialsFailed")) {
+    return isOutage(error) ? loginOutageText : `cannot log in: ${wordsOf(error.cause)}`;
+  }
   const text = errorText(error).replace(/^rpc error: code = \w+ desc = /, "");
   return text === deadlineText ? "the cluster did not answer in time" : text;
+}
+
+const loginOutageText = "cannot log in: a login needs a quorum, and the cluster has none or is unreachable";
+
+/** Whether the cluster was unavailable, so that the same request may succeed later. False for a refusal. */
+export function isOutage(error: unknown): boolean {
+  if (errorText(error) === deadlineText) return true;
+  if (error instanceof Failure || isEtcdError(error, "CredentialsFailed")) return isOutage(error.cause);
+  return isEtcdError(error) && error.grpcStatus === Code.UNAVAILABLE;
 }
 
 /** Byte text as the text of a key with a character for each byte, and back. */

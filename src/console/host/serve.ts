@@ -10,14 +10,11 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { extname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { Code } from "../../../proto/status.js";
 import { InputError } from "../../base/go.js";
 import { packageFolder } from "../../base/package-folder.js";
-import { isEtcdError } from "../../client/index.js";
-import { deadlineText, errorText } from "../../explore/error-text.js";
 import type { Download } from "./answers/downloads.js";
 import type { Clusters } from "./clusters.js";
-import { wordsOf } from "./question.js";
+import { isOutage, wordsOf } from "./question.js";
 
 export interface Console extends AsyncDisposable {
   /** Where the page is; it ends with a slash. */
@@ -175,14 +172,9 @@ async function reply(request: IncomingMessage, response: ServerResponse, site: S
     response.end(JSON.stringify(answered));
   } catch (error) {
     const isOurs = error instanceof InputError || error instanceof SyntaxError || error instanceof RangeError;
-    if (isPassing(error)) response.setHeader("retry-after", retrySeconds);
+    if (isOutage(error)) response.setHeader("retry-after", retrySeconds);
     end(response, isOurs ? 400 : 502, wordsOf(error));
   }
-}
-
-/** Whether it is an outage, and no refusal. */
-function isPassing(error: unknown): boolean {
-  return errorText(error) === deadlineText || (isEtcdError(error) && error.grpcStatus === Code.UNAVAILABLE);
 }
 
 /** A value of etcd's largest size, in which every character is escaped. */

@@ -6,7 +6,7 @@ import { Icon } from "./controls/icon.js";
 import { Menu } from "./controls/menu.js";
 import { copy } from "./controls/notices.js";
 import { news, recovery } from "./hooks.js";
-import { follow } from "./host.js";
+import { follow, takeStaleAnswers } from "./host.js";
 import { addressOf, keyPlace, type Place, pageOf } from "./place.js";
 import { counted, plain, size } from "./words.js";
 
@@ -62,9 +62,11 @@ function useHealth(): Condition {
     const tell: Parameters<typeof follow>[1] = (told, problem) => {
       const unheard = told === undefined ? problem : told.problem && `Changes are not heard: ${told.problem}`;
       const own = unheard ? [{ level: "warning", what: unheard, remedy: stale, commands: [] } as const] : [];
-      const troubles = [...(told?.health?.troubles ?? []), ...own];
+      const troubles = [...(told?.health?.troubles ?? []), ...(told?.hasQuorum === false ? [noQuorum] : []), ...own];
       setCondition({ health: told?.health, troubles });
-      if (told !== undefined) news.tell(told);
+      // Views reload when news is incomplete. That replaces what they read without a quorum.
+      const mustReload = told?.hasQuorum === true && takeStaleAnswers();
+      if (told !== undefined) news.tell(mustReload ? { ...told, isWhole: false } : told);
       if (troubles.length === 0 && !wasWell.current) recovery.tell();
       wasWell.current = troubles.length === 0;
     };
@@ -75,6 +77,13 @@ function useHealth(): Condition {
 }
 
 const stale = "What you see may be out of date.";
+
+const noQuorum: Trouble = {
+  level: "warning",
+  what: "Keys and values may be stale, because the console reaches no quorum",
+  remedy: "The page reloads them when the quorum returns.",
+  commands: [],
+};
 
 function ClusterName({ about }: { readonly about: About }): JSX.Element {
   const { place, clusters, canWrite, whyReadOnly, user } = about;

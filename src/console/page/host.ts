@@ -42,7 +42,17 @@ export async function ask<Q extends Question>(question: Q, asked: Asked<Q>, sign
   });
   const answer = (await response.json()) as Answer<Q> & { readonly error?: string };
   if (!response.ok) throw Object.assign(new Refusal(answer.error), { isPassing: response.headers.has("retry-after") });
+  if (answer.isStale === true) hasStaleAnswers = true;
   return answer;
+}
+
+let hasStaleAnswers = false;
+
+/** Whether a response was read without a quorum since the last call. */
+export function takeStaleAnswers(): boolean {
+  const had = hasStaleAnswers;
+  hasStaleAnswers = false;
+  return had;
 }
 
 /** What went wrong, for a person. */

@@ -15,6 +15,9 @@ export interface MemberLoad {
   /** Empty for a member that has never started. */
   readonly name: string;
   readonly isLearner: boolean;
+  /** As advertised in the member list. */
+  readonly clientUrls: readonly string[];
+  readonly peerUrls: readonly string[];
   /** "unknown" for one that answers, but not to this user. */
   readonly role: "leader" | "follower" | "learner" | "silent" | "unknown";
   /** Why it is silent or unknown. */
@@ -135,6 +138,8 @@ function loadOf(now: MemberSample, before: MemberSample | undefined): MemberLoad
     id: member.ID,
     name: member.name,
     isLearner: member.isLearner,
+    clientUrls: member.clientURLs,
+    peerUrls: member.peerURLs,
     role: roleOf(now.surveyed, known),
     problem: status.kind === "unknown" ? status.why : undefined,
     version: known?.version,

@@ -15,6 +15,8 @@ const unknownLoad = {
   sizeBytes: undefined,
   inUseBytes: undefined,
   quotaBytes: undefined,
+  clientUrls: [],
+  peerUrls: [],
 };
 const leader: MemberLoad = {
   ...unknownLoad,

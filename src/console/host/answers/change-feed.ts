@@ -7,6 +7,7 @@ import { outlineOf } from "../../../explore/keys/history.js";
 import { borrowed, intervalRange } from "../../../explore/keys/ranges.js";
 import type { Asked, KeyEvent, News } from "../../messages.js";
 import { asKeyText, wordsOf } from "../question.js";
+import type { Quorum } from "../quorum.js";
 import { beginningOf } from "../values.js";
 import { madeBy } from "./past.js";
 
@@ -27,6 +28,7 @@ const retryMs = 5_000;
 export class Feed implements AsyncDisposable {
   private readonly client: EtcdClient;
   private readonly intervals: readonly Interval[];
+  private readonly quorum: Pick<Quorum, "isLost">;
   private readonly kept: KeyEvent[] = [];
   /** Events of which the server was asked when they were made. */
   private readonly dates = new WeakSet<KeyEvent>();
@@ -44,13 +46,14 @@ export class Feed implements AsyncDisposable {
   private idle: NodeJS.Timeout | undefined;
   private wake: (() => void)[] = [];
 
-  constructor(client: EtcdClient, intervals: readonly Interval[]) {
+  constructor(client: EtcdClient, intervals: readonly Interval[], quorum: Pick<Quorum, "isLost"> = { isLost: false }) {
+    this.quorum = quorum;
     this.client = client;
     this.intervals = intervals;
   }
 
   /** Waits for a moment if there is nothing new. */
-  async since({ since, below }: Asked<"news">): Promise<Omit<News, "health">> {
+  async since({ since, below }: Asked<"news">): Promise<Omit<News, "health" | "hasQuorum">> {
     this.start();
     const from = since ?? this.last;
     if (since !== undefined && this.last === since) await this.news();
@@ -63,7 +66,8 @@ export class Feed implements AsyncDisposable {
   /** With the time and the author that the server knows, or else with the time at which they came. */
   private async dated(events: readonly KeyEvent[]): Promise<readonly KeyEvent[]> {
     const unknown = events.filter((event) => !this.dates.has(event));
-    if (unknown.length === 0 || !this.areTimesKept) return events;
+    // Reading the times needs a quorum, and waiting for one would delay the report of the outage.
+    if (unknown.length === 0 || !this.areTimesKept || this.quorum.isLost) return events;
     for (const interval of this.intervals) {
       const here = unknown.filter(({ key }) => contains(interval, asKeyText(key)));
       if (here.length === 0) continue;

@@ -2,12 +2,13 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "../../../base/shown-numbers.js";
+import { describeLostQuorum, metricsAt } from "../../../explore/members/leader-report.js";
 import { type Measurement, Measurer, type MemberLoad } from "../../../explore/members/load.js";
 import { memberName } from "../../../explore/members/member-name.js";
 import type { ReachedCluster } from "../../../explore/reached-cluster.js";
 import type { ClusterAnswer, Health, Load, MemberView, Moment } from "../../messages.js";
 import { wordsOf } from "../question.js";
-import { type Alarms, fullShare, shareOf, troublesOf, unreached } from "./troubles.js";
+import { type Alarms, fullShare, lockedOut, shareOf, troublesOf, unreached } from "./troubles.js";
 
 const intervalMs = 2_000;
 /** An hour. */
@@ -19,6 +20,8 @@ export class Pulse implements Disposable {
   private readonly moments: Moment[] = [];
   private latest: { readonly measurement: Measurement; readonly alarms: Alarms } | undefined;
   private problem: string | undefined;
+  /** While there is a `problem`: the lost quorum, if the endpoints' metrics show one. */
+  private lostQuorum: string | undefined;
   private askedAtMs = 0;
   private stop: AbortController | undefined;
   private readonly onReplaced: () => void;
@@ -49,13 +52,21 @@ export class Pulse implements Disposable {
     };
   }
 
+  /** True if the latest measurement failed, or found a member that runs but cannot serve a linearizable read. */
+  get isQuorumInDoubt(): boolean {
+    const { members = [] } = this.latest?.measurement ?? {};
+    return this.problem !== undefined || members.some(isStuck);
+  }
+
   since(timeMs: number): ClusterAnswer {
     this.start();
     const { measurement, alarms = [] } = this.latest ?? {};
     const furthest = Math.max(0, ...(measurement?.members ?? []).map(({ appliedIndex }) => Number(appliedIndex ?? 0n)));
     const members = (measurement?.members ?? []).map((member) => viewOf(member, furthest));
+    const role = this.lostQuorum === undefined ? "silent" : "unknown";
     return {
-      members: this.problem === undefined ? members : members.map((member) => silentView(member, this.problem)),
+      members:
+        this.problem === undefined ? members : members.map((member) => ({ ...silentView(member, this.problem), role })),
       moments: this.moments.filter((moment) => moment.timeMs > timeMs),
       alarms: alarmTexts(alarms),
     };
@@ -88,11 +99,19 @@ export class Pulse implements Disposable {
         this.problem = undefined;
       } catch (error) {
         if (signal.aborted) return;
+        this.lostQuorum = await this.findLostQuorum();
         this.problem = wordsOf(error).split("\n")[0];
         await delay(intervalMs, undefined, { signal }).catch(() => undefined);
       }
       if (performance.now() - this.askedAtMs > idleMsMax) this[Symbol.dispose]();
     }
+  }
+
+  /** The member list may need a login, and a login needs a quorum. Metrics need neither. */
+  private async findLostQuorum(): Promise<string | undefined> {
+    const { cluster } = this;
+    const reports = cluster.endpoints.map((endpoint) => metricsAt(endpoint, cluster.web(endpoint), intervalMs));
+    return describeLostQuorum(await Promise.all(reports));
   }
 
   /** Members without a quorum do not tell, which is told in its place. */
@@ -108,7 +127,8 @@ export class Pulse implements Disposable {
 
   private silent(problem: string): Health {
     const unknown = { revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
-    return { problems: [problem], troubles: [unreached(this.cluster)], members: 0, leader: "", ...unknown };
+    const trouble = this.lostQuorum === undefined ? unreached(this.cluster) : lockedOut(this.lostQuorum, this.cluster);
+    return { problems: [problem], troubles: [trouble], members: 0, leader: "", ...unknown };
   }
 
   private keep(measurement: Measurement, alarms: Alarms): void {
@@ -131,6 +151,10 @@ export class Pulse implements Disposable {
     });
     if (this.moments.length > momentsMax) this.moments.shift();
   }
+}
+
+function isStuck({ role, isLearner, readMs }: MemberLoad): boolean {
+  return role !== "silent" && !isLearner && readMs === undefined;
 }
 
 function known<T>(values: readonly (T | undefined)[]): T[] {
@@ -165,6 +189,8 @@ function viewOf(member: MemberLoad, furthest: number): MemberView {
     ...loadOf(member),
     id: hexId(id),
     name: memberName(member),
+    clientUrls: member.clientUrls,
+    peerUrls: member.peerUrls,
     role,
     problem,
     version,
@@ -176,10 +202,21 @@ function viewOf(member: MemberLoad, furthest: number): MemberView {
 }
 
 /** What was measured last says nothing of a member that nobody reaches now. */
-function silentView({ id, name }: MemberView, problem: string | undefined): MemberView {
+function silentView({ id, name, clientUrls, peerUrls }: MemberView, problem: string | undefined): MemberView {
   const unknown = { version: undefined, lag: undefined, sizeBytes: undefined };
   const load = { callsPerSecond: undefined, readMs: undefined, fsyncMs: undefined };
-  return { id, name, role: "silent", problem, ...unknown, ...load, inUseBytes: undefined, quotaBytes: undefined };
+  return {
+    id,
+    name,
+    clientUrls,
+    peerUrls,
+    role: "silent",
+    problem,
+    ...unknown,
+    ...load,
+    inUseBytes: undefined,
+    quotaBytes: undefined,
+  };
 }
 
 function numberOf(value: bigint | undefined): number | undefined {

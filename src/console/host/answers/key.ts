@@ -23,16 +23,22 @@ export async function keyOf(asking: Asking, { key, revision }: Asked<"key">): Pr
   return { kv: kv && (await viewOf(asking, kv)), revision: Number(header.revision), canWrite: writes === "all" };
 }
 
-export async function viewOf({ client, options }: Asking, kv: KeyValue<Uint8Array>): Promise<KeyView> {
-  const lease = kv.lease === undefined ? undefined : await client.leases.timeToLive(kv.lease, options);
+export async function viewOf(asking: Asking, kv: KeyValue<Uint8Array>): Promise<KeyView> {
   return {
     key: byteText(kv.keyBytes),
     value: await shown(kv.value),
     createRevision: Number(kv.createRevision),
     modRevision: Number(kv.modRevision),
     version: kv.version,
-    lease: lease && { id: leaseId(lease.id), ttl: lease.ttl },
+    lease: kv.lease === undefined ? undefined : await leaseView(asking, kv.lease),
   };
+}
+
+/** Only the leader has the remaining time of a lease. */
+async function leaseView({ client, options }: Asking, id: bigint): Promise<KeyView["lease"]> {
+  if (options.consistency === "serializable") return { id: leaseId(id), ttl: undefined };
+  const lease = await client.leases.timeToLive(id, options);
+  return lease && { id: leaseId(id), ttl: lease.ttl };
 }
 
 /** Of more changes, the newest are told. */

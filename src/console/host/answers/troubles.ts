@@ -30,6 +30,18 @@ export function unreached(place: Place): Trouble {
   };
 }
 
+/** For members that run without a leader, but do not let the console read their status. `what` describes the lost quorum. */
+export function lockedOut(what: string, place: Place): Trouble {
+  return {
+    level: "critical",
+    what,
+    remedy:
+      "Start the missing members or check the network. If the console's login has expired, no keys can be read until then, " +
+      "because a login needs a quorum. Reconnecting automatically.",
+    commands: commandsFor(place, "doctor"),
+  };
+}
+
 /** The worst comes first. Without a quorum nothing else can be mended, and nothing else is told. */
 export function troublesOf(
   { members, revision }: Pick<Measurement, "members" | "revision">,

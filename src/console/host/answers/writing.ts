@@ -1,7 +1,7 @@
 /** What changes the store. It is loaded for --write alone. */
 
 import { forEach } from "../../../base/concurrently.js";
-import { bytesOf, byteText } from "../../../base/go.js";
+import { bytesOf, byteText, InputError } from "../../../base/go.js";
 import type { Part } from "../../../base/key-parts.js";
 import { bytes, ConflictError, cmp, isEtcdError, type KeyRange, op, type PutOptions } from "../../../client/index.js";
 import { errorText } from "../../../explore/error-text.js";
@@ -51,14 +51,15 @@ export async function count({ client, options }: Asking, asked: Asked<"count">):
   };
 }
 
-/** Deletes what was there at the revision, and nothing if any of it has changed or come since. */
+/** Deletes what was there at the revision, and nothing if any of it has changed or come since. With `force` there is no such guard. */
 export async function remove({ client, options }: Asking, asked: Asked<"delete">): Promise<DeleteAnswer> {
+  const seen = guardRevision(asked);
   const steps: Step[] = [];
   let [keys, isRefused] = [0, false];
   await inParts(partsOf(asked), async (parts) => {
     if (isRefused) return [];
     const ranges = parts.map(rangeOf);
-    const guards = ranges.map((range) => cmp.modRevision(range).less(BigInt(asked.revision) + 1n));
+    const guards = seen === undefined ? [] : ranges.map((range) => cmp.modRevision(range).less(seen + 1n));
     const done = await client.txn({ if: guards, then: ranges.map((range) => op.delete(range)) }, options);
     const deleted = done.succeeded ? done.results.reduce((sum, result) => sum + result.deleted, 0) : 0;
     isRefused = !done.succeeded;
@@ -68,6 +69,19 @@ export async function remove({ client, options }: Asking, asked: Asked<"delete">
     return [];
   });
   return { kind: isRefused ? "conflict" : "done", keys, steps };
+}
+
+/** undefined for a forced delete. Throws InputError unless the request has exactly one of `revision` and `force: true`. */
+function guardRevision({
+  revision,
+  force,
+}: {
+  readonly revision?: unknown;
+  readonly force?: unknown;
+}): bigint | undefined {
+  if (force === true && revision === undefined) return undefined;
+  if (force === undefined && typeof revision === "number") return BigInt(revision);
+  throw new InputError("a delete needs either a revision or force: true");
 }
 
 function partsOf(asked: { readonly key: string } | { readonly prefix: string } | Chosen): readonly Part[] {

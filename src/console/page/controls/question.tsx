@@ -95,12 +95,14 @@ interface QuestionProps {
   readonly work: Work;
   /** What else stands against the deed. */
   readonly objection?: string;
+  /** A riskier second choice, shown below the buttons with a warning. Enter in a field never chooses it. */
+  readonly override?: (Pick<Deed, "words" | "act"> & { readonly warning: string }) | undefined;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
 }
 
 /** It is open for as long as it is there. The first focus is on a field, or else on the way out. */
-export function Question({ title, deed, work, objection, onClose, children }: QuestionProps): JSX.Element {
+export function Question({ title, deed, work, objection, override, onClose, children }: QuestionProps): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const { current } = dialog;
@@ -125,6 +127,19 @@ export function Question({ title, deed, work, objection, onClose, children }: Qu
             {words}
           </AnswerButton>
         </p>
+        {override !== undefined && (
+          <p class="override">
+            <span class="note">{override.warning}</span>
+            <AnswerButton
+              key={about}
+              look="danger"
+              isDisabled={isBusy || !override.act}
+              onPress={() => override.act && begin(override.act)}
+            >
+              {override.words}
+            </AnswerButton>
+          </p>
+        )}
       </form>
     </dialog>
   );

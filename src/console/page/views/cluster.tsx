@@ -113,6 +113,8 @@ function Member({
           <code>{id}</code>
           {version !== undefined && ` · ${version}`}
         </p>
+        <Addresses label="Clients" urls={member.clientUrls} />
+        <Addresses label="Peers" urls={member.peerUrls} />
         {lag !== undefined && <p class="note">{lag === 0 ? "up to date" : `${counted(lag, "change")} behind`}</p>}
         {problem !== undefined && <p class="note deleted">{plain(problem)}</p>}
       </div>
@@ -121,6 +123,16 @@ function Member({
       {chart("The disk takes", "fsyncMs", inMs)}
       <Space member={member} />
     </li>
+  );
+}
+
+/** A member that has never started has no client URLs. */
+function Addresses({ label, urls }: { readonly label: string; readonly urls: readonly string[] }): JSX.Element {
+  if (urls.length === 0) return <></>;
+  return (
+    <p class="note">
+      {label}: <code>{plain(urls.join(", "))}</code>
+    </p>
   );
 }
 

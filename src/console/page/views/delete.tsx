@@ -29,8 +29,8 @@ export function DeleteQuestion({ parts, within, revision, onClose, onDone }: Del
   const { place } = useAbout();
   const word = within === "" ? place : plain(within);
   const { keys = 0 } = count ?? {};
-  const act = async (): Promise<void> => {
-    const done = await ask("delete", { parts, revision: seen ?? count?.revision ?? 0 });
+  const remove = async (guard: { readonly revision: number } | { readonly force: true }): Promise<void> => {
+    const done = await ask("delete", { parts, ...guard });
     if (done.keys > 0) notifyDone(`Deleted: ${deletedText(parts, within, done.keys)}.`, done.steps);
     if (done.kind === "done") {
       onClose();
@@ -41,9 +41,24 @@ export function DeleteQuestion({ parts, within, revision, onClose, onDone }: Del
   };
   const isReady = keys > 0 && (keys <= unaskedMax || typed === word);
   const about = `${round} ${count?.revision}`;
+  const act = (): Promise<void> => remove({ revision: seen ?? count?.revision ?? 0 });
+  // A key that is rewritten all the time, such as a heartbeat, fails every guarded delete.
+  const anyway = {
+    words: "Delete anyway",
+    warning:
+      "If the writes continue, you can delete without this check. That includes keys and values that you have not seen.",
+    act: isReady ? () => remove({ force: true }) : undefined,
+  };
   const deed = { words: "Delete", look: "danger", act: isReady ? act : undefined, about } as const;
   return (
-    <Question title={titleOf(count)} deed={deed} work={useWork()} objection={problem || refusal} onClose={onClose}>
+    <Question
+      title={titleOf(count)}
+      deed={deed}
+      work={useWork()}
+      objection={problem || refusal}
+      override={round > 0 && keys > 0 ? anyway : undefined}
+      onClose={onClose}
+    >
       {count !== undefined && keys > 0 && <FirstNames count={count} />}
       {keys > unaskedMax && (
         <NameField text={typed} onText={setTyped}>

@@ -68,6 +68,11 @@ export function KeyPanel({ name, isNew }: PanelProps): JSX.Element {
       </div>
       {kv !== undefined && <Facts kv={kv} />}
       <Problem text={problem} />
+      {answer?.isStale === true && (
+        <p class="caution">
+          Possibly stale: read from one member, without a quorum. It is reloaded when the quorum returns.
+        </p>
+      )}
       {draft !== undefined && <EditPanel name={name} current={kv} onOutdated={renew} />}
       {draft === undefined && kv !== undefined && <ValueCard kv={kv} />}
       {draft === undefined && answer !== undefined && kv === undefined && (
@@ -176,7 +181,12 @@ function Rest({ name, lease }: RestProps): JSX.Element {
   const { ttl, id } = answer?.kv?.lease ?? lease;
   return (
     <span>
-      goes in <b>{duration(ttl)}</b>, with <a href={addressOf(leasePlace(id))}>lease {id}</a>
+      {ttl !== undefined && (
+        <>
+          goes in <b>{duration(ttl)}</b>,{" "}
+        </>
+      )}
+      with <a href={addressOf(leasePlace(id))}>lease {id}</a>
     </span>
   );
 }

@@ -1,0 +1,88 @@
+/**
+ * Detects whether the console's endpoints have a quorum, and falls back to serializable reads while they have none. The test is a
+ * linearizable read of one key. It is sent only when a request is slow or the quorum is in doubt, so a healthy cluster gets no extra load.
+ */
+import { linkSignals } from "../../base/abort.js";
+import { isEtcdError } from "../../client/index.js";
+import { ExitCode, Failure } from "../../explore/failure.js";
+import type { ReachedCluster } from "../../explore/reached-cluster.js";
+import type { Staleness } from "../messages.js";
+import { type Asking, isOutage } from "./question.js";
+
+/** A request that takes longer starts a probe. */
+const slowMs = 500;
+/** Longer than an election with default timeouts. */
+const probeMsMax = 2_000;
+
+export class Quorum {
+  private readonly cluster: Pick<ReachedCluster, "client" | "deadline">;
+  /** Aborted while the quorum is lost. */
+  private present = new AbortController();
+  private probing: Promise<void> | undefined;
+
+  constructor(cluster: Pick<ReachedCluster, "client" | "deadline">) {
+    this.cluster = cluster;
+  }
+
+  /** The result of the latest probe. */
+  get isLost(): boolean {
+    return this.present.signal.aborted;
+  }
+
+  /** Updates `isLost`. Concurrent callers share one request. */
+  probe(): Promise<void> {
+    this.probing ??= this.sendProbe().finally(() => (this.probing = undefined));
+    return this.probing;
+  }
+
+  /** Runs `read` with linearizable reads, or without a quorum with serializable ones; the result is then marked as stale. */
+  async readOrStale<T extends object>(asking: Asking, read: (asking: Asking) => Promise<T>): Promise<T & Staleness> {
+    const { signal: lost } = this.present;
+    if (!lost.aborted) {
+      const link = linkSignals(lost, asking.options.signal);
+      try {
+        return await this.probeIfSlow(() => read({ ...asking, options: { ...asking.options, signal: link.signal } }));
+      } catch (error) {
+        if (!lost.aborted || !(isOutage(error) || isEtcdError(error, "Aborted"))) throw error;
+      } finally {
+        link.dispose();
+      }
+    }
+    void this.probe();
+    return {
+      ...(await read({ ...asking, options: { ...asking.options, consistency: "serializable" } })),
+      isStale: true,
+    };
+  }
+
+  /** For reads that have no serializable form. If `read` times out without a quorum, the error names that cause. */
+  async readOrExplain<T>(read: () => Promise<T>): Promise<T> {
+    try {
+      return await this.probeIfSlow(read);
+    } catch (error) {
+      if (!this.isLost || !isOutage(error)) throw error;
+      throw new Failure(ExitCode.Error, "this cannot be read until the cluster has a quorum again", { cause: error });
+    }
+  }
+
+  private async probeIfSlow<T>(read: () => Promise<T>): Promise<T> {
+    const timer = setTimeout(() => void this.probe(), slowMs);
+    try {
+      return await read();
+    } catch (error) {
+      if (isOutage(error)) await this.probing;
+      throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** A refusal, such as a denied permission, is no sign of a lost quorum. The request that gets the same refusal reports it. */
+  private async sendProbe(): Promise<void> {
+    const { client } = this.cluster;
+    const timeoutMs = Math.min(probeMsMax, this.cluster.deadline().timeoutMs);
+    const isLost = await client.count("health", { timeoutMs }).then(() => false, isOutage);
+    if (isLost) this.present.abort();
+    else if (this.isLost) this.present = new AbortController();
+  }
+}

@@ -1,0 +1,30 @@
+/** Whether members have a leader, from their metrics. Those need no login, which is impossible without a quorum. */
+import type { Answer } from "../health/facts.js";
+import { Metrics } from "./metrics.js";
+import { answerOf } from "./survey.js";
+import { readPage, type Web } from "./web-pages.js";
+
+export interface EndpointMetrics {
+  /** As it was written. */
+  readonly endpoint: string;
+  readonly metrics: Answer<Metrics>;
+}
+
+export async function metricsAt(endpoint: string, web: Web, timeoutMs: number): Promise<EndpointMetrics> {
+  const metrics = readPage(web, "/metrics", timeoutMs).then(({ text }) => new Metrics(text));
+  return { endpoint, metrics: await answerOf(metrics) };
+}
+
+/** Undefined if the endpoint did not respond, or is no member. */
+export function hasLeader({ metrics }: EndpointMetrics): boolean | undefined {
+  const value = metrics.kind === "known" ? metrics.value.sum("etcd_server_has_leader") : undefined;
+  return value === undefined ? undefined : value > 0;
+}
+
+/** Describes the lost quorum if at least one endpoint responds and none has a leader; otherwise undefined. */
+export function describeLostQuorum(reports: readonly EndpointMetrics[]): string | undefined {
+  const leaderless = reports.filter((report) => hasLeader(report) === false).map(({ endpoint }) => endpoint);
+  if (leaderless.length === 0 || reports.some((report) => hasLeader(report) === true)) return undefined;
+  const [have, reach] = leaderless.length === 1 ? ["has", "it cannot"] : ["have", "they cannot"];
+  return `No quorum: ${leaderless.join(", ")} ${have} no leader, because ${reach} reach a majority of the members`;
+}

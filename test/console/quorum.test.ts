@@ -1,0 +1,138 @@
+/** The console's host with authentication on, while the cluster loses its quorum and gets it back. */
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, it, vi } from "vitest";
+import { createClient } from "../../src/client/index.js";
+import { keepTokenAlive } from "../../src/console/host/token-refresh.js";
+import type { ReachedCluster } from "../../src/explore/reached-cluster.js";
+import { Cluster, quickTicks } from "../support/cluster.js";
+import { type Program, residentLitecd } from "../support/member.js";
+import { type RunningConsole, startConsole } from "./console.js";
+import { servers } from "./stage.js";
+
+const eventually = { timeout: 30_000 };
+const latestNews = { below: "" };
+
+/** Two members, so that stopping one loses the quorum. ada may use the keys below app/, of which app/leased has a lease. */
+async function clusterWithUser(program: Program, flags: readonly string[] = []): Promise<Cluster> {
+  const cluster = await Cluster.start({ program, size: 2, flags: [...quickTicks, "--bcrypt-cost=4", ...flags] });
+  await using client = createClient({ endpoints: [...cluster.endpoints] });
+  await client.put("app/host", "pg-7");
+  await client.put("app/leased", "beat", { ttl: 600 });
+  await client.put("secret", "pg-8");
+  const { users, roles } = client.auth;
+  await roles.add("app");
+  await roles.grant("app", [{ kind: "readwrite", range: { prefix: "app/" } }]);
+  for (const name of ["root", "ada"]) await users.add(name, { password: "secret" });
+  await users.grant("root", "root");
+  await users.grant("ada", "app");
+  await client.auth.enable();
+  return cluster;
+}
+
+function consoleAsAda(cluster: Cluster): Promise<RunningConsole> {
+  return startConsole(cluster.endpoints.join(","), ["--write", "--user=ada:secret", "--command-timeout=2s"]);
+}
+
+/** The response's body. `isRetried` says whether the page repeats a failed request by itself. */
+async function ask({ origin, secret }: RunningConsole, question: string, asked: object): Promise<object> {
+  const headers = { "x-litectl-secret": secret };
+  const response = await fetch(`${origin}/${question}`, { method: "POST", headers, body: JSON.stringify(asked) });
+  const body = (await response.json()) as object;
+  return response.ok ? body : { ...body, isRetried: response.headers.has("retry-after") };
+}
+
+describe.concurrent("without a quorum", () => {
+  it.for(servers)(
+    "$name serves the user's keys as stale, and as current once the quorum is back",
+    async (program, test) => {
+      await using cluster = await clusterWithUser(program);
+      await using running = await consoleAsAda(cluster);
+      const stale = (question: string, asked: object, expected: object): Promise<void> =>
+        test.expect.poll(() => ask(running, question, asked), eventually).toMatchObject({ ...expected, isStale: true });
+      const host = (): Promise<object> => ask(running, "key", { key: "app/host" });
+      await test.expect.poll(host, eventually).toMatchObject({ kv: { value: { raw: "pg-7" } }, canWrite: true });
+
+      await cluster.member(2).stop();
+      await Promise.all([
+        stale("key", { key: "app/host" }, { kv: { value: { raw: "pg-7" } } }),
+        stale("key", { key: "app/leased" }, { kv: { value: { raw: "beat" }, lease: { id: expect.any(String) } } }),
+        stale("level", { prefix: "" }, { branches: [{ name: "app/", keys: 2 }] }),
+        stale("sizes", { prefix: "" }, { parts: [{ name: "app/" }] }),
+        stale("previews", { keys: ["app/host"] }, { previews: [{ value: "pg-7" }] }),
+        stale("find", { words: ["pg"], among: "values" }, { found: [{ key: "app/host" }] }),
+        stale("search", { text: "pg", isInValues: true }, { found: [{ key: "app/host" }] }),
+        stale("download", { key: "app/host" }, { path: expect.any(String) }),
+        test.expect
+          .poll(() => ask(running, "history", { key: "app/host" }), eventually)
+          .toEqual({ error: "this cannot be read until the cluster has a quorum again", isRetried: true }),
+      ]);
+      await test.expect
+        .poll(() => ask(running, "key", { key: "secret" }), eventually)
+        .toEqual({ error: "etcdserver: permission denied", isRetried: false });
+      test.expect(await ask(running, "news", latestNews)).toMatchObject({ hasQuorum: false });
+      await test.expect
+        .poll(() => ask(running, "cluster", { since: 0 }), eventually)
+        .toMatchObject({
+          members: cluster.members.map(({ endpoint, peerUrl }) => ({
+            clientUrls: [`http://${endpoint}`],
+            peerUrls: [peerUrl],
+          })),
+        });
+
+      await cluster.member(2).start();
+      await test.expect.poll(() => ask(running, "news", latestNews), eventually).toMatchObject({ hasQuorum: true });
+      await test.expect.poll(async () => Object.keys(await host()), eventually).toEqual(["kv", "revision", "canWrite"]);
+    },
+  );
+
+  it("reports that an expired token cannot be renewed, and logs in once the quorum is back", async (test) => {
+    const folder = await mkdtemp(join(tmpdir(), "litecd-jwt-"));
+    test.onTestFinished(() => rm(folder, { recursive: true }));
+    await writeFile(join(folder, "key"), "k".repeat(32));
+    const jwt = `--auth-token=jwt,priv-key=${join(folder, "key")},sign-method=HS256,ttl=3s`;
+    await using cluster = await clusterWithUser(residentLitecd, [jwt]);
+    await using running = await consoleAsAda(cluster);
+    const host = (): Promise<object> => ask(running, "key", { key: "app/host" });
+
+    await cluster.member(2).stop();
+    await test.expect
+      .poll(() => ask(running, "news", latestNews), eventually)
+      .toMatchObject({
+        health: {
+          troubles: [{ what: expect.stringMatching(/^No quorum: /), remedy: expect.stringContaining("login") }],
+        },
+      });
+
+    await cluster.member(2).start();
+    await test.expect.poll(host, eventually).toMatchObject({ kv: { value: { raw: "pg-7" } } });
+  });
+});
+
+it.each([
+  ["uses its token at every endpoint once a minute", "ada", ["m1", "m2", "m1", "m2"]],
+  ["sends nothing without a login", "", []],
+])("an idle console %s", (_, user, expected) => {
+  const reads: string[] = [];
+  const range = async (request: { serializable: boolean }, { endpoint }: { endpoint: string }): Promise<void> => {
+    if (request.serializable) reads.push(endpoint);
+  };
+  const cluster = {
+    user,
+    endpoints: ["m1", "m2"],
+    client: { raw: { kv: { range } } },
+    deadline: () => ({ timeoutMs: 1_000 }),
+    at: (endpoint: string) => ({ endpoint }),
+  };
+  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
+  try {
+    const refresh = keepTokenAlive(cluster as unknown as ReachedCluster);
+    vi.advanceTimersByTime(120_000);
+    refresh[Symbol.dispose]();
+    vi.advanceTimersByTime(120_000);
+  } finally {
+    vi.useRealTimers();
+  }
+  expect(reads).toEqual(expected);
+});
