@@ -196,9 +196,11 @@ const mirroring: Story = {
   shows: ["DELETE\ncopy/1\n\nPUT\ncopy/3\nthree\nPUT\ncopy/4\nfour\n", '"key":"Y29weS8y","create_revision":5'],
   async play(session) {
     await session.run(["put", "m/1", "one"]);
-    await session.run(["put", "m/2", "two"]);
     const mirror = session.start(["make-mirror", session.endpoint, "--prefix=m/", "--dest-prefix=copy/"]);
     const copies = session.start(["watch", "copy/", "--prefix", "--rev=1"]);
+    // One existing key only: litectl copies existing keys in batches, which gives them other revisions than etcdctl does.
+    await copies.says("copy/1\none\n");
+    await session.run(["put", "m/2", "two"]);
     await copies.says("copy/2\ntwo\n");
     await session.run(["txn"], "\ndel m/1\nput m/3 three\nput m/4 four\n\n\n");
     await copies.says("copy/4\nfour\n");

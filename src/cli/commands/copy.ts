@@ -4,13 +4,13 @@ import { badArguments } from "../../explore/failure.js";
 import type { Relocation } from "../../explore/transfer/relocation.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, type FlagValues } from "../command-line/flags.js";
-import { destContextFlag, openDestination, openToChange } from "../transfer/key-move.js";
+import { destContextFlag, endsInName, openDestination, openToChange } from "../transfer/key-move.js";
 
 export const relocationFlags = {
   "dry-run": boolean("write nothing, and say what would become of the keys"),
   "no-leases": boolean("leave the leases of the keys behind, so that they stay"),
   overwrite: boolean("replace keys that are at the destination and differ"),
-  prefix: boolean("all keys that start with <from>; <to> takes the place of that"),
+  prefix: boolean("all keys that start with <from>, which <to> replaces; from dev/ to qa means to qa/"),
 } as const;
 
 const copyFlags = { ...destContextFlag, ...relocationFlags } as const;
@@ -55,8 +55,10 @@ export function relocationOf(
 ): Relocation {
   const isElsewhere = how === "elsewhere";
   const kind = isElsewhere ? "copy" : how;
-  const [from, to = isElsewhere ? from : undefined] = args;
-  if (from === undefined || to === undefined || args.length > 2) throw badArguments(`${kind} takes two keys: FROM TO`);
+  const [from, typed = isElsewhere ? from : undefined] = args;
+  if (from === undefined || typed === undefined || args.length > 2)
+    throw badArguments(`${kind} takes two keys: FROM TO`);
+  const to = flags.prefix && from.endsWith("/") && endsInName(typed) ? `${typed}/` : typed;
   if (!flags.prefix && (from === "" || to === "")) throw badArguments("a key has at least one character");
   if (!isElsewhere) checkNames(from, to, flags.prefix);
   return {

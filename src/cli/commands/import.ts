@@ -3,7 +3,7 @@ import { badArguments, badFeature } from "../../explore/failure.js";
 import type { ImportPlan } from "../../explore/transfer/import.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
-import { keyMoveOf, moveFlags } from "../transfer/key-move.js";
+import { keyMoveOf, moveFlags, warnOfUnevenPrefixes } from "../transfer/key-move.js";
 
 const flags = {
   auth: boolean("import users and roles, too; new users get a password that nobody knows"),
@@ -45,6 +45,7 @@ export default class Import extends BaseCommand<typeof flags> {
     if ((path ?? "-") === "-" && process.stdin.isTTY)
       throw badArguments("import takes a file name, or an export on stdin");
     const plan = planOf(values);
+    await warnOfUnevenPrefixes(plan.move);
     await using session = await this.connect("summary");
     const { importFrom } = await import("../transfer/import.js");
     await importFrom(session, path, { plan, hash: values["skip-hash-check"] ? "skip" : "check" });

@@ -1,12 +1,14 @@
 /** `make-mirror`: copies keys to another cluster and follows their changes. */
 import { setTimeout as delay } from "node:timers/promises";
-import { humanSize } from "../../base/shown-numbers.js";
+import { bytesOf } from "../../base/go.js";
+import { counted, humanSize } from "../../base/shown-numbers.js";
 import { badArguments } from "../../explore/failure.js";
 import { type KeyMove } from "../../explore/transfer/moved-keys.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
-import { writeOut } from "../terminal/streams.js";
+import { isReadByPerson, writeError, writeOut } from "../terminal/streams.js";
 import {
   destinationAddress,
   destinationFlags,
@@ -14,30 +16,41 @@ import {
   moveFlags,
   openDestination,
   openToChange,
+  warnOfUnevenPrefixes,
 } from "../transfer/key-move.js";
 import type { Mirror, MirrorPlan, MirrorState } from "../transfer/mirror.js";
 
 const flags = {
   at: atFlag,
+  auth: boolean("copy users and roles, without passwords: at the start, and again at the end of --until"),
   ...destinationFlags,
   ...moveFlags,
   "dry-run": boolean("copy nothing, say how many keys it would write and delete at the destination, and end"),
+  leases: boolean("copy leases under the same ids, and renew the copies for as long as the source has them"),
   "max-txn-ops": integer("most operations in one transaction at the destination", { initial: 128n, sign: "unsigned" }),
   prefix: text("copy the keys with this prefix only"),
   rev: integer("copy only changes from this revision on, if it is above 1"),
+  until: text("end when this key is put at the source, after copying all earlier changes; the key is not copied"),
 } as const;
 
 export default class MakeMirror extends BaseCommand<typeof flags> {
   static override summary = "Makes a mirror at the destination etcd cluster";
   static override description =
     "Copies the keys of --endpoints to the destination, and then every change, until it is interrupted.\n" +
-    "Prints every 30 s how many changes were copied. Values are copied and leases are not; keys that only the\n" +
-    "destination has stay there.\n\n" +
+    "Prints every 30 s how many changes were copied. Leases, users and roles are copied only with --leases and --auth;\n" +
+    "keys that only the destination has stay there. Existing keys are copied in batches, and then each revision in its own\n" +
+    "transaction.\n\n" +
+    "--until is for moving to another cluster: stop the writers, put the key, and the mirror ends with exit code 0 once the\n" +
+    "destination is complete. To keep up with a busy source it merges waiting revisions, so the destination skips\n" +
+    "intermediate states. It prints only a summary; -w json prints {revision, leases, users, roles}.\n\n" +
     "--dry-run compares both sides and prints in JSON: {endpoints, written, replaced, unchanged, deleted, dry_run}. The\n" +
     "endpoints are the destination's; written are all keys, among them those that replace another value and those that are\n" +
     "there already. With --rev, keys are deleted that the source has deleted since.";
   static override usage = "make-mirror [options] <destination>";
-  static override examples = ["litectl make-mirror --prefix /config/ --dest-prefix /copy/ 10.0.0.7:2379"];
+  static override examples = [
+    "litectl make-mirror --prefix /config/ --dest-prefix /copy/ 10.0.0.7:2379",
+    "litectl make-mirror --leases --auth --until moved 10.0.0.7:2379",
+  ];
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
 
@@ -46,6 +59,8 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
     if (args.length > 1) throw badArguments(missing);
     const address = destinationAddress(args[0], values, missing);
     const move = keyMoveOf(values);
+    checkFlags(values, move);
+    if (isReadByPerson()) await warnOfUnevenPrefixes(move);
     const then = await this.lookBack({ revision: values.rev, at: values.at });
     if (values["dry-run"]) {
       await using source = await this.connect("report");
@@ -54,24 +69,60 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
       const { rehearseMirror } = await import("../transfer/mirror-dry-run.js");
       return await rehearseMirror(source, destination, plan);
     }
-    await using source = await this.connect();
+    await using source = await this.connect(values.until === "" ? undefined : "summary");
     await using destination = await openToChange(source, address, values);
     const plan = planOf(values, move, await then(source));
     const { Mirror } = await import("../transfer/mirror.js");
-    await report(new Mirror(source.client, destination.raw, plan));
+    const mirror = new Mirror({ source, destination }, plan);
+    await report(mirror, plan);
+    await summarize(source, mirror);
+  }
+}
+
+/** Throws Failure (128) for flags that do not work together. */
+function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: KeyMove): void {
+  const { auth, leases, until } = values;
+  if (values["dry-run"] && (auth || leases || until !== "")) {
+    throw badArguments("--dry-run compares keys only: leave out --auth, --leases and --until");
+  }
+  // Permissions name keys, and a mirror within one cluster would renew the source's own leases for ever.
+  if ((auth || leases) && Buffer.compare(prefix, destPrefix) !== 0) {
+    throw badArguments("--auth and --leases cannot be used with another prefix at the destination");
+  }
+  if (until !== "" && !until.startsWith(values.prefix)) {
+    throw badArguments("the key of --until must start with --prefix, because the mirror watches no other keys");
+  }
+}
+
+async function summarize(source: Session, mirror: Mirror): Promise<void> {
+  const { revision } = mirror.state;
+  const { leases, users, roles } = mirror.counts;
+  const others = `${counted(leases, "lease")}, ${counted(users, "user")} and ${counted(roles, "role")}`;
+  const message = `Mirrored the keys up to revision ${revision}, ${others}`;
+  await source.print({ kind: "summary", message, counts: { revision, leases, users, roles } });
+  if (await mirror.hasMissedChanges()) {
+    await writeError(`Warning: the source has changed after revision ${revision}, and those changes were not copied`);
   }
 }
 
 function planOf(values: FlagValues<typeof flags>, move: KeyMove, revision: bigint): MirrorPlan {
   // What was made by a time is copied already, as by a revision it is not.
   const since = values.at === "" ? revision : revision + 1n;
-  return { ...move, since: since > 1n ? since : undefined, opsMax: Number(values["max-txn-ops"]) };
+  return {
+    ...move,
+    since: since > 1n ? since : undefined,
+    opsMax: Number(values["max-txn-ops"]),
+    until: values.until === "" ? undefined : bytesOf(values.until),
+    withLeases: values.leases,
+    withAuth: values.auth,
+  };
 }
 
-/** Runs the mirror, which ends only by throwing. Prints totals on stdout, and progress on a terminal. */
-async function report(mirror: Mirror): Promise<never> {
+/** Runs the mirror. Prints progress on a terminal, and without `--until` etcdctl's totals on stdout. */
+async function report(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
   if (showsProgress()) await mirror.measure();
   using progress = new ProgressLine(progressText(mirror));
+  if (until !== undefined) return await mirror.run();
   const ending = new AbortController();
   try {
     return await Promise.race([mirror.run(), totals(mirror, progress, ending.signal)]);

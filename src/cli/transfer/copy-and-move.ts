@@ -7,9 +7,11 @@ import { type Ends, mayFail, type Relocation, RelocationRun } from "../../explor
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
+import { warnOfUnevenPrefixes } from "./key-move.js";
 
 /** Prints how many keys have arrived. Throws Failure, and what calls throw, after it has said how far it had come. */
 export async function relocate(session: Session, plan: Relocation, destination = session): Promise<void> {
+  if (plan.range === "prefix") await warnOfUnevenPrefixes(plan.move);
   const ends = { cluster: session, destination };
   if (plan.mode === "write" && (await mayFail(ends, plan))) await run(ends, { ...plan, mode: "look" });
   const { counts } = await run(ends, plan);

@@ -1,5 +1,5 @@
 /** The flags of commands that work with two clusters: which keys, under which prefix at the destination, and how to connect to it. */
-import { bytesOf } from "../../base/go.js";
+import { bytesOf, byteText, goQuote } from "../../base/go.js";
 import { areAnyProtected } from "../../explore/connection/private-files.js";
 import { badArguments } from "../../explore/failure.js";
 import type { Comparison } from "../../explore/keys/comparison.js";
@@ -8,6 +8,7 @@ import { type KeyMove, movedKey } from "../../explore/transfer/moved-keys.js";
 import { boolean, type FlagValue, type FlagValues, type GlobalValues, text } from "../command-line/flags.js";
 import type { Session, SessionFacts } from "../session/session.js";
 import { askPassword } from "../terminal/passwords.js";
+import { writeError } from "../terminal/streams.js";
 
 export const moveFlags = {
   "dest-prefix": text("prefix at the destination, in place of --prefix"),
@@ -21,6 +22,21 @@ export function keyMoveOf(values: FlagValues<typeof moveFlags> & { readonly pref
     throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
   return { prefix: bytesOf(prefix), destPrefix: bytesOf(named === "" && !isStripped ? prefix : named) };
+}
+
+/** Whether a prefix ends in a letter, a digit or a character outside ASCII, rather than in a separator such as `/`, `:` or `-`. */
+export function endsInName(prefix: string): boolean {
+  return /[a-z\d\P{ASCII}]$/iu.test(prefix);
+}
+
+/** Warns if one prefix ends in a slash and the other in a name, which joins two names or doubles the slash. */
+export async function warnOfUnevenPrefixes(move: KeyMove): Promise<void> {
+  const [from, to] = [byteText(move.prefix), byteText(move.destPrefix)];
+  if (!(from.endsWith("/") && endsInName(to)) && !(to.endsWith("/") && endsInName(from))) return;
+  const rest = from.endsWith("/") ? "x" : "/x";
+  await writeError(
+    `Warning: only one prefix ends in "/", so a key ${goQuote(from + rest)} becomes ${goQuote(to + rest)}`,
+  );
 }
 
 interface ComparisonPlan extends KeyMove {

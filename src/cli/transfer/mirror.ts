@@ -1,20 +1,30 @@
 /** `make-mirror`: copies the keys of one cluster into another, and then each change of them. */
-import type { DeepPartial, RequestOp, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import { byteText } from "../../base/go.js";
-import { bytes, type EtcdClient, type RawClient } from "../../client/index.js";
+import { keyText } from "../../base/keys.js";
+import { after } from "../../base/timers.js";
+import { bytes } from "../../client/index.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 import { scanRange } from "../../explore/keys/ranges.js";
-import { inParts } from "../../explore/transfer/guarded-batches.js";
+import type { ClusterCalls } from "../../explore/reached-cluster.js";
 import type { KeyMove } from "../../explore/transfer/moved-keys.js";
+import { AuthMirror } from "../../explore/transfer/users-and-roles.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { withoutLimit } from "../session/each-endpoint.js";
+import { LeaseMirror } from "./mirror-leases.js";
+import { type Change, MirrorWriter } from "./mirror-writer.js";
 
 export interface MirrorPlan extends KeyMove {
   /** The first revision to copy, without the keys that were there before; undefined copies those, too. */
   readonly since: bigint | undefined;
   /** Operations in one transaction at the destination; 0 is no limit. */
   readonly opsMax: number;
+  /** The mirror ends when this key is put at the source. The key itself is never copied. */
+  readonly until?: Uint8Array | undefined;
+  readonly withLeases?: boolean;
+  readonly withAuth?: boolean;
 }
 
 /** How far a mirror has come. */
@@ -30,29 +40,51 @@ export interface MirrorState {
   revision: bigint;
 }
 
+type Event = WatchResponse["events"][number];
+
+/** Events are merged until they have this size, counting `eventBytes` for each. */
+const mergedBytesMax = 4 * 1024 * 1024;
+const eventBytes = 256;
+/** How often the leases of both sides are reconciled. */
+const leaseSyncMs = 10_000;
+
 /**
- * Puts the keys of the source one by one, and then each of its revisions in a transaction of its own, as etcdctl does. The SDK's
- * mirror is not used: to go on after failures it compares both sides, which takes the right to read the destination, and it writes
- * the base in transactions, which gives keys other revisions there.
+ * Copies the keys of the source in batches, and then each of its revisions in a transaction of its own, as etcdctl does. The SDK's
+ * mirror is not used, because it needs permission to read the destination.
  */
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
-  private readonly source: EtcdClient;
-  private readonly destination: RawClient;
+  private readonly source: ClusterCalls["client"];
   private readonly plan: MirrorPlan;
+  private readonly writer: MirrorWriter;
+  private readonly leases: LeaseMirror | undefined;
+  private readonly auth: AuthMirror | undefined;
 
-  constructor(source: EtcdClient, destination: RawClient, plan: MirrorPlan) {
+  /** Copies of leases are renewed until the destination's client is closed. */
+  constructor(ends: { readonly source: ClusterCalls; readonly destination: ClusterCalls }, plan: MirrorPlan) {
+    const [source, destination] = [ends.source.client, ends.destination.client];
     this.source = source;
-    this.destination = destination;
     this.plan = plan;
+    this.writer = new MirrorWriter(destination.raw, plan.opsMax);
+    const withIdle = plan.prefix.length === 0;
+    this.leases = plan.withLeases === true ? new LeaseMirror({ source, destination }, { withIdle }) : undefined;
+    this.auth = plan.withAuth === true ? new AuthMirror(ends) : undefined;
   }
 
-  /** Runs until it fails. Throws Failure when the source ends the watch, and what reads and writes throw. */
-  async run(): Promise<never> {
+  /** What was copied besides keys. */
+  get counts(): { readonly leases: number; readonly users: number; readonly roles: number } {
+    return { leases: this.leases?.count ?? 0, users: 0, roles: 0, ...this.auth?.counts };
+  }
+
+  /** Resolves only if the plan has `until`. Throws Failure when the source ends the watch, and what reads and writes throw. */
+  async run(): Promise<void> {
     const { since } = this.plan;
+    await this.auth?.run();
     this.state.revision = since === undefined ? await this.copy() : since - 1n;
     this.state.phase = "follow";
-    return this.follow();
+    await this.follow();
+    await this.auth?.run();
+    await this.leases?.sync();
   }
 
   /** Counts the keys that are to be copied at first. */
@@ -61,85 +93,150 @@ export class Mirror {
     if (since === undefined) this.state.baseKeys = await this.source.count(scanRange(prefix), withoutLimit);
   }
 
+  /** Whether the source has a newer revision than the mirror. False with a prefix, since other keys advance the revision too. */
+  async hasMissedChanges(): Promise<boolean> {
+    const { prefix, until } = this.plan;
+    if (prefix.length > 0 || until === undefined) return false;
+    const { header } = await this.source.list(until, withoutLimit);
+    return header.revision > this.state.revision;
+  }
+
   /** Puts every key as of one revision, which it returns. */
   private async copy(): Promise<bigint> {
     const scan = this.source.as(bytes).scan(scanRange(this.plan.prefix), withoutLimit);
     let revision = 0n;
     for await (const page of scan.pages()) {
       revision = page.revision;
-      for (const { keyBytes, value } of page.kvs) {
-        await this.destination.kv.put({ key: this.moved(keyBytes), value }, untilDone);
-        this.count(keyBytes, value);
-      }
+      const puts = page.kvs.map(({ keyBytes: key, value, lease = 0n }) => ({ key, value, lease }));
+      await this.writer.writeBatched(await this.atDestination(puts));
+      this.count(puts);
     }
     return revision;
   }
 
-  private async follow(): Promise<never> {
-    const range = keyRange({ key: byteText(this.plan.prefix), prefix: true });
-    const request = { ...range, startRevision: this.state.revision + 1n };
+  /** Resolves when the key of `until` was put. */
+  private async follow(): Promise<void> {
+    const { prefix, until } = this.plan;
+    const request = { ...keyRange({ key: byteText(prefix), prefix: true }), startRevision: this.state.revision + 1n };
     await using watch = this.source.raw.watch(request, { ...withoutLimit, requireLeader: true });
-    let end: WatchResponse | undefined;
-    for await (const answer of watch) {
-      await this.apply(answer.events);
-      if (answer.canceled) end = answer;
-    }
-    throw new Failure(ExitCode.Error, endText(end));
-  }
-
-  /** Operations of one revision stay together, unless they are more than a transaction may have. */
-  private async apply(events: readonly Event[]): Promise<void> {
-    const { opsMax } = this.plan;
-    let operations: Operation[] = [];
-    for (const event of events) {
-      const revision = event.kv?.modRevision ?? 0n;
-      const isFull = opsMax > 0 && operations.length >= opsMax;
-      if (operations.length > 0 && (revision !== this.state.revision || isFull)) {
-        await this.commit(operations);
-        operations = [];
+    const responses = new Responses(watch);
+    let syncDueMs = 0;
+    for (;;) {
+      // Between writes, so that no write in flight names a lease that is being revoked.
+      if (this.leases !== undefined && performance.now() >= syncDueMs) {
+        await this.leases.sync();
+        syncDueMs = performance.now() + leaseSyncMs;
       }
-      this.state.revision = revision;
-      operations.push(this.operationOf(event));
+      const events = await responses.take(this.leases === undefined ? Infinity : leaseSyncMs);
+      if (until === undefined) await this.applyEach(events);
+      else if (await this.applyMerged(events)) return;
+      if (responses.ending !== undefined) throw new Failure(ExitCode.Error, responses.ending);
     }
-    if (operations.length > 0) await this.commit(operations);
   }
 
-  /** Longer names, or a lower limit, can make of one transaction at the source several at the destination. */
-  private async commit(operations: readonly Operation[]): Promise<void> {
-    await inParts(operations, async (part) => {
-      await this.destination.kv.txn({ success: [...part] }, untilDone);
-      return [];
+  private async applyEach(events: readonly Event[]): Promise<void> {
+    let first = 0;
+    for (const [index, event] of events.entries()) {
+      const next = events[index + 1];
+      if (next !== undefined && revisionOf(next) === revisionOf(event)) continue;
+      const changes = events.slice(first, index + 1).map(changeOf);
+      await this.writer.writeTogether(await this.atDestination(changes));
+      this.count(changes);
+      this.state.revision = revisionOf(event);
+      first = index + 1;
+    }
+  }
+
+  /**
+   * Writes only the last change of each key. One transaction for each revision would never catch up with concurrent writers. Returns
+   * whether the key of `until` was put; later revisions are left out then.
+   */
+  private async applyMerged(all: readonly Event[]): Promise<boolean> {
+    const marker = all.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
+    const events = marker === undefined ? all : all.filter((event) => revisionOf(event) <= revisionOf(marker));
+    const last = events.at(-1);
+    if (last === undefined) return false;
+    const changes = events.map(changeOf);
+    const newest = new Map(changes.map((change) => [keyText(change.key), change]));
+    await this.writer.writeBatched(await this.atDestination([...newest.values()]));
+    this.count(changes);
+    this.state.revision = revisionOf(last);
+    return marker !== undefined;
+  }
+
+  /** The changes with the destination's key names, after their leases have been granted there. */
+  private async atDestination(changes: readonly Change[]): Promise<readonly Change[]> {
+    const { prefix, destPrefix } = this.plan;
+    const copied = changes.filter(({ key }) => !this.isMarker(key));
+    await this.leases?.grant(copied.map(({ lease }) => lease));
+    return copied.map(({ key: sourceKey, value, lease }) => {
+      const key = Buffer.concat([destPrefix, sourceKey.subarray(prefix.length)]);
+      if (this.leases === undefined || lease === 0n) return { key, value, lease: 0n };
+      // The lease has ended at the source, so a later event deletes or replaces the key.
+      return this.leases.has(lease) ? { key, value, lease } : { key, value: undefined, lease: 0n };
     });
   }
 
-  private operationOf({ type, kv }: Event): Operation {
-    const sourceKey = kv?.key ?? new Uint8Array();
-    const value = kv?.value ?? new Uint8Array();
-    this.count(sourceKey, value);
-    const key = this.moved(sourceKey);
-    return type === 0
-      ? { request: { $case: "requestPut", value: { key, value } } }
-      : { request: { $case: "requestDeleteRange", value: { key } } };
+  private isMarker(key: Uint8Array): boolean {
+    return this.plan.until !== undefined && Buffer.compare(key, this.plan.until) === 0;
   }
 
-  private count(key: Uint8Array, value: Uint8Array): void {
-    this.state.changes++;
-    this.state.sizeBytes += key.length + value.length;
-  }
-
-  private moved(key: Uint8Array): Uint8Array {
-    return Buffer.concat([this.plan.destPrefix, key.subarray(this.plan.prefix.length)]);
+  private count(changes: readonly Change[]): void {
+    this.state.changes += changes.length;
+    for (const { key, value } of changes) this.state.sizeBytes += key.length + (value?.length ?? 0);
   }
 }
 
-/**
- * A write whose answer is lost is repeated, so that a destination which is away for a while does not end the mirror. That changes no
- * value, because only one write is under way at a time.
- */
-const untilDone = { ...withoutLimit, retry: "idempotent" } as const;
+function revisionOf({ kv }: Event): bigint {
+  return kv?.modRevision ?? 0n;
+}
 
-type Operation = DeepPartial<RequestOp>;
-type Event = WatchResponse["events"][number];
+function changeOf({ type, kv }: Event): Change {
+  const { key = new Uint8Array(), value, lease = 0n }: Partial<KeyValue> = kv ?? {};
+  return type === 0 ? { key, value, lease } : { key, value: undefined, lease: 0n };
+}
+
+/** Reads the responses of a watch that have already arrived in one go. */
+class Responses {
+  /** Why the source has ended the watch; undefined while it has not. */
+  ending: string | undefined;
+  private readonly iterator: AsyncIterator<WatchResponse>;
+  private next: Promise<IteratorResult<WatchResponse>> | undefined;
+
+  constructor(watch: AsyncIterable<WatchResponse>) {
+    this.iterator = watch[Symbol.asyncIterator]();
+  }
+
+  /** Events of whole revisions; none if no response arrives within `waitMs`. */
+  async take(waitMs: number): Promise<readonly Event[]> {
+    const events: Event[] = [];
+    let sizeBytes = 0;
+    for (let isFirst = true; sizeBytes < mergedBytesMax && this.ending === undefined; isFirst = false) {
+      const step = await this.poll(isFirst ? waitMs : 0);
+      if (step === undefined) break;
+      const response = step.done === true ? undefined : step.value;
+      if (response?.canceled !== false) this.ending = endText(response);
+      for (const event of response?.events ?? []) {
+        events.push(event);
+        sizeBytes += eventBytes + (event.kv?.key.length ?? 0) + (event.kv?.value.length ?? 0);
+      }
+    }
+    return events;
+  }
+
+  /** Undefined after `waitMs`; the read then stays pending for the next call. */
+  private async poll(waitMs: number): Promise<IteratorResult<WatchResponse> | undefined> {
+    this.next ??= this.iterator.next();
+    let cancel = (): void => {};
+    const timeout = new Promise<undefined>((resolve) => {
+      if (waitMs === 0) setImmediate(resolve, undefined);
+      else ({ cancel } = after(waitMs, () => resolve(undefined)));
+    });
+    const step = await Promise.race([this.next, timeout]).finally(cancel);
+    if (step !== undefined) this.next = undefined;
+    return step;
+  }
+}
 
 /** Why the source has ended the watch. */
 function endText(end: WatchResponse | undefined): string {

@@ -8,7 +8,8 @@ import { isEtcdError, type KeyValue, type Moment } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { borrowed, type KeyReader, scanRange } from "../keys/ranges.js";
 import type { ClusterCalls } from "../reached-cluster.js";
-import { type ExportRecord, type LeaseRecord, lineOf, permissionRecord } from "./export-file.js";
+import { type ExportRecord, type LeaseRecord, lineOf } from "./export-file.js";
+import { readAuth } from "./users-and-roles.js";
 
 interface ExportPlan {
   /** Empty for all keys. */
@@ -52,7 +53,7 @@ export class Export {
   /** Rejects with what a call throws. The last line is missing then, by which a reader knows that the export is not whole. */
   async run(): Promise<void> {
     const idleLeases = await this.begin();
-    if (this.plan.withAuth) await this.writeAuth();
+    if (this.plan.withAuth) for await (const record of readAuth(this.cluster)) await this.write([record]);
     await this.writeKeys();
     // A lease without keys is exported, too: its holder may be about to put some.
     for (let at = 0; at < idleLeases.length; at += leasesAtOnce) {
@@ -118,19 +119,6 @@ export class Export {
         return { kind: "lease", id, grantedTtl: lease?.grantedTtl ?? 0, remainingTtl: lease?.ttl ?? 0 } as const;
       }),
     );
-  }
-
-  private async writeAuth(): Promise<void> {
-    const { auth } = this.cluster.client.raw;
-    const options = (): object => this.cluster.longDeadline();
-    for (const name of (await auth.roleList({}, options())).roles) {
-      const { perm } = await auth.roleGet({ role: name }, options());
-      await this.write([{ kind: "role", name, permissions: perm.map(permissionRecord) }]);
-    }
-    for (const name of (await auth.userList({}, options())).users) {
-      const { roles } = await auth.userGet({ name }, options());
-      await this.write([{ kind: "user", name, roles }]);
-    }
   }
 
   private async write(records: readonly ExportRecord[]): Promise<void> {

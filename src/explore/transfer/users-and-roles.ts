@@ -1,4 +1,4 @@
-/** Brings the roles and users of an export to a cluster. */
+/** Reads the roles and users of one cluster, and creates them in another. */
 import { randomBytes } from "node:crypto";
 import type { Permission_Type } from "../../../proto/gen/etcd/auth.js";
 import { isEtcdError } from "../../client/index.js";
@@ -16,6 +16,54 @@ import { type Existing, outcomeIfDifferent, type WriteOutcome } from "./guarded-
 const rootRole = "root";
 
 const passwordBytes = 32;
+
+/** All roles, and then all users. Requires the role root if authentication is on. */
+export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecord | UserRecord> {
+  const { auth } = cluster.client.raw;
+  for (const name of (await auth.roleList({}, cluster.longDeadline())).roles) {
+    const { perm } = await auth.roleGet({ role: name }, cluster.longDeadline());
+    yield { kind: "role", name, permissions: perm.map(permissionRecord) };
+  }
+  for (const name of (await auth.userList({}, cluster.longDeadline())).users) {
+    const { roles } = await auth.userGet({ name }, cluster.longDeadline());
+    yield { kind: "user", name, roles };
+  }
+}
+
+/** Copies roles and users repeatedly. Each run also deletes what an earlier run copied and the source no longer has. */
+export class AuthMirror {
+  private readonly source: ClusterCalls;
+  private readonly destination: ClusterCalls;
+  private copied = { role: new Set<string>(), user: new Set<string>() };
+
+  constructor({ source, destination }: { readonly source: ClusterCalls; readonly destination: ClusterCalls }) {
+    this.source = source;
+    this.destination = destination;
+  }
+
+  /** Numbers of roles and users in the last run. */
+  get counts(): { readonly roles: number; readonly users: number } {
+    return { roles: this.copied.role.size, users: this.copied.user.size };
+  }
+
+  async run(): Promise<void> {
+    const { destination } = this;
+    const moves = new AuthMoves(destination, { existing: "overwrite", mode: "write" });
+    const copied = { role: new Set<string>(), user: new Set<string>() };
+    for await (const record of readAuth(this.source)) {
+      await (record.kind === "role" ? moves.role(record) : moves.user(record));
+      copied[record.kind].add(record.name);
+    }
+    const { auth } = destination.client.raw;
+    for (const name of this.copied.user) {
+      if (!copied.user.has(name)) await found(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
+    }
+    for (const role of this.copied.role) {
+      if (!copied.role.has(role)) await found(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
+    }
+    this.copied = copied;
+  }
+}
 
 /** Creates roles and users, or makes those of the same name equal. No server tells passwords, so a new user gets a random one. */
 export class AuthMoves {

@@ -64,6 +64,16 @@ onServers((server) => {
     expect(await pairs()).toEqual([`b/1=${whole}`, "b/2=small", "c/1=theirs"]);
   });
 
+  it("keep the slash after a name, and warn of a doubled one", async () => {
+    await server.client.put("dev/host", "pg");
+    await expect(run("copy", "--prefix", "dev/", "old-")).resolves.toEqual(done("Copied 1 key\n"));
+    await expect(run("copy", "--prefix", "dev/", "tést")).resolves.toEqual(done("Copied 1 key\n"));
+    await expect(run("move", "--prefix", "dev/", "qa")).resolves.toEqual(done("Moved 1 key\n"));
+    expect(await pairs()).toEqual(["old-host=pg", "qa/host=pg", "tést/host=pg"]);
+    const { stderr } = await run("copy", "--prefix", "qa", "prod/", "--dry-run");
+    expect(stderr).toBe('Warning: only one prefix ends in "/", so a key "qa/x" becomes "prod//x"\n');
+  });
+
   it("refuse places where keys would be taken twice", async () => {
     await server.client.put("a/a/a/1", "x");
     for (const [from = "", to = ""] of [

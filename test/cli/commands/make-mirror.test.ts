@@ -8,6 +8,7 @@ import { startGrpcStub } from "../../support/grpc-stub.js";
 import { Member, litectl as program } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
+import { callsOf } from "../transfer/cluster-calls.js";
 
 const callMsMax = 60_000;
 
@@ -18,6 +19,18 @@ describe("the arguments", () => {
     [
       ["make-mirror", "a", "--dest-prefix=x", "--no-dest-prefix"],
       "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
+    ],
+    [
+      ["make-mirror", "a", "--leases", "--dry-run"],
+      "--dry-run compares keys only: leave out --auth, --leases and --until",
+    ],
+    [
+      ["make-mirror", "a", "--leases", "--dest-prefix=x"],
+      "--auth and --leases cannot be used with another prefix at the destination",
+    ],
+    [
+      ["make-mirror", "a", "--prefix=p/", "--until=end"],
+      "the key of --until must start with --prefix, because the mirror watches no other keys",
     ],
     [["make-mirror", "a", "--dest-key=/nowhere"], "KeyFile and CertFile must both be present[key: /nowhere, cert: ]"],
     [["make-mirror", "a", "--dest-cacert=/nowhere"], "open /nowhere: no such file or directory"],
@@ -70,14 +83,14 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     throw new Error(`${key} never became ${value}`);
   }
 
-  it("copies one key after the other, and then every revision as one", async () => {
+  it("copies existing keys in one transaction, and then every revision as one", async () => {
     await source.put("base/1", "a");
     await source.put("base/2", "b");
     await source.put("other", "c");
     const mirror = start("--prefix=base/");
     const second = await arrived("base/2", "b");
     const first = await arrived("base/1", "a");
-    expect(second.modRevision).toBe(first.modRevision + 1n);
+    expect(second.modRevision).toBe(first.modRevision);
     await source.txn({
       then: [op.put("base/3", "d"), op.delete("base/1"), op.put("base/4", "e"), op.put("away", "f")],
     });
@@ -187,20 +200,24 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
 });
 
 describe("a destination that says nothing", () => {
-  it("is written to again when it has taken a write, key by key and in transactions", async () => {
+  it("is written to again when it has taken a write, of existing keys and of changes", async () => {
     await using server = await startTestServer();
     await using source = createClient({ endpoints: server.endpoint });
     const { header } = await source.put("lost/1", "x");
     await using stub = await startGrpcStub({ answer: null });
     const calls = (method: string): number => stub.headers.filter((one) => one[":path"]?.endsWith(`/${method}`)).length;
     const prefix = Buffer.from("lost/");
-    for (const [since, method] of [[undefined, "Put"] as const, [header.revision, "Txn"] as const]) {
+    for (const since of [undefined, header.revision]) {
+      const before = calls("Txn");
       const writer = createClient({ endpoints: stub.endpoint });
-      const mirror = new Mirror(source, writer.raw, { prefix, destPrefix: prefix, since, opsMax: 128 });
+      const mirror = new Mirror(
+        { source: callsOf(source), destination: callsOf(writer) },
+        { prefix, destPrefix: prefix, since, opsMax: 128 },
+      );
       const failed = expect(mirror.run()).rejects.toMatchObject({ code: "ClientClosed" });
-      await vi.waitFor(() => expect(calls(method)).toBe(1), callMsMax);
+      await vi.waitFor(() => expect(calls("Txn")).toBe(before + 1), callMsMax);
       stub.cut();
-      await vi.waitFor(() => expect(calls(method)).toBe(2), callMsMax);
+      await vi.waitFor(() => expect(calls("Txn")).toBe(before + 2), callMsMax);
       await writer.close();
       await failed;
     }

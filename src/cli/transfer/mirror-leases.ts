@@ -1,0 +1,113 @@
+/** `make-mirror --leases`: grants the source's leases at the destination, and renews them for as long as the source has them. */
+import { hexId } from "../../base/shown-numbers.js";
+import { type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
+import { ExitCode, Failure } from "../../explore/failure.js";
+import { withoutLimit } from "../session/each-endpoint.js";
+import { untilDone } from "./mirror-writer.js";
+
+const callsAtOnce = 128;
+
+/** A copy keeps its id and TTL, so that its holder can renew it at the destination. Renewals end when the client is closed. */
+export class LeaseMirror {
+  private readonly source: EtcdClient;
+  private readonly destination: EtcdClient;
+  private readonly withIdle: boolean;
+  /** The copies by id. The promise is pending while a copy that missed its renewal is looked up, and undefined if that has expired. */
+  private readonly copies = new Map<bigint, Promise<Lease | undefined>>();
+
+  /** `withIdle` also copies leases that no mirrored key uses: their holders may be about to put some. */
+  constructor(
+    { source, destination }: { readonly source: EtcdClient; readonly destination: EtcdClient },
+    { withIdle }: { readonly withIdle: boolean },
+  ) {
+    this.source = source;
+    this.destination = destination;
+    this.withIdle = withIdle;
+  }
+
+  get count(): number {
+    return this.copies.size;
+  }
+
+  has(id: bigint): boolean {
+    return this.copies.has(id);
+  }
+
+  /** Copies those of the leases that have no copy yet and that the source still has. Ignores 0n. */
+  async grant(ids: readonly bigint[]): Promise<void> {
+    const missing = [...new Set(ids)].filter((id) => id !== 0n && !this.copies.has(id));
+    await forEach(missing, async (id) => {
+      const ttl = await this.ttlAtSource(id);
+      if (ttl !== undefined) this.hold(await this.copy(id, ttl));
+    });
+  }
+
+  /** Revokes the copies of leases that have ended, and copies idle ones. Throws Failure if a copy has expired and its original has not. */
+  async sync(): Promise<void> {
+    const listed = await this.source.leases.list(withoutLimit);
+    const alive = new Set(listed);
+    await forEach([...this.copies.keys()], async (id) => {
+      const copy = await this.copies.get(id);
+      if (copy !== undefined && alive.has(id)) return;
+      // The list may come from a member that lags; the TTL comes from the leader.
+      if ((await this.ttlAtSource(id)) === undefined) return await this.revoke(id, copy);
+      if (copy !== undefined) return;
+      const problem = `lease ${hexId(id)} has expired or was revoked at the destination, which deleted its keys there`;
+      throw new Failure(ExitCode.Error, `${problem}: empty the destination and start the mirror again`);
+    });
+    if (this.withIdle) await this.grant(listed);
+  }
+
+  /** The granted TTL; undefined if the lease has ended. */
+  private async ttlAtSource(id: bigint): Promise<number | undefined> {
+    const { grantedTTL } = await this.source.raw.lease.leaseTimeToLive({ ID: id }, withoutLimit);
+    return grantedTTL > 0n ? Number(grantedTTL) : undefined;
+  }
+
+  private async copy(id: bigint, ttl: number): Promise<Lease> {
+    try {
+      return await this.destination.leases.grant(ttl, { ...untilDone, id });
+    } catch (error) {
+      if (!isEtcdError(error, "LeaseExist")) throw error;
+    }
+    // An earlier mirror or import has granted it, or an attempt whose response was lost.
+    const lease = await this.destination.leases.attach(id, withoutLimit);
+    if (lease.ttl === ttl) return lease;
+    const problem = `lease ${hexId(id)} has a TTL of ${ttl}s at the source, but exists with ${lease.ttl}s at the destination`;
+    throw new Failure(ExitCode.Error, `${problem}: revoke it there and start the mirror again`);
+  }
+
+  /** The client gives a lease up after one TTL without a renewal, but servers extend leases after a restart or an election. */
+  private hold(lease: Lease): Lease {
+    this.copies.set(lease.id, Promise.resolve(lease));
+    void lease.lost.then(({ reason }) => {
+      if (reason === "closed" || !this.copies.has(lease.id)) return;
+      const found = this.findAgain(lease.id);
+      found.catch(() => {}); // `sync` awaits it later
+      this.copies.set(lease.id, found);
+    });
+    return lease;
+  }
+
+  private async findAgain(id: bigint): Promise<Lease | undefined> {
+    try {
+      return this.hold(await this.destination.leases.attach(id, withoutLimit));
+    } catch (error) {
+      if (isEtcdError(error, "LeaseNotFound")) return undefined;
+      throw error;
+    }
+  }
+
+  private async revoke(id: bigint, copy: Lease | undefined): Promise<void> {
+    this.copies.delete(id);
+    try {
+      await copy?.revoke(untilDone);
+    } catch (error) {
+      if (!isEtcdError(error, "LeaseNotFound")) throw error;
+    }
+  }
+}
+
+async function forEach(ids: readonly bigint[], work: (id: bigint) => Promise<void>): Promise<void> {
+  for (let at = 0; at < ids.length; at += callsAtOnce) await Promise.all(ids.slice(at, at + callsAtOnce).map(work));
+}

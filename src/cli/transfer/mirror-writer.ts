@@ -1,0 +1,93 @@
+/** Writes the changes of a mirror to its destination, in transactions within the destination's limits. */
+import type { DeepPartial, RequestOp } from "../../../proto/gen/etcd/rpc.js";
+import { isEtcdError, type RawClient } from "../../client/index.js";
+import { isTooMuch } from "../../explore/keys/revert.js";
+import { inParts } from "../../explore/transfer/guarded-batches.js";
+import { withoutLimit } from "../session/each-endpoint.js";
+
+/** A put, or a deletion if there is no value. */
+export interface Change {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | undefined;
+  /** 0n for none. */
+  readonly lease: bigint;
+}
+
+/**
+ * A write whose response is lost is repeated, so that an outage of the destination does not end the mirror. That changes no value,
+ * because only one write is in flight at a time.
+ */
+export const untilDone = { ...withoutLimit, retry: "idempotent" } as const;
+
+/** Encoding overhead of one operation. */
+const operationBytes = 32;
+
+export class MirrorWriter {
+  private readonly destination: RawClient;
+  /** Of `--max-txn-ops`. */
+  private readonly opsMax: number;
+  /** Limits of a batch. They start below a server's defaults, and are lowered when the destination refuses a batch. */
+  private readonly batchMax: { operations: number; bytes: number };
+
+  /** `opsMax` 0 is no limit. */
+  constructor(destination: RawClient, opsMax: number) {
+    this.destination = destination;
+    this.opsMax = opsMax === 0 ? Infinity : opsMax;
+    this.batchMax = { operations: this.opsMax, bytes: 1024 * 1024 };
+  }
+
+  /** Writes the changes of one revision in one transaction, unless they exceed `opsMax` or the destination refuses that. */
+  async writeTogether(changes: readonly Change[]): Promise<void> {
+    for (let at = 0; at < changes.length; at += this.opsMax) {
+      await inParts(changes.slice(at, at + this.opsMax), async (part) => {
+        await this.commit(part);
+        return [];
+      });
+    }
+  }
+
+  /** Writes changes of distinct keys in as few transactions as the limits allow. */
+  async writeBatched(changes: readonly Change[]): Promise<void> {
+    for (let at = 0; at < changes.length; ) {
+      const { batch, sizeBytes } = this.batchAt(changes, at);
+      try {
+        await this.commit(batch);
+        at += batch.length;
+      } catch (error) {
+        if (batch.length === 1 || !isTooMuch(error)) throw error;
+        if (isEtcdError(error, "TooManyOps")) this.batchMax.operations = Math.ceil(batch.length / 2);
+        else this.batchMax.bytes = sizeBytes / 2;
+      }
+    }
+  }
+
+  /** The longest batch from `start` on that is within the limits, but at least one change. */
+  private batchAt(changes: readonly Change[], start: number): { batch: readonly Change[]; sizeBytes: number } {
+    const batch: Change[] = [];
+    let sizeBytes = 0;
+    for (const change of changes.slice(start, start + this.batchMax.operations)) {
+      const withChange = sizeBytes + change.key.length + (change.value?.length ?? 0) + operationBytes;
+      if (batch.length > 0 && withChange > this.batchMax.bytes) break;
+      batch.push(change);
+      sizeBytes = withChange;
+    }
+    return { batch, sizeBytes };
+  }
+
+  private async commit(changes: readonly Change[]): Promise<void> {
+    try {
+      await this.destination.kv.txn({ success: changes.map(operationOf) }, untilDone);
+    } catch (error) {
+      const [only] = changes;
+      if (changes.length > 1 || only?.value === undefined || !isTooMuch(error)) throw error;
+      // The largest value that fits in a put does not fit in a transaction.
+      await this.destination.kv.put({ ...only, value: only.value }, untilDone);
+    }
+  }
+}
+
+function operationOf({ key, value, lease }: Change): DeepPartial<RequestOp> {
+  return value === undefined
+    ? { request: { $case: "requestDeleteRange", value: { key } } }
+    : { request: { $case: "requestPut", value: { key, value, lease } } };
+}
