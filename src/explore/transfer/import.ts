@@ -145,7 +145,7 @@ export class Import implements Disposable {
   async finish(): Promise<void> {
     await this.drain();
     const isWhole = this.plan.move.prefix.length === 0;
-    if (isWhole && this.plan.mode === "write") await this.leases.addIdle();
+    if (isWhole) await this.leases.addIdle();
   }
 
   private async drain(): Promise<void> {

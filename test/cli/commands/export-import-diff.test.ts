@@ -71,6 +71,15 @@ describe.each(directions)("$name", ({ endpoints }) => {
     return litectl(["diff", from, to.replace("--endpoints=", ""), ...flags]);
   };
 
+  it("counts leases without keys in a dry run as in the import", async () => {
+    await source.leases.grant(600, { keepAlive: false });
+    await exported();
+    expect((await imported("--dry-run")).stdout).toBe("Would import 0 keys, 1 lease\n");
+    expect(await destination.leases.list()).toEqual([]);
+    expect((await imported()).stdout).toBe("Imported 0 keys, 1 lease\n");
+    expect((await imported("--prefix=dev/", "--dest-prefix=qa")).stderr).toContain('"dev/x" becomes "qax"');
+  });
+
   it("takes what get -w json has printed", async () => {
     await source.as(bytes).put(Uint8Array.of(0xff, 0, 1), Uint8Array.of(0x80, 0x0a));
     await source.put("a", "");
