@@ -71,10 +71,10 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
 
   /**
    * Connects, once whoever has to be asked whether the command may change anything has said so. The caller closes the session. `kind`
-   * is what the command will print, if that is known.
+   * is what the command will print, if that is known. `known` is the result of `sessionFacts`, if the command has called that.
    */
-  protected async connect(kind?: ResultKind): Promise<Session> {
-    const facts = await this.sessionFacts(kind);
+  protected async connect(kind?: ResultKind, known?: SessionFacts): Promise<Session> {
+    const facts = known ?? (await this.sessionFacts(kind));
     const line = { usage: String(this.ctor.usage), args: this.args, given: this.given };
     if (facts.context?.protected === true || standIn() !== undefined) {
       const { mustBeAllowed } = await import("./session/protection.js");

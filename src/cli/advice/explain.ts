@@ -13,15 +13,13 @@ import type { FailedLine } from "./failed-line.js";
 import { advice, tlsAdvice } from "./known-failures.js";
 
 const pauseAdvice = "Such a member pauses until it has space: free some, or use another member with --endpoints.";
+const quorumAdvice = "Start the missing members, or check the network between them. 'litectl doctor' shows more.";
 
 /** Writes the advice. `argv` is the command line that failed, and `tree` has all commands. */
 export async function explain(error: unknown, tree: Root, argv: readonly string[]): Promise<void> {
   if (!isReadByPerson()) {
-    const cause = deadlineCause(error instanceof Failure ? error.cause : error);
-    if (cause === undefined) return;
-    const paused = await pausesBehind(error, tree, argv);
-    const facts = paused === "" ? { error: cause, hint: deadlineAdvice } : { error: paused, hint: pauseAdvice };
-    await writeLog("warn", "the request was not answered in time", facts);
+    const facts = await deadlineFacts(error, tree, argv);
+    if (facts !== undefined) await writeLog("warn", "the request was not answered in time", facts);
     return;
   }
   const { failedLine } = await import("./failed-line.js");
@@ -29,14 +27,32 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
   if (lines.length > 0) await writeError(lines.join("\n").replace(/^/gm, "  "));
 }
 
-/** A paused member refuses logins and reads, which the client repeats until it times out. Empty if that is not what happened. */
-async function pausesBehind(error: unknown, tree: Root, argv: readonly string[]): Promise<string> {
-  const cause = error instanceof Failure ? error.cause : error;
-  const isLogin = error instanceof Failure && error.exitCode === ExitCode.BadConnection;
-  const wasRepeated = isEtcdError(cause, "TimedOut") && cause.attempts > 1;
-  if (!isLogin && !wasRepeated) return "";
-  const { failedLine, pausedEndpoints } = await import("./failed-line.js");
-  return (await pausedEndpoints(await failedLine(tree, argv))).join(" ");
+/** The cause of a missed deadline, for the log line; undefined for other failures, and if nothing is known. */
+async function deadlineFacts(
+  error: unknown,
+  tree: Root,
+  argv: readonly string[],
+): Promise<Record<"error" | "hint", string> | undefined> {
+  const failed = error instanceof Failure ? error.cause : error;
+  if (errorText(failed) !== deadlineText) return undefined;
+  const cause = deadlineCause(failed);
+  // Without a connection there are no metrics either.
+  const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(tree, argv);
+  return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice });
+}
+
+async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<"error" | "hint", string> | undefined> {
+  const { failedLine } = await import("./failed-line.js");
+  const found = await pauseOrLostQuorum(await failedLine(tree, argv));
+  return found && { error: found.lines.join(" "), hint: found.hint };
+}
+
+/** Both make the client repeat a login or a request until its deadline. A paused member has no leader either, so the pause comes first. */
+async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly string[]; hint: string } | undefined> {
+  const { lostQuorum, pausedEndpoints } = await import("./failed-line.js");
+  const [paused, quorum] = await Promise.all([pausedEndpoints(line), lostQuorum(line)]);
+  if (paused.length > 0) return { lines: paused, hint: pauseAdvice };
+  return quorum === undefined ? undefined : { lines: [quorum], hint: quorumAdvice };
 }
 
 async function hints(error: unknown, line: FailedLine): Promise<readonly string[]> {
@@ -48,7 +64,10 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
   }
   for (const text of texts) {
     const known = advice(text, line.circumstances);
-    if (known !== undefined) return (await diskHints(text, known, line)) ?? [known, ...(await revisions(text, line))];
+    if (known === undefined) continue;
+    const member = text.includes(status.Timeout.message) ? await pauseOrLostQuorum(line) : undefined;
+    if (member !== undefined) return [known, ...member.lines, member.hint];
+    return (await diskHints(text, known, line)) ?? [known, ...(await revisions(text, line))];
   }
   const isUsage =
     error instanceof Failure && error.exitCode === ExitCode.BadArguments && !error.message.startsWith("exit status");
@@ -73,11 +92,9 @@ async function unanswered(error: unknown, line: FailedLine): Promise<readonly st
   const cause = deadlineCause(error instanceof Failure ? error.cause : error);
   // The client itself knows best what was wrong with a handshake.
   if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? deadlineAdvice];
-  const { pausedEndpoints, troubleWith } = await import("./failed-line.js");
-  const pauses = pausedEndpoints(line);
-  const seen = await troubleWith(line);
-  const paused = await pauses;
-  if (paused.length > 0) return [...seen, ...paused, pauseAdvice];
+  const { troubleWith } = await import("./failed-line.js");
+  const [seen, member] = await Promise.all([troubleWith(line), pauseOrLostQuorum(line)]);
+  if (member !== undefined) return [...seen, ...member.lines, member.hint];
   if (seen.length === 0 && cause === undefined) return asksEach(error, line) ? [] : [deadlineAdvice];
   return [...(seen.length > 0 ? seen : [cause ?? ""]), deadlineAdvice];
 }

@@ -8,6 +8,7 @@ import { openConnection } from "../../explore/connection/connection.js";
 import { addressesOf, needsAnswers } from "../../explore/connection/endpoints.js";
 import { isPaused, pauseAt, shortageOf } from "../../explore/members/disk-report.js";
 import { troubleAt } from "../../explore/members/endpoint-trouble.js";
+import { describeLostQuorum, metricsAt } from "../../explore/members/leader-report.js";
 import { memberName } from "../../explore/members/member-name.js";
 import { Metrics } from "../../explore/members/metrics.js";
 import { answerOf } from "../../explore/members/survey.js";
@@ -72,18 +73,32 @@ export async function troubleWith({ values, isAimed }: FailedLine): Promise<read
   return troubles.flatMap(({ endpoint, what }) => (what === undefined ? [] : [`${endpoint}: ${what}`]));
 }
 
-/** A sentence for each endpoint whose member is paused for lack of disk space. Does not log in: such a member refuses that. */
-export async function pausedEndpoints({ values, given, isAimed }: FailedLine): Promise<readonly string[]> {
+/** Where the pages of the line's endpoints are. Does not log in: a paused member refuses that, and it needs a quorum. */
+async function websOf({ values, given, isAimed }: FailedLine): Promise<readonly (readonly [string, Web])[]> {
   const anonymous = { ...values, user: "" };
   if (!isAimed || needsAnswers(anonymous)) return [];
   // Flags that allow no connection have been reported: they were the failure.
   const connection = await openConnection(anonymous, given).catch(() => undefined);
   if (connection === undefined) return [];
   const { endpoints, options, address } = connection;
-  const pauses = await Promise.all(
-    endpoints.slice(0, endpointCountMax).map((endpoint) => pauseAt({ url: address(endpoint), tls: options.tls ?? {} })),
-  );
+  return endpoints
+    .slice(0, endpointCountMax)
+    .map((endpoint) => [endpoint, { url: address(endpoint), tls: options.tls ?? {} }]);
+}
+
+/** A sentence for each endpoint whose member is paused for lack of disk space. */
+export async function pausedEndpoints(line: FailedLine): Promise<readonly string[]> {
+  const pauses = await Promise.all((await websOf(line)).map(([, web]) => pauseAt(web)));
   return pauses.flatMap((text) => (text === undefined ? [] : [`${text.charAt(0).toUpperCase()}${text.slice(1)}.`]));
+}
+
+/** A sentence about the lost quorum; undefined if an endpoint has a leader, or none responds. */
+export async function lostQuorum(line: FailedLine): Promise<string | undefined> {
+  const webs = await websOf(line);
+  const text = describeLostQuorum(
+    await Promise.all(webs.map(([endpoint, web]) => metricsAt(endpoint, web, timeoutMs))),
+  );
+  return text === undefined ? undefined : `${text}.`;
 }
 
 /** Any key will do: the header of the answer tells the revision. */

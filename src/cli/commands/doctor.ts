@@ -9,6 +9,7 @@ import type { ReportData } from "../../explore/values/report-json.js";
 import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
 import { columnsOf, filled } from "../output/help.js";
 import { type ResultOf } from "../output/results.js";
+import type { Session, SessionFacts } from "../session/session.js";
 import { painted } from "../terminal/colours.js";
 import { escapeLineFeeds, harmless } from "../terminal/control-characters.js";
 import { ProgressLine } from "../terminal/progress-line.js";
@@ -25,12 +26,14 @@ space, history that is never compacted, leases that pile up, versions, URLs, cer
 Asks the members at the URLs that their member list advertises, /metrics among them, and changes nothing. For a second it has them
 write entries to their logs that do nothing, to see how long their disks take now. Each member reads all of its keys for the
 comparison, one after the other, and where space is short all values are read, to name what takes it. What could not be looked at is
-listed; with authentication on, that takes a user with the role root.
+listed; with authentication on, that takes a user with the role root. A login needs a quorum: without one, only /metrics of
+--endpoints is read, so name all members there.
 
 The exit code is 0 if all is well, 1 if something needs attention, and 2 or more if that could not be found out.
 
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
-"meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Names stay as they are; "member" is left out where it is about all.`;
+"meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Names stay as they are; "member" is left out where it is about all, and
+"members" is 0 if their number is unknown.`;
   static override usage = "doctor";
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
   static override flags = oclifFlags(flags);
@@ -49,15 +52,37 @@ The exit code is 0 if all is well, 1 if something needs attention, and 2 or more
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     if (args.length > 0) throw badArguments("doctor takes no arguments: --endpoints says which cluster to look at");
-    await using session = await this.connect("report");
-    const { examine } = await import("../../explore/health/diagnosis.js");
-    const diagnosis = await ProgressLine.during(
-      () => "asking the members",
-      () => examine(session),
-    );
+    const { examine, examineWithoutLogin } = await import("../../explore/health/diagnosis.js");
+    const facts = await this.sessionFacts("report");
+    let isExamined = false;
+    try {
+      await using session = await this.connect("report", facts);
+      const diagnosis = await ProgressLine.during(progressText, () => examine(session));
+      isExamined = true;
+      await this.show(session, diagnosis);
+    } catch (error) {
+      if (isExamined) throw error;
+      const { Session: SessionClass } = await import("../session/session.js");
+      // A login needs a quorum, and with authentication on the member list needs a login.
+      await using session = await SessionClass.open(withoutLogin(facts));
+      const diagnosis = await ProgressLine.during(progressText, () => examineWithoutLogin(session));
+      if (diagnosis === undefined) throw error;
+      await this.show(session, diagnosis);
+    }
+  }
+
+  private async show(session: Session, diagnosis: Diagnosis): Promise<void> {
     await (session.isForPerson ? writeStyled(styledText(diagnosis)) : session.print(reportOf(diagnosis)));
     this.exitCode = exitCodeOf(diagnosis);
   }
+}
+
+const progressText = (): string => "asking the members";
+
+/** Also without `--member`, which needs the member list. */
+function withoutLogin(facts: SessionFacts): SessionFacts {
+  const given = new Map([...facts.given].filter(([name]) => name !== "member"));
+  return { ...facts, given, values: { ...facts.values, user: "" } };
 }
 
 /** 0 if all is well, 1 if something needs attention, 2 if that could not be found out. */
@@ -129,7 +154,7 @@ function unseenLines(unseen: readonly Named<Unseen>[]): readonly string[] {
 
 function summary(diagnosis: Diagnosis, paint: Paint): string {
   const { findings, memberCount } = diagnosis;
-  const members = counted(memberCount, "member");
+  const members = memberCount === 0 ? "The cluster" : counted(memberCount, "member");
   const critical = findings.filter(({ level }) => level === "critical").length;
   const warnings = findings.length - critical;
   const parts = [

@@ -4,6 +4,7 @@ import { clusterChecks, hasQuorum } from "./cluster-checks.js";
 import type { Facts, Finding, Unseen } from "./facts.js";
 import { gather } from "./gather.js";
 import { resourceChecks } from "./resource-checks.js";
+import { findWithoutLogin } from "./without-login.js";
 
 // Exported here because another dynamically imported file would enlarge the code that every command loads.
 export { separateStoresProblem } from "./compare-stores.js";
@@ -17,6 +18,7 @@ export interface Diagnosis {
   /** Critical ones first. */
   readonly findings: readonly Named<Finding>[];
   readonly unseen: readonly Named<Unseen>[];
+  /** 0 if it is unknown. */
   readonly memberCount: number;
   /** Whether a question of the API stayed open, so that nobody can say that all is well. */
   readonly isOpen: boolean;
@@ -25,6 +27,14 @@ export interface Diagnosis {
 /** Looks at a cluster. Throws Failure if no endpoint tells who the members are. */
 export async function examine(cluster: ReachedCluster): Promise<Diagnosis> {
   return diagnose(await gather(cluster));
+}
+
+/** What can be diagnosed without a login. Undefined if that finds no cause for a failed login. */
+export async function examineWithoutLogin(cluster: ReachedCluster): Promise<Diagnosis | undefined> {
+  const found = await findWithoutLogin(cluster);
+  if (found === undefined) return undefined;
+  const skipped = checks.filter(({ name }) => !found.findings.some((finding) => finding.name === name));
+  return { ...found, unseen: skipped.map(({ name }) => ({ name, why: "not logged in" })), isOpen: true };
 }
 
 export function diagnose(facts: Facts): Diagnosis {

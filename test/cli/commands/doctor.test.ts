@@ -86,6 +86,32 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     );
   });
 
+  it("names the lost quorum although no login is possible, and so do other commands", async () => {
+    await using locked = await Cluster.start({
+      program,
+      size: 2,
+      flags: [...quickTicks, "--unsafe-no-fsync", "--bcrypt-cost=4"],
+    });
+    const at = ["--endpoints", locked.endpoints.join(",")];
+    for (const line of ["user add root:pw", "user grant-role root root", "auth enable"]) {
+      expect(await litectl([...line.split(" "), ...at])).toMatchObject({ exitCode: 0 });
+    }
+    const wrong = await litectl(["doctor", ...at, "--user=root:wrong"]);
+    expect(wrong).toMatchObject({ exitCode: 2, stderr: expect.stringContaining("authentication failed") });
+    await locked.member(2).stop();
+    const [survivor = ""] = locked.endpoints;
+    const metrics = async () => (await readPage({ url: `http://${survivor}`, tls: {} }, "/metrics", 60_000)).text;
+    await expect.poll(metrics, { timeout: 60_000 }).toContain("\netcd_server_has_leader 0");
+    const login = ["--user=root:pw", "--dial-timeout=500ms"];
+    const { exitCode, names, unseen } = await doctor(locked.endpoints, ...login);
+    expect([exitCode, names.map(([name]) => name)]).toEqual([1, ["no-quorum", "endpoint-silent"]]);
+    expect(unseen).toContainEqual({ name: "alarm", why: "not logged in" });
+    const get = await litectl(["get", "k", ...at, ...login]);
+    const [error, log = ""] = get.stderr.split("\n");
+    expect([get.exitCode, error]).toEqual([2, "Error: context deadline exceeded"]);
+    expect(JSON.parse(log)).toMatchObject({ error: expect.stringContaining(`No quorum: ${survivor} has no leader`) });
+  });
+
   it("finds a member whose URL leads nowhere, through the endpoint of the command line", async () => {
     await using member = await Member.create(program, [
       `--advertise-client-urls=http://127.0.0.1:${await freePort()}`,

@@ -1,0 +1,88 @@
+/** The diagnosis of a cluster that accepts no login or does not list its members: from the metrics of the given endpoints alone. */
+import { describeShortage } from "../../base/disk-shortage.js";
+import { isPaused, shortageOf } from "../members/disk-report.js";
+import { connectTrouble } from "../members/endpoint-trouble.js";
+import { describeLostQuorum, type EndpointMetrics, hasLeader, metricsAt } from "../members/leader-report.js";
+import type { ReachedCluster } from "../reached-cluster.js";
+import { type Finding, unknown } from "./facts.js";
+
+type NamedFinding = Finding & { readonly name: string };
+
+/** Undefined if no endpoint is paused or lacks a leader, so that the failure has another cause, such as a wrong password. */
+export async function findWithoutLogin(
+  cluster: ReachedCluster,
+): Promise<{ readonly findings: readonly NamedFinding[]; readonly memberCount: number } | undefined> {
+  const endpoints = [...new Set(cluster.endpoints)];
+  const reports = await Promise.all(endpoints.map((endpoint) => lookAt(cluster, endpoint)));
+  const paused = reports.flatMap(pauseOf);
+  const leaderless = reports.filter((report) => hasLeader(report) === false && pauseOf(report).length === 0);
+  if (paused.length === 0 && leaderless.length === 0) return undefined;
+  const lostQuorum = leaderless.length === 0 ? undefined : describeLostQuorum(reports);
+  const leaders = lostQuorum === undefined ? leaderless.map(cutOff) : [noQuorum(lostQuorum)];
+  return {
+    findings: [...leaders, ...paused, ...reports.flatMap(silenceOf)],
+    memberCount: Math.max(...reports.map(memberCountAt)),
+  };
+}
+
+async function lookAt(cluster: ReachedCluster, endpoint: string): Promise<EndpointMetrics> {
+  const web = cluster.web(endpoint);
+  const report = await metricsAt(endpoint, web, cluster.deadline().timeoutMs);
+  const trouble = report.metrics.kind === "unknown" ? await connectTrouble(web.url) : undefined;
+  return trouble === undefined ? report : { endpoint, metrics: unknown(trouble) };
+}
+
+/** 0 if the endpoint does not report it, as etcd 3.4. */
+function memberCountAt({ metrics }: EndpointMetrics): number {
+  return (metrics.kind === "known" ? metrics.value.sum("etcd_network_known_peers") : undefined) ?? 0;
+}
+
+function noQuorum(what: string): NamedFinding {
+  return {
+    name: "no-quorum",
+    level: "critical",
+    what,
+    meaning: "Writes, linearizable reads and logins fail there until a majority of the members is connected.",
+    help:
+      "Start the missing members, and check the network between the members. If a majority is gone for good, start one " +
+      "that is left with --force-new-cluster, once.",
+  };
+}
+
+function cutOff({ endpoint }: EndpointMetrics): NamedFinding {
+  return {
+    name: "no-leader",
+    level: "critical",
+    what: `${endpoint} has no leader, although other endpoints have one`,
+    meaning: "The member is cut off from the others. Its clients cannot write or log in.",
+    help: "Check the network between the members, and the member's log.",
+  };
+}
+
+function pauseOf({ endpoint, metrics }: EndpointMetrics): readonly NamedFinding[] {
+  const member = { status: unknown("not logged in"), metrics };
+  const shortage = isPaused(member) ? shortageOf(member) : undefined;
+  if (shortage === undefined) return [];
+  return [
+    {
+      name: "disk-full",
+      level: "critical",
+      what: `${endpoint} is paused because its disk is nearly full: ${describeShortage(shortage)}`,
+      meaning: "The member accepts no writes or logins, and does not count for the quorum.",
+      help: "Free disk space there. The member then resumes by itself.",
+    },
+  ];
+}
+
+function silenceOf({ endpoint, metrics }: EndpointMetrics): readonly NamedFinding[] {
+  if (metrics.kind === "known") return [];
+  return [
+    {
+      name: "endpoint-silent",
+      level: "warning",
+      what: `${endpoint} does not respond: ${metrics.why}`,
+      meaning: "If it is a member, the cluster may need it for its quorum.",
+      help: "Start it again, and check its log.",
+    },
+  ];
+}
