@@ -223,8 +223,8 @@ const booleans: ReadonlyMap<string, boolean> = new Map([
 
 // Durations.
 
-/** "1m30s" in nanoseconds. Throws InputError. */
-export function parseDuration(text: string): bigint {
+/** "1m30s" in nanoseconds. `days` adds the unit "d", 24 hours, which Go does not have. Throws InputError. */
+export function parseDuration(text: string, { days = false }: { readonly days?: boolean } = {}): bigint {
   const [, sign = "", body = ""] = /^([+-]?)(.*)$/su.exec(text) ?? [];
   if (body === "0") return 0n;
   if (body === "") throw invalid(text);
@@ -235,7 +235,7 @@ export function parseDuration(text: string): bigint {
     const [, whole = "", fraction = "", unitName = "", tail = ""] = term ?? [];
     if (whole === "" && fraction === "") throw invalid(text);
     if (unitName === "") throw new InputError(`time: missing unit in duration ${goQuote(text)}`);
-    const unit = units.get(unitName);
+    const unit = days && unitName === "d" ? 86_400_000_000_000n : units.get(unitName);
     if (unit === undefined)
       throw new InputError(`time: unknown unit ${goQuote(unitName)} in duration ${goQuote(text)}`);
     total += BigInt(whole === "" ? 0 : whole) * unit + (BigInt(`0${fraction}`) * unit) / 10n ** BigInt(fraction.length);

@@ -4,7 +4,6 @@ import { duration, type FlagTable, type FlagValues, text } from "./command-line/
 import { valuesOf } from "./command-line/parse.js";
 import { formatOf, printerOf, ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
-import { writeError } from "./terminal/streams.js";
 
 /** The flags that all commands of etcdutl have. */
 export const utlGlobalFlags = {
@@ -43,9 +42,4 @@ export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends Ba
   private get common(): FlagValues<typeof utlGlobalFlags> {
     return valuesOf(utlGlobalFlags, this.given);
   }
-}
-
-/** The remark that etcdctl makes for commands that etcdutl has taken over. */
-export function tellDeprecated(command: string): Promise<void> {
-  return writeError(`Deprecated: Use \`etcdutl ${command}\` instead.\n`);
 }

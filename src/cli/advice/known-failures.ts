@@ -41,6 +41,13 @@ const usage: readonly Remedy[] = [
   [/^flag needs an argument: (.*)$/s, ([, flag]) => `A value has to follow ${flag}.`],
   [/missing unit in duration "(.*)"$/s, ([, number]) => `Durations have a unit: ${number}s, ${number}m.`],
   [/invalid duration ".*"$/s, "A duration is a number with a unit: 500ms, 5s, 1m30s."],
+  [
+    /^the transaction ends in its (.*)$/,
+    ([, section]) =>
+      `Nothing was sent: the input ended before the blank line that closes the ${section}.\n` +
+      "A script has compares, a blank line, success requests, a blank line, and then any failure requests.",
+  ],
+  [/unknown unit "d" in duration/, "Flags that etcdctl has too take no days: write 24h for 1d."],
   [/^invalid argument .* for ".*" flag: strconv.Parse(?:Int|Uint): /s, "It takes a whole number, such as 10 or 0x0a."],
   [/^invalid argument .* for ".*" flag: strconv.ParseBool: /s, "It is true or false."],
   [

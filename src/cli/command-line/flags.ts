@@ -15,8 +15,8 @@ export type BooleanFlag = FlagBase<"boolean", boolean>;
 /** A 64-bit integer in Go's literal syntax, signed unless it says otherwise. */
 export type IntegerFlag = FlagBase<"integer", bigint> & Counting & { readonly sign?: "unsigned" };
 export type StringFlag = FlagBase<"string", string>;
-/** Nanoseconds. */
-export type DurationFlag = FlagBase<"duration", bigint> & Counting;
+/** Nanoseconds. `days` allows the unit "d". */
+export type DurationFlag = FlagBase<"duration", bigint> & Counting & { readonly days?: boolean };
 /** Comma separated; a repeated flag appends, its first use replaces the default. */
 export type ListFlag = FlagBase<"list", readonly string[]>;
 
@@ -41,8 +41,14 @@ export function text(summary: string, options: { short?: string; initial?: strin
   return { kind: "string", summary, initial: "", ...options };
 }
 
+/** A duration in Go's syntax, for a flag that etcd has too. */
 export function duration(summary: string, seconds: bigint, options: Counting = {}): DurationFlag {
   return { kind: "duration", summary, initial: seconds * 1_000_000_000n, ...options };
+}
+
+/** A duration that also accepts days, as in `7d`, for a flag that etcd does not have. */
+export function durationWithDays(summary: string, seconds: bigint, options: Counting = {}): DurationFlag {
+  return { ...duration(summary, seconds, options), days: true };
 }
 
 export function list(summary: string, initial: readonly string[]): ListFlag {

@@ -110,7 +110,7 @@ function parseValue(flag: Flag, value: string, before?: FlagValue): FlagValue {
     case "string":
       return value;
     case "duration":
-      return parseDuration(flag.counts === "seconds" && /^\d+$/.test(value) ? `${value}s` : value);
+      return parseDuration(flag.counts === "seconds" && /^\d+$/.test(value) ? `${value}s` : value, flag);
     case "list":
       return [...(Array.isArray(before) ? (before as readonly string[]) : []), ...parseRecord(value)];
   }
@@ -118,7 +118,7 @@ function parseValue(flag: Flag, value: string, before?: FlagValue): FlagValue {
 
 /** The seconds of a time with a unit; undefined if it is none, or has a part of a second. */
 function wholeSeconds(value: string): bigint | undefined {
-  const ns = /[a-z]$/.test(value) ? attempt(() => parseDuration(value)) : undefined;
+  const ns = /[a-z]$/.test(value) ? attempt(() => parseDuration(value, { days: true })) : undefined;
   return ns === undefined || ns % second !== 0n ? undefined : ns / second;
 }
 

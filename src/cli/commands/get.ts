@@ -6,7 +6,6 @@ import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer, text } from "../command-line/flags.js";
 import { decodeFlags, decodeText, decodingOf, pairView } from "../output/decode-flag.js";
-import { remark } from "../output/person-or-pipe.js";
 
 export const getFlags = {
   consistency: text("l for linearizable, s for serializable", { initial: "l" }),
@@ -54,13 +53,10 @@ export default class Get extends BaseCommand<typeof ownFlags> {
     const request = { ...present, revision: await then(session) };
     const { rangeParts, streamedParts } = await import("../tasks/range-parts.js"); // loads the client, which help does without
     const parts = flags.stream ? streamedParts(session, request) : rangeParts(session, request);
-    let isFound = false;
     for await (const { place, response } of parts) {
-      isFound ||= response.kvs.length > 0;
       const shown = flags["keys-only"] ? response : { ...response, kvs: response.kvs.map(view) };
       await session.print({ kind: "range", place, response: shown, valueOnly: flags["print-value-only"] });
     }
-    if (!isFound) await remark(session, "there is no such key");
   }
 }
 

@@ -4,7 +4,7 @@ import { bytesOf, InputError, parseInteger } from "../../base/go.js";
 import { leaseId } from "../../base/shown-numbers.js";
 import { badArguments } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
-import { boolean, duration, type FlagTable, type FlagValues, text } from "../command-line/flags.js";
+import { boolean, durationWithDays, type FlagTable, type FlagValues, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 import { standardInput, writeLog, writeOut } from "../terminal/streams.js";
 
@@ -18,7 +18,9 @@ export const putFlags = {
 const commandFlags = {
   ...putFlags,
   "dry-run": boolean("put nothing, and say what would be replaced"),
-  ttl: duration("let the key go after this time, with a lease of its own; 0s keeps it", 0n, { counts: "seconds" }),
+  ttl: durationWithDays("let the key go after this time, with a lease of its own; 0s keeps it", 0n, {
+    counts: "seconds",
+  }),
 } as const;
 
 export default class Put extends BaseCommand<typeof commandFlags> {

@@ -2,14 +2,15 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { formatDuration, milliseconds } from "../../base/go.js";
 import { aborted } from "../../base/signals.js";
+import { timerMsMax } from "../../base/timers.js";
 import { badArguments, Failure } from "../../explore/failure.js";
 import type { Measurer } from "../../explore/members/load.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
-import { boolean, duration } from "../command-line/flags.js";
+import { boolean, durationWithDays } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 
 const flags = {
-  interval: duration("time between two measurements", 2n),
+  interval: durationWithDays("time between two measurements", 2n),
   once: boolean("print one measurement and end"),
 } as const;
 
@@ -36,6 +37,7 @@ that is written is sent to this program.
 
   protected async execute({ args, flags: { interval, once } }: Call<typeof flags>): Promise<void> {
     if (args.length > 0) throw badArguments("top takes no arguments: --endpoints says which cluster to look at");
+    if (milliseconds(interval) > timerMsMax) throw badArguments("--interval is at most 596h");
     if (interval < intervalMin) throw badArguments(`--interval is at least ${formatDuration(intervalMin)}`);
     await using session = await this.connect("report");
     await measureAgain(session, { intervalMs: milliseconds(interval), once });

@@ -33,12 +33,12 @@ export default class Txn extends BaseCommand<typeof flags> {
     if (args.length > 0) throw badArguments("txn command does not accept argument");
     const prompt = (text: string): Promise<void> => (interactive ? writeOut(`${text}\n`) : Promise.resolve());
     await prompt("compares:");
-    const compare = await section((line) => Promise.resolve(parseCompare(line)));
+    const compare = await section((line) => Promise.resolve(parseCompare(line)), "compares");
     await prompt("success requests (get, put, del):");
     const requestOp = isRehearsal ? lookedAt : warned;
-    const success = await section(requestOp);
+    const success = await section(requestOp, "success requests");
     await prompt("failure requests (get, put, del):");
-    const failure = await section(requestOp, "last");
+    const failure = await section(requestOp, "failure requests");
     if (isRehearsal) {
       await using session = await this.connect("report");
       const { rehearseTxn } = await import("../tasks/dry-run.js");
@@ -54,12 +54,17 @@ export default class Txn extends BaseCommand<typeof flags> {
  * The lines up to a blank one, parsed as they come so that a mistake is reported at once. The end of the input also ends the last
  * section, since files may lack the blank line; on a terminal it cancels the transaction.
  */
-async function section<T>(parse: (line: string) => Promise<T>, place: "last" | "before others" = "before others") {
+async function section<T>(
+  parse: (line: string) => Promise<T>,
+  name: "compares" | "success requests" | "failure requests",
+) {
   const parsed: T[] = [];
   for (;;) {
     const text = (await standardInput.textLine())?.trim();
-    if (text === undefined && (place !== "last" || process.stdin.isTTY))
-      throw new Failure(ExitCode.InvalidInput, "EOF");
+    if (text === undefined && (name !== "failure requests" || process.stdin.isTTY)) {
+      // The message is etcdctl's. The cause selects the advice that follows it.
+      throw new Failure(ExitCode.InvalidInput, "EOF", { cause: new Error(`the transaction ends in its ${name}`) });
+    }
     if (text === undefined || text === "") return parsed;
     parsed.push(await parse(text));
   }

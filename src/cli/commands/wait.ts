@@ -4,14 +4,14 @@ import { after, timerMsMax } from "../../base/timers.js";
 import type { Delta, KeyValue, Snapshot } from "../../client/index.js";
 import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
-import { duration, text } from "../command-line/flags.js";
+import { durationWithDays, text } from "../command-line/flags.js";
 import { hexBytes } from "../output/words.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 
 const flags = {
   for: text("exists, deleted, changed, or value=TEXT"),
-  timeout: duration("longest time to wait; 0s waits for ever", 0n),
+  timeout: durationWithDays("longest time to wait; 0s waits for ever", 0n),
 } as const;
 
 export default class Wait extends BaseCommand<typeof flags> {

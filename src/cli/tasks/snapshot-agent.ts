@@ -12,7 +12,8 @@ import { freeBytesIn } from "../../base/free-space.js";
 import { humanSize } from "../../base/shown-numbers.js";
 import { dieOf, interruption } from "../../base/signals.js";
 import { isSystemError, systemText } from "../../base/system-errors.js";
-import { needsAnswers } from "../../explore/connection/endpoints.js";
+import { after } from "../../base/timers.js";
+import { lacksPassword } from "../../explore/connection/endpoints.js";
 import { deadlineCause, errorText } from "../../explore/error-text.js";
 import { badArguments, ExitCode, Failure, quietFailure } from "../../explore/failure.js";
 import type { EventFacts, SnapshotFacts } from "../output/results.js";
@@ -34,8 +35,10 @@ interface AgentPlan {
 
 /** Resolves after a signal, or when the one snapshot is saved. Throws Failure. */
 export async function startAgent(facts: SessionFacts, plan: AgentPlan): Promise<void> {
-  if (needsAnswers(facts.values)) {
-    throw badArguments("snapshot agent asks nobody for a password: give it in --user, --password or ETCDCTL_PASSWORD");
+  if (lacksPassword(facts.values) && facts.context?.passwordCommand === undefined) {
+    throw badArguments(
+      "snapshot agent does not prompt for a password: use --user, --password, ETCDCTL_PASSWORD or a context with --password-command",
+    );
   }
   const agent = new SnapshotAgent({
     directory: await openDirectory(plan.directory),
@@ -316,10 +319,10 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
     kill ??= setTimeout(() => end("SIGKILL"), graceMs);
   };
   let kill: NodeJS.Timeout | undefined;
-  const timer = setTimeout(() => {
+  const timer = after(plan.timeoutMs, () => {
     isLate = true;
     stop();
-  }, plan.timeoutMs);
+  });
   signal.addEventListener("abort", stop, { once: true });
   try {
     const [code, endedBy] = (await once(child, "close")) as [number | null, NodeJS.Signals | null];
@@ -329,7 +332,7 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
   } catch (error) {
     throw error instanceof Error && "syscall" in error ? interrupted(`no shell: ${systemText(error)}`, error) : error;
   } finally {
-    clearTimeout(timer);
+    timer.cancel();
     clearTimeout(kill);
     if (kill !== undefined) end("SIGKILL"); // the shell may have gone before what it has started
     signal.removeEventListener("abort", stop);

@@ -56,9 +56,12 @@ export function namedEndpoints(place: Place): readonly string[] {
 
 /** Whether connecting would print something: a prompt for the password, or which endpoints of DNS are ignored as insecure. */
 export function needsAnswers(place: Place): boolean {
-  const isPasswordMissing =
-    place.user !== "" && !place.user.includes(":") && place.password === "" && place["auth-jwt-token"] === "";
-  return isPasswordMissing || (place["discovery-srv"] !== "" && !place["insecure-discovery"]);
+  return lacksPassword(place) || (place["discovery-srv"] !== "" && !place["insecure-discovery"]);
+}
+
+/** Whether the flags name a user but give neither a password nor a token. */
+export function lacksPassword(place: Place): boolean {
+  return place.user !== "" && !place.user.includes(":") && place.password === "" && place["auth-jwt-token"] === "";
 }
 
 /**

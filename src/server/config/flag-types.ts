@@ -126,6 +126,13 @@ export function duration(defaultText: string, effect: Effect, meaning: string): 
   return { argument: "duration", defaultText, effect, meaning, parse: parseDurationMs, fromFile: msOfNanoseconds };
 }
 
+/** A duration that also accepts days, as in `7d`, for a flag that etcd does not have. */
+export function durationWithDays(defaultText: string, effect: Effect, meaning: string): Flag<number> {
+  const inHours = (given: string): string =>
+    given.replaceAll(/(\d+\.?\d*|\.\d+)d/g, (_, days: string) => `${Number(days) * 24}h`);
+  return { ...duration(defaultText, effect, meaning), parse: (given) => parseDurationMs(inHours(given)) };
+}
+
 function msOfNanoseconds(given: unknown): number {
   const value = meant(given);
   if (typeof value === "number" && Number.isInteger(value)) return value / 1e6;

@@ -3,6 +3,7 @@ import { featureGates } from "./feature-gates.js";
 import {
   choice,
   duration,
+  durationWithDays,
   type Flag,
   hosts,
   integer,
@@ -176,7 +177,11 @@ const upkeep = {
     "now",
     "Time between looks for compactions to compare the members at, with the gate CompactHashCheck.",
   ),
-  "scrub-interval": duration("24h", "now", "Time between two checks of all that this member has stored; 0 never."),
+  "scrub-interval": durationWithDays(
+    "24h",
+    "now",
+    "Time between two checks of all that this member has stored; 0 never.",
+  ),
   "compaction-batch-limit": integer(1000, "now", "Revisions looked at in one batch of a compaction.", { min: 1 }),
   "compaction-sleep-interval": duration("10ms", "now", "Pause between batches of a compaction."),
   "watch-progress-notify-interval": duration("10m", "now", "Time between progress reports to idle watchers."),

@@ -4,9 +4,11 @@
  * alone, and the others go on. What only a comparison shows raises the CORRUPT alarm, which refuses all writes, as in
  * etcd, until an operator has looked.
  */
+
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import type { Question } from "../../../proto/gen/internal/peer.js";
 import { status } from "../../../proto/status.js";
+import { timerMsMax } from "../../base/timers.js";
 import type { MemberId } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
@@ -449,7 +451,10 @@ export class Scrubber {
   }
 
   private after(delayMs: number, work: () => void): void {
-    if (!this.closed) this.cancel = this.options.clock.after(delayMs, () => this.closed || work());
+    // A longer timer never fires.
+    const next = delayMs > timerMsMax ? (): void => this.after(delayMs - timerMsMax, work) : work;
+    if (!this.closed)
+      this.cancel = this.options.clock.after(Math.min(delayMs, timerMsMax), () => this.closed || next());
   }
 
   private checkState(): void {

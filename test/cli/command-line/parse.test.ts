@@ -3,6 +3,7 @@ import { describe, expect, it } from "vitest";
 import {
   boolean,
   duration,
+  durationWithDays,
   type FlagTable,
   globalFlags,
   integer,
@@ -36,6 +37,13 @@ it("takes a time in seconds with its unit and without", () => {
       `strconv.ParseInt: parsing "${wrong}": invalid syntax`,
     );
   }
+});
+
+it("accepts days only for flags that etcd does not have", () => {
+  const times = { ttl: integer("", { counts: "seconds" }), ours: durationWithDays("", 0n), theirs: duration("", 0n) };
+  const { given } = parseCommandLine(["--ttl=1d", "--ours=1.5d1s"], times);
+  expect(Object.fromEntries(given)).toEqual({ ttl: 86_400n, ours: 129_601_000_000_000n });
+  expect(() => parseCommandLine(["--theirs=1d"], times)).toThrow('time: unknown unit "d" in duration "1d"');
 });
 
 describe("a line", () => {

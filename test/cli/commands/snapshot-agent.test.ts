@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { startTestServer } from "../../../src/server/testing/index.js";
 import { litectl as program } from "../../support/member.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
 import { waitedOutMs } from "../../support/timing.js";
@@ -118,11 +119,23 @@ describe("snapshot agent --once", () => {
     await expect.poll(() => readFile(state, "utf8").catch(() => ") Z")).toContain(") Z");
   });
 
+  it("takes the password from the context's command, and durations in days", async () => {
+    await using server = await startTestServer({ auth: true });
+    const env = { XDG_CONFIG_HOME: source.path("config") };
+    const login = ["--user=root", "--password-command=echo root"];
+    expect(await litectl(["context", "add", "prod", ...at(server.endpoint), ...login], env)).toMatchObject({
+      exitCode: 0,
+    });
+    const days = ["--interval=1d", "--keep-for=1d12h", "--after-save=sleep 0.1", "--after-save-timeout=30d"];
+    const argv = ["--context=prod", "snapshot", "agent", "--once", ...days, source.path("context")];
+    expect(await litectl(argv, env)).toMatchObject({ exitCode: 0, stderr: "" });
+  });
+
   it("checks its arguments before anything else", async () => {
     const refusals = [
       [[], "snapshot agent expects one argument <directory>"],
       [["d", "--interval=0s"], "--interval must be longer than 0s"],
-      [["d", "--user=ann"], "snapshot agent asks nobody for a password"],
+      [["d", "--user=ann"], "snapshot agent does not prompt for a password"],
     ] as const;
     for (const [argv, message] of refusals) {
       const { exitCode, stderr } = await litectl(["snapshot", "agent", ...argv]);

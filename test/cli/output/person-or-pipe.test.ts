@@ -40,6 +40,19 @@ describe("a person", () => {
     expect(await seen("get a/ --prefix")).toBe(`a/json\n{\n  "n": 2\n}\na/object\n${object}\n`);
   });
 
+  it.each(["get missing", "user list", "role list", "alarm list"])(
+    "sees nothing from an empty %s, as with etcdctl",
+    async (line) => {
+      expect(await seen(line)).toBe("");
+    },
+  );
+
+  it("is told which blank line a transaction script lacks", async () => {
+    const { exitCode, output } = await onTerminal(["sh", "-c", `printf '\\nput k v\\n' | "$0" txn`, bundled.litectl]);
+    expect(exitCode).toBe(3);
+    expect(output).toMatch(/^Error: EOF\n {2}Nothing was sent: .* blank line that closes the success requests/);
+  });
+
   it.each(["get a/json -w simple", "get a/json --decode none"])("gets the bytes of etcdctl from %s", async (line) => {
     expect(await seen(line)).toBe('a/json\n{"n":2}\n');
   });

@@ -85,10 +85,12 @@ describe("snapshot status", () => {
     expect(other).not.toBe(one);
   });
 
-  it("is etcdctl's command too, with a remark on stderr", async () => {
+  it("is etcdctl's command too, and does not refer to etcdutl, which cannot read the file", async () => {
     const { stdout, stderr } = await litectl(["snapshot", "status", source.snapshot]);
     expect(stdout).toBe(await run("utl", "snapshot", "status", source.snapshot));
-    expect(stderr).toBe("Deprecated: Use `etcdutl snapshot status` instead.\n\n");
+    expect(stderr).toBe("");
+    const restored = await litectl(["snapshot", "restore", source.snapshot, "--data-dir", source.path("no-remark")]);
+    expect(restored).toMatchObject({ exitCode: 0, stderr: expect.not.stringContaining("etcdutl") });
   });
 
   it.each([

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { litecdVersion } from "../../../src/base/versions.js";
 import { bootstrapProblem, clusterIdOf, memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
-import { hostOf, parseDurationMs } from "../../../src/server/config/flag-types.js";
+import { durationWithDays, hostOf, parseDurationMs } from "../../../src/server/config/flag-types.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
 import { realEtcdDirectory, startEtcd } from "../../support/real-etcd.js";
 import { configOf, errorOf, parse } from "./parse.js";
@@ -144,6 +144,10 @@ describe("the config", () => {
 });
 
 describe("a duration", () => {
+  it("may have days if etcd does not have the flag", () => {
+    expect(durationWithDays("0", "now", "").parse("1.5d30m")).toBe(parseDurationMs("36h30m"));
+  });
+
   it.each([
     ["0", 0],
     ["5s", 5000],

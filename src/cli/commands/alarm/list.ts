@@ -1,7 +1,6 @@
 /** `alarm list`: the alarms that are raised. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { remark } from "../../output/person-or-pipe.js";
 
 const flags = {} as const;
 
@@ -16,6 +15,5 @@ export default class AlarmList extends BaseCommand<typeof flags> {
     await using session = await this.connect("alarm");
     const response = await session.raw.maintenance.alarm({ action: 0 }, session.deadline());
     await session.print({ kind: "alarm", response });
-    if (response.alarms.length === 0) await remark(session, "no alarm is raised");
   }
 }

@@ -1,7 +1,6 @@
 /** `role list`: the names of all roles. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { remark } from "../../output/person-or-pipe.js";
 import { withoutLimit } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
@@ -17,6 +16,5 @@ export default class RoleList extends BaseCommand<typeof flags> {
     await using session = await this.connect("roleList");
     const response = await session.raw.auth.roleList({}, withoutLimit);
     await session.print({ kind: "roleList", response });
-    if (response.roles.length === 0) await remark(session, "there is no role");
   }
 }

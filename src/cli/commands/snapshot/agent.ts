@@ -2,14 +2,14 @@
 import { milliseconds } from "../../../base/go.js";
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { boolean, duration, integer, text } from "../../command-line/flags.js";
+import { boolean, durationWithDays, integer, text } from "../../command-line/flags.js";
 
 const flags = {
   "after-save": text("shell command to run for each new snapshot, whose file is $1 in it"),
-  "after-save-timeout": duration("time that this command may take", 600n),
-  interval: duration("time from one snapshot to the next", 3600n),
+  "after-save-timeout": durationWithDays("time that this command may take", 600n),
+  interval: durationWithDays("time from one snapshot to the next", 3600n),
   keep: integer("snapshots to keep; 0 is any number", { initial: 24n, sign: "unsigned" }),
-  "keep-for": duration("age at which a snapshot goes, whatever --keep says; 0 is any age", 0n),
+  "keep-for": durationWithDays("age at which a snapshot goes, whatever --keep says; 0 is any age", 0n),
   once: boolean("take one snapshot now and end, for cron"),
 } as const;
 
@@ -26,7 +26,7 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof flags> {
   static override examples = [
     "litectl snapshot agent --interval 1h --keep 48 /var/backups/etcd",
     "litectl snapshot agent --after-save 'aws s3 cp \"$1\" s3://backups/etcd/' /var/backups/etcd",
-    "litectl snapshot agent --once --keep-for 720h /var/backups/etcd",
+    "litectl snapshot agent --once --keep-for 30d /var/backups/etcd",
   ];
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };

@@ -5,14 +5,14 @@ import { textName } from "../../../base/file-names.js";
 import { formatDuration } from "../../../base/go.js";
 import { badArguments, ExitCode, Failure } from "../../../explore/failure.js";
 import { type Call, oclifFlags } from "../../command.js";
-import { duration, type FlagTable, globalFlags } from "../../command-line/flags.js";
+import { durationWithDays, type FlagTable, globalFlags } from "../../command-line/flags.js";
 import { offline } from "../../tasks/offline-files.js";
 import { type KeptSnapshot, newestSnapshot } from "../../tasks/snapshot-retention.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
 const flags = {
-  "max-age": duration("fail if the snapshot is older than this; 0 is any age", 0n),
+  "max-age": durationWithDays("fail if the snapshot is older than this; 0 is any age", 0n),
 } as const;
 
 export default class SnapshotVerify extends UtlCommand<typeof flags> {

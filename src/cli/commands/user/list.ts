@@ -1,7 +1,6 @@
 /** `user list`: the names of all users. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { remark } from "../../output/person-or-pipe.js";
 import { withoutLimit } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
@@ -17,6 +16,5 @@ export default class UserList extends BaseCommand<typeof flags> {
     await using session = await this.connect("userList");
     const response = await session.raw.auth.userList({}, withoutLimit);
     await session.print({ kind: "userList", response });
-    if (response.users.length === 0) await remark(session, "there is no user");
   }
 }

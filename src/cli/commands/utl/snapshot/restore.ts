@@ -27,7 +27,7 @@ export const restoreFlags = {
   "skip-hash-check": boolean("do not check the digest (for a file that was copied from a data directory)"),
   "wal-dir": text("directory for the log, which must not exist; in the data directory if empty"),
 } as const;
-export type RestoreFlags = typeof restoreFlags;
+type RestoreFlags = typeof restoreFlags;
 
 export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
   static override summary = "Restores an etcd member snapshot to an etcd directory";

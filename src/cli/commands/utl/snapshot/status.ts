@@ -7,7 +7,6 @@ import { writeOut } from "../../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../../utl-command.js";
 
 const flags = {} as const;
-export type StatusFlags = typeof flags;
 
 export default class UtlSnapshotStatus extends UtlCommand<typeof flags> {
   static override summary = "Gets backend snapshot status of a given file";
