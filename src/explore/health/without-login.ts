@@ -67,7 +67,7 @@ function pauseOf({ endpoint, metrics }: EndpointMetrics): readonly NamedFinding[
     {
       name: "disk-full",
       level: "critical",
-      what: `${endpoint} is paused because its disk is nearly full: ${describeShortage(shortage)}`,
+      what: `The member at ${endpoint} is paused because its disk is nearly full: ${describeShortage(shortage)}`,
       meaning: "The member accepts no writes or logins, and does not count for the quorum.",
       help: "Free disk space there. The member then resumes by itself.",
     },

@@ -1,0 +1,24 @@
+/** The scrubber's interval on the system's clock, whose timers have a maximum. */
+import { afterEach, expect, it, vi } from "vitest";
+import { Scrubber } from "../../../src/server/replica/corruption.js";
+import { systemClock } from "../../../src/server/runtime/clock.js";
+
+type Options = ConstructorParameters<typeof Scrubber>[0];
+
+const dayMs = 86_400_000;
+
+afterEach(() => void vi.useRealTimers());
+
+it("repeats after an interval that is longer than the longest timer", () => {
+  vi.useFakeTimers();
+  const empty = { check: (_: number, done: (step: object) => void) => done({ done: true, bytes: 0, durationMs: 0 }) };
+  const info = vi.fn();
+  const options = { state: empty, log: empty, clock: systemClock, logger: { info }, scrubIntervalMs: 30 * dayMs };
+  const scrubber = new Scrubber(options as unknown as Options);
+  scrubber.start();
+  vi.advanceTimersByTime(29 * dayMs);
+  expect(info).toHaveBeenCalledTimes(1);
+  vi.advanceTimersByTime(2 * dayMs);
+  expect(info).toHaveBeenCalledTimes(2);
+  scrubber.stop();
+});
