@@ -93,7 +93,9 @@ async function unanswered(error: unknown, line: FailedLine): Promise<readonly st
   // The client itself knows best what was wrong with a handshake.
   if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? deadlineAdvice];
   const { troubleWith } = await import("./failed-line.js");
-  const [seen, member] = await Promise.all([troubleWith(line), pauseOrLostQuorum(line)]);
+  const asked = pauseOrLostQuorum(line);
+  const seen = await troubleWith(line);
+  const member = await asked;
   if (member !== undefined) return [...seen, ...member.lines, member.hint];
   if (seen.length === 0 && cause === undefined) return asksEach(error, line) ? [] : [deadlineAdvice];
   return [...(seen.length > 0 ? seen : [cause ?? ""]), deadlineAdvice];

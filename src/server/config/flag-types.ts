@@ -128,9 +128,11 @@ export function duration(defaultText: string, effect: Effect, meaning: string): 
 
 /** A duration that also accepts days, as in `7d`, for a flag that etcd does not have. */
 export function durationWithDays(defaultText: string, effect: Effect, meaning: string): Flag<number> {
-  const inHours = (given: string): string =>
-    given.replaceAll(/(\d+\.?\d*|\.\d+)d/g, (_, days: string) => `${Number(days) * 24}h`);
-  return { ...duration(defaultText, effect, meaning), parse: (given) => parseDurationMs(inHours(given)) };
+  return { ...duration(defaultText, effect, meaning), parse: (given) => parseDurationMs(daysToHours(given)) };
+}
+
+function daysToHours(given: string): string {
+  return given.replaceAll(/(\d+\.?\d*|\.\d+)d/g, (_, days: string) => `${Number(days) * 24}h`);
 }
 
 function msOfNanoseconds(given: unknown): number {

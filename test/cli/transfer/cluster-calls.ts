@@ -2,7 +2,8 @@
 import type { EtcdClient } from "../../../src/client/index.js";
 import type { ClusterCalls } from "../../../src/explore/reached-cluster.js";
 
+const deadline = () => ({ timeoutMs: 60_000 });
+
 export function callsOf(client: EtcdClient): ClusterCalls {
-  const deadline = () => ({ timeoutMs: 60_000 });
   return { client, deadline, longDeadline: deadline };
 }

@@ -10,6 +10,11 @@ import { callsOf } from "./cluster-calls.js";
 
 const waitMs = 60_000;
 
+const pairs = async (client: EtcdClient, prefix: string) => {
+  const { kvs } = await client.list(prefix === "" ? { all: true } : { prefix });
+  return kvs.filter(({ key }) => key !== `${prefix}end`).map(({ key, value, lease }) => ({ key, value, lease }));
+};
+
 describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) => {
   let server: TestServer;
   let member: Member;
@@ -42,10 +47,6 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
   }
 
   const revision = async (): Promise<bigint> => (await destination.list("x")).header.revision;
-  const pairs = async (client: EtcdClient, prefix: string) => {
-    const { kvs } = await client.list(prefix === "" ? { all: true } : { prefix });
-    return kvs.filter(({ key }) => key !== `${prefix}end`).map(({ key, value, lease }) => ({ key, value, lease }));
-  };
 
   it.each([
     ["operations", 300, 1, 10n],
