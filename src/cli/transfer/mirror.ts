@@ -4,7 +4,7 @@ import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import { byteText } from "../../base/go.js";
 import { keyText } from "../../base/keys.js";
-import { after } from "../../base/timers.js";
+import { after, type Timer } from "../../base/timers.js";
 import { bytes } from "../../client/index.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 import { scanRange } from "../../explore/keys/ranges.js";
@@ -227,12 +227,12 @@ class Responses {
   /** Undefined after `waitMs`; the read then stays pending for the next call. */
   private async poll(waitMs: number): Promise<IteratorResult<WatchResponse> | undefined> {
     this.next ??= this.iterator.next();
-    let cancel = (): void => {};
+    let timer: Timer | undefined;
     const timeout = new Promise<undefined>((resolve) => {
       if (waitMs === 0) setImmediate(resolve, undefined);
-      else ({ cancel } = after(waitMs, () => resolve(undefined)));
+      else timer = after(waitMs, () => resolve(undefined));
     });
-    const step = await Promise.race([this.next, timeout]).finally(cancel);
+    const step = await Promise.race([this.next, timeout]).finally(() => timer?.cancel());
     if (step !== undefined) this.next = undefined;
     return step;
   }
