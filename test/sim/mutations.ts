@@ -230,7 +230,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 5,
     minutes: 2,
     bug: "a watch that starts in the future gets older events (etcd 20221)",
-    patches: [{ file: "src/server/watch/hub.ts", find: "if (revision < watcher.next) return;", replace: "" }],
+    patches: [{ file: "src/server/watch/delivery.ts", find: "if (revision < watcher.next) continue;", replace: "" }],
   },
   {
     name: "defragment-while-applying",

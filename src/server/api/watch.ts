@@ -15,7 +15,8 @@ import { abortErrorOr, nextTurn, WakeUp } from "../replica/waiting.js";
 import type { Clock } from "../runtime/clock.js";
 import type { WatchHub } from "../watch/hub.js";
 import { everyWatcher, type Refusal, type WatchMessage, type WatchStream } from "../watch/stream.js";
-import { type WatchOptions, wireFormOf } from "../watch/watcher.js";
+import { chunkBytesMax, encodeInChunks, type WatchOptions, wireFormOf } from "../watch/watcher.js";
+import { type Budget, costs, type Work } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, Encoded, headerAt, type WatchHandlers } from "./types.js";
 
@@ -25,22 +26,23 @@ const fragmentSlackBytes = 512 * 1024;
 export function createWatch(deps: GuardedDependencies): WatchHandlers {
   return {
     watch: (requests, context) => watch({ deps, context, finish: (response) => response }, requests),
-    watchEncoded: (requests, context) => watch({ deps, context, finish: encodeEvents }, requests),
+    watchEncoded: (requests, context) => watch({ deps, context, finish: encodeResponse }, requests),
   };
 }
 
 /** Many watchers get the same events, whose encoding is shared. */
-function encodeEvents(response: WatchResponse): WatchResponse | Encoded {
+function encodeResponse(response: WatchResponse, chunks?: readonly Uint8Array[]): WatchResponse | Encoded {
   const { events } = response;
   if (events.length === 0) return response;
   const head = encoded((writer) => WatchResponse.encode({ ...response, events: [] }, writer));
-  return new Encoded([head, wireFormOf(events)]);
+  return new Encoded([head, ...(chunks ?? [wireFormOf(events)])]);
 }
 
 interface Watching<Answer> {
   readonly deps: GuardedDependencies;
   readonly context: CallContext;
-  readonly finish: (response: WatchResponse) => Answer;
+  /** `chunks` are the encoded events of a long response. */
+  readonly finish: (response: WatchResponse, chunks?: readonly Uint8Array[]) => Answer;
 }
 
 async function* watch<Answer>(
@@ -55,9 +57,13 @@ async function* watch<Answer>(
   try {
     for await (const message of feed.messages()) {
       const response = responseOf(replica, message);
-      const isCut = message.kind === "events" && message.fragment;
-      const parts = isCut ? fragments(response, message.sizeBytes, fragmentBytes) : [response];
-      for (const part of parts) yield finish(part);
+      if (message.kind !== "events" || message.sizeBytes < chunkBytesMax || message.events.length === 1) {
+        yield finish(response);
+        continue;
+      }
+      const isCut = message.fragment && message.sizeBytes >= fragmentBytes / 2;
+      const parts = isCut ? await feed.perform(fragments(response, fragmentBytes, hub.streamWork)) : [response];
+      for (const part of parts) yield finish(part, await feed.perform(encodeInChunks(part.events, hub.streamWork)));
     }
   } finally {
     feed.close();
@@ -197,30 +203,28 @@ function blank(replica: Replica, head: { readonly watchId: bigint; readonly revi
 }
 
 /** Cuts a message of `bytesMax` or more into smaller ones, between events; a single event is never cut. */
-function* fragments(response: WatchResponse, sizeBytes: number, bytesMax: number): Generator<WatchResponse> {
-  if (sizeBytes < bytesMax / 2 || response.events.length < 2) {
-    yield response;
-    return;
-  }
+function* fragments(response: WatchResponse, bytesMax: number, budget: Budget): Work<readonly WatchResponse[]> {
+  const parts: WatchResponse[] = [];
   const emptyBytes = WatchResponse.encode({ ...response, events: [], fragment: true }).finish().length;
   let piece: Event[] = [];
   let bytes = emptyBytes;
   for (const event of response.events) {
     const eventBytes = encodedBytes(event);
     if (piece.length > 0 && bytes + eventBytes >= bytesMax) {
-      yield { ...response, events: piece, fragment: true };
+      parts.push({ ...response, events: piece, fragment: true });
       piece = [];
       bytes = emptyBytes;
     }
     piece.push(event);
     bytes += eventBytes;
+    if (budget.spend(costs.encodeEvent + costs.byte * eventBytes)) yield;
   }
-  yield { ...response, events: piece, fragment: false };
+  return [...parts, { ...response, events: piece, fragment: false }];
 }
 
 /** With its field number and its length, which takes five bytes at most. */
 function encodedBytes(event: Event): number {
-  return Event.encode(event).finish().length + 6;
+  return encoded((writer) => Event.encode(event, writer)).length + 6;
 }
 
 /** Not "no leader", which ends a watch of etcd's client for good: after this, clients resume at another member. */
@@ -266,11 +270,11 @@ export class WatchFeed {
       if (message !== undefined) {
         this.taken.wake();
         yield message;
-      } else if (this.stream.behind) {
+      } else if (this.stream.behind && !this.stream.catchingUp) {
         // A long catch-up must not block the event loop: one step a turn.
         if (stepped) await nextTurn(this.options.clock);
         stepped = true;
-        this.stream.catchUp();
+        this.stream.catchUp((error) => this.fail(error));
       } else {
         await this.arrived.wait();
         stepped = false;
@@ -283,6 +287,23 @@ export class WatchFeed {
    */
   async room(): Promise<void> {
     while (this.stream.full && !this.options.signal.aborted) await this.taken.wait();
+  }
+
+  /** Runs a long job in slices. Drops the job and rejects when the signal aborts. */
+  async perform<Result>(work: Work<Result>): Promise<Result> {
+    const { hub, signal, abortStatus } = this.options;
+    let job: Work | undefined;
+    let stopListening: (() => void) | undefined;
+    try {
+      return await new Promise((resolve, reject) => {
+        stopListening = onAbort(signal, () => reject(abortErrorOr(signal, abortStatus)));
+        job = settling(work, resolve, reject);
+        hub.streamWork.add(job);
+      });
+    } finally {
+      stopListening?.();
+      if (job !== undefined) hub.streamWork.remove(job);
+    }
   }
 
   /** Ends {@link messages} with this error. */
@@ -303,5 +324,17 @@ export class WatchFeed {
     if (signal.aborted) throw abortErrorOr(signal, abortStatus);
     if (this.failure !== undefined) throw this.failure.error;
     if (this.options.hub.suspended) throw new WireError(suspended);
+  }
+}
+
+function* settling<Result>(
+  work: Work<Result>,
+  resolve: (result: Result) => void,
+  reject: (error: unknown) => void,
+): Work {
+  try {
+    resolve(yield* work);
+  } catch (error) {
+    reject(error);
   }
 }

@@ -19,7 +19,8 @@ import { createWatchHub, type WatchHub } from "../watch/hub.js";
 import type { WatchLimits } from "../watch/watcher.js";
 
 const mebibyte = 1024 * 1024;
-const watchTickMs = 100;
+/** Each tick looks at every watch stream, so ticks are at least this far apart. */
+const watchTickMsMin = 10;
 
 /** The limits of production. */
 const raftLimits: RaftLimits = {
@@ -109,7 +110,7 @@ export interface AssembledMember {
 
 export function assembleMember(world: MemberWorld): AssembledMember {
   const { clock, random, state, log, watch } = world;
-  const hub = createWatchHub({ source: { state: state.reader }, clock, random, ...watch });
+  const hub = createWatchHub({ source: { state: state.reader }, clock, random, schedule: guarded(world), ...watch });
   const replica = new LocalReplica({
     ...world,
     onApplied: (batch) => {
@@ -124,14 +125,13 @@ export function assembleMember(world: MemberWorld): AssembledMember {
   });
   let stopTicking: (() => void) | undefined;
   const tick = (): void => {
-    stopTicking = clock.after(watchTickMs, () => {
-      hub.tick(clock.monotonicMs());
-      tick();
-    });
+    const nowMs = clock.monotonicMs();
+    stopTicking = clock.after(Math.max(hub.tick(nowMs) - nowMs, watchTickMsMin), tick);
   };
   const close = async (how?: { readonly transfer?: boolean }): Promise<void> => {
     stopTicking?.();
     await replica.close(how);
+    hub.close();
     await world.closePeers?.();
     await new Promise<void>((resolve) => log.close(resolve));
     await new Promise<void>((resolve) => state.close(resolve));
@@ -147,6 +147,18 @@ export function assembleMember(world: MemberWorld): AssembledMember {
     },
     close: (how) => (closing ??= close(how)),
   };
+}
+
+/** Schedules work whose failure ends the member. */
+function guarded({ schedule, onFatal }: MemberWorld): (work: () => void) => void {
+  return (work) =>
+    schedule(() => {
+      try {
+        work();
+      } catch (error) {
+        onFatal(error);
+      }
+    });
 }
 
 export interface FirstElectionOptions {

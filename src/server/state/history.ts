@@ -2,9 +2,9 @@
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value.js";
 import type { ReadPoint } from "./range.js";
-import { revisionId, revisionOf, type StoredRevision } from "./revisions.js";
+import { positionOf, revisionId, revisionOf, type StoredRevision } from "./revisions.js";
 import type { StateSource } from "./store.js";
-import type { Change, RevisionChanges } from "./types.js";
+import type { Change, ChangePage, ChangePosition, RevisionChanges } from "./types.js";
 import { type PreviousReader, StoredChange } from "./write.js";
 
 /** Reads what a change replaced: the pair as it was one revision earlier. */
@@ -27,9 +27,12 @@ export interface ChangesRequest {
   readonly from: number;
   readonly revisionsMax: number;
   readonly bytesMax: number;
+  readonly page: ChangePage | undefined;
 }
 
-/** Whole revisions, oldest first. Throws WireError Compacted if `from` is older than the compact revision. */
+const noPaging: ChangePage = { position: 0, changesMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
+
+/** Oldest first; whole revisions unless there is a page. Throws WireError Compacted if `from` is older than the compact revision. */
 export function changesSince(
   store: StateSource,
   { revision, compactRevision }: ReadPoint,
@@ -37,10 +40,12 @@ export function changesSince(
   request: ChangesRequest,
 ): readonly RevisionChanges[] {
   if (request.from < compactRevision) throw new WireError(status.Compacted);
-  const found: { revision: number; changes: Change[] }[] = [];
+  const found: { revision: number; changes: Change[]; next?: ChangePosition }[] = [];
+  const { page = noPaging } = request;
   let bytes = 0;
+  let count = 0;
   const { revisions } = store.tables;
-  const first = revisionId(Math.max(request.from, 0), 0);
+  const first = revisionId(Math.max(request.from, 0), page.position);
   const whole = wholeSince(store, compactRevision);
   let former = first >= whole ? first - 1n : undefined;
   let isCut = false;
@@ -49,14 +54,20 @@ export function changesSince(
     if (row.id >= whole) former = row.id;
     const revisionOfRow = revisionOf(row.id);
     let newest = found.at(-1);
-    if (newest?.revision !== revisionOfRow) {
-      isCut = found.length >= request.revisionsMax || bytes >= request.bytesMax;
+    if (newest !== undefined) {
+      const isComplete =
+        newest.revision !== revisionOfRow && (found.length >= request.revisionsMax || bytes >= request.bytesMax);
+      isCut = isComplete || count >= page.changesMax || bytes >= page.bytesMax;
+      if (isCut && !isComplete) newest.next = { revision: revisionOfRow, position: positionOf(row.id) };
       if (isCut) break;
+    }
+    if (newest?.revision !== revisionOfRow) {
       newest = { revision: revisionOfRow, changes: [] };
       found.push(newest);
     }
     newest.changes.push(changeOf(row, previous));
     bytes += row.kv.length;
+    count += 1;
   }
   // The newest revision has a change, too.
   const end = revisionId(revision, 0);

@@ -24,6 +24,7 @@ import { momentOf, type RevisionThen, revisionAt } from "./time-queries.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
 import type {
   Alarm,
+  ChangePage,
   Compaction,
   HashResult,
   Lease,
@@ -134,8 +135,13 @@ export class LocalReader implements StateReader {
     return { response, revision: this.#counters.revision };
   }
 
-  changesSince(from: number, revisionsMax: number, bytesMax = Number.POSITIVE_INFINITY): readonly RevisionChanges[] {
-    const request = { from, revisionsMax, bytesMax };
+  changesSince(
+    from: number,
+    revisionsMax: number,
+    bytesMax = Number.POSITIVE_INFINITY,
+    page?: ChangePage,
+  ): readonly RevisionChanges[] {
+    const request = { from, revisionsMax, bytesMax, page };
     return this.#store.read(() => changesSince(this.#store, this.#counters, this.#previous, request));
   }
 

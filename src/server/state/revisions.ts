@@ -38,12 +38,24 @@ export function revisionOf(id: bigint): number {
   return Number(id >> positionBits);
 }
 
+/** The position of an id inside its revision. */
+export function positionOf(id: bigint): number {
+  return Number(BigInt.asUintN(Number(positionBits), id));
+}
+
 /** What a new row holds. `previous` is the id of the former change of the key. */
 export interface NewRevision {
   readonly id: bigint;
   readonly previous: bigint | undefined;
   readonly deleted: boolean;
   readonly kv: Uint8Array;
+}
+
+/** Stands for a long pair, which is read only when an iteration reaches it. */
+const unread = new Uint8Array(0);
+
+function placeholderOf(id: bigint): StoredRevision {
+  return { id, deleted: false, kv: unread };
 }
 
 export class RevisionTable {
@@ -63,7 +75,9 @@ export class RevisionTable {
     this.#path = database.path;
     this.#insert = database.statement("INSERT INTO rev(id, prev, del, crc, kv) VALUES (?, ?, ?, ?, ?)");
     this.#get = database.rawStatement(revisionSql.get);
-    this.#packed = database.rawStatement(packed(`${revisionSql.since} LIMIT +?`));
+    this.#packed = database.rawStatement(
+      packed(`SELECT ${packedColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id LIMIT +?`),
+    );
     this.#stepEnd = database.rawStatement(revisionSql.stepEnd);
     this.#dropPrevious = database.statement(revisionSql.dropPrevious);
     this.#tombstones = database.rawStatement(revisionSql.tombstones);
@@ -130,8 +144,8 @@ export class RevisionTable {
   *between(from: bigint, to: bigint): Generator<StoredRevision> {
     // Few rows first: the reader may need no more, and they may be large.
     for (let rowsMax = 64, start = from; ; rowsMax = Math.min(rowsMax * 2, packedRunMax)) {
-      const rows = unpacked(this, this.#packed.get(start, to, rowsMax));
-      yield* rows;
+      const rows = unpacked(this, this.#packed.get(start, to, rowsMax), { readLong: placeholderOf });
+      for (const row of rows) yield row.kv === unread ? this.get(row.id) : row;
       const last = rows.at(-1);
       if (last === undefined || rows.length < rowsMax) return;
       start = last.id + 1n;
@@ -224,14 +238,18 @@ export function packed(select: string): string {
 /** Length, id, former id, checksum and tombstone flag; the id is 0 where a change is missing. */
 const recordBytes = 29;
 
-/**
- * The changes of a row; once their pairs have `bytesMax`, only one more. Throws StorageFailure `corrupt` if one is missing or its
- * checksum is wrong.
- */
+export interface Unpacking {
+  /** Once the pairs have this many bytes, only one more change is returned. */
+  readonly bytesMax?: number | undefined;
+  /** Provides a change whose pair is too long to be packed. By default it is read from the table. */
+  readonly readLong?: (id: bigint) => StoredRevision;
+}
+
+/** The changes of a row. Throws StorageFailure `corrupt` if one is missing or its checksum is wrong. */
 export function unpacked(
   revisions: RevisionTable,
   [pairs, records]: PackedRow = [null, null],
-  bytesMax: number = Number.POSITIVE_INFINITY,
+  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id) }: Unpacking = {},
 ): readonly StoredRevision[] {
   if (records === null) return [];
   const view = new DataView(records.buffer, records.byteOffset, records.length);
@@ -244,7 +262,7 @@ export function unpacked(
     isLast = bytes >= bytesMax;
     bytes += length;
     if (length > packedBytesMax || pairs === null) {
-      found.push(revisions.get(id));
+      found.push(readLong(id));
       continue;
     }
     const kv = pairs.subarray(start, start + length);

@@ -153,7 +153,7 @@ export class Scanner {
       const row = this.#database
         .rawStatement<Parameters, PackedRow>(packed(select(scan, packedColumns)))
         .get(...parameters);
-      return unpacked(this.#revisions, row, bytesMax);
+      return unpacked(this.#revisions, row, { bytesMax });
     }
     const rows = this.#database.rawStatement<Parameters, RevisionRow | MissingRow>(select(scan)).all(...parameters);
     return rows.map((row) => (row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row)));

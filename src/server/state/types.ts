@@ -98,6 +98,22 @@ export interface ChangeCounts {
 export interface RevisionChanges {
   readonly revision: number;
   readonly changes: readonly Change[];
+  /** Set on the last element of a {@link ChangePage} that is full: where the next page starts, possibly inside this revision. */
+  readonly next?: ChangePosition;
+}
+
+export interface ChangePosition {
+  readonly revision: number;
+  /** Of a change inside the revision. */
+  readonly position: number;
+}
+
+/** Splits a long read of changes. A page holds at least one change. */
+export interface ChangePage {
+  /** Where to start inside the first revision. */
+  readonly position: number;
+  readonly changesMax: number;
+  readonly bytesMax: number;
 }
 
 /** One put or delete. `kv` of a delete holds only key and mod_revision. `previous` is the pair it replaced, if any. */
@@ -251,9 +267,9 @@ export interface StateReader {
   readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnOutcome; readonly revision: number };
   /**
    * Changes from a revision on, whole revisions only, oldest first, at most `revisionsMax` of them. Stops after the revision
-   * that brings the encoded pairs to `bytesMax` (default: no limit).
+   * that brings the encoded pairs to `bytesMax` (default: no limit). With `page`, it returns only a part of that.
    */
-  changesSince(from: number, revisionsMax: number, bytesMax?: number): readonly RevisionChanges[];
+  changesSince(from: number, revisionsMax: number, bytesMax?: number, page?: ChangePage): readonly RevisionChanges[];
   /** The caller needs to be allowed to read every key of every lease. */
   leases(caller?: Caller): readonly Lease[];
   lease(id: bigint): Lease | undefined;

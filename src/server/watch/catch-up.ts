@@ -3,11 +3,11 @@
  * The last blocks are kept, each with what was last picked out of it, so that many watchers that fell behind together cost one
  * read and one message, and not one each.
  */
-import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { status, WireError } from "../../../proto/status.js";
 import { contains, isSingleKey, type KeyText } from "../../base/keys.js";
-import type { RevisionChanges, StateReader } from "../state/types.js";
-import { eventBytes, WatchedChange, type WatchLimits, type WatchOptions } from "./watcher.js";
+import type { ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
+import { EventBatch, WatchedChange, type WatchLimits, type WatchOptions } from "./watcher.js";
+import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** Where missed changes are read; asked anew each time, since a member may change to another state file. */
 export interface WatchSource {
@@ -34,41 +34,61 @@ export interface Block {
 
 /** A watcher's part of a block: its events up to and including revision `through`. */
 export interface Portion {
-  readonly events: Event[];
+  readonly batch: EventBatch;
   readonly through: number;
 }
 
 const blocksMax = 8;
 
-type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax">;
+type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax">;
 
 export class CatchUpReader {
   private readonly source: WatchSource;
   private readonly limits: BlockLimits;
+  private readonly budget: Budget;
   /** Newest first. */
   private blocks: readonly Block[] = [];
 
-  constructor(source: WatchSource, limits: BlockLimits) {
+  constructor(source: WatchSource, limits: BlockLimits, budget: Budget) {
     this.source = source;
     this.limits = limits;
+    this.budget = budget;
   }
 
   /** A block that holds revision `from`; undefined if that is above the head, or compacted, as the state knows by then. */
-  blockFor(from: number): Block | undefined {
+  *blockFor(from: number): Work<Block | undefined> {
     const { state } = this.source;
     const known = this.blocks.find((block) => block.from <= from && from <= block.through);
     if (known !== undefined) return known;
     // The head is asked for first: a block may know more than it claims, never less.
     const head = state.revision();
     if (from > head) return undefined;
-    const { blockRevisionsMax, blockBytesMax } = this.limits;
-    const revisions = unlessCompacted(() => state.changesSince(from, blockRevisionsMax, blockBytesMax));
-    if (revisions === undefined) return undefined;
+    const content = new BlockContent();
+    for (let at: ChangePosition | undefined = { revision: from, position: 0 }; at !== undefined; ) {
+      const page = this.readPage(at, content);
+      if (page === undefined) return undefined;
+      const cost = content.add(page);
+      at = page.at(-1)?.next;
+      if (this.budget.spend(cost)) yield;
+    }
+    const { changes, byKey, bytes } = content;
     // If a limit cut the block short, it reaches to its last revision; with none there is nothing up to the head.
-    const through = revisions.at(-1)?.revision ?? head;
-    const block = { from, through, head: Math.max(head, through), ...sorted(revisions), last: undefined };
+    const through = changes.at(-1)?.revision ?? head;
+    const block = { from, through, head: Math.max(head, through), changes, byKey, bytes, last: undefined };
     this.keep(block);
     return block;
+  }
+
+  /** The next changes of a block, as many as fit into one slice; undefined if they are compacted. */
+  private readPage(
+    { revision, position }: ChangePosition,
+    content: BlockContent,
+  ): readonly RevisionChanges[] | undefined {
+    const { blockRevisionsMax, blockBytesMax, sliceCostMax } = this.limits;
+    const revisionsMax = blockRevisionsMax - content.revisionsBefore(revision);
+    const page = { position, changesMax: sliceCostMax / costs.readChange, bytesMax: sliceCostMax / costs.byte };
+    const { state } = this.source;
+    return unlessCompacted(() => state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page));
   }
 
   /** Keeps as many of the others beside it as together have no more bytes than one block may. */
@@ -96,20 +116,36 @@ function unlessCompacted<T>(read: () => T): T | undefined {
   }
 }
 
-function sorted(revisions: readonly RevisionChanges[]): Pick<Block, "changes" | "byKey" | "bytes"> {
-  const changes = revisions.flatMap(({ revision, changes: parts }) =>
-    parts.map((change): BlockChange => ({ revision, watched: new WatchedChange(change) })),
-  );
-  const byKey = new Map<KeyText, BlockChange[]>();
-  let bytes = 0;
-  for (const change of changes) {
-    const { kv } = change.watched.change;
-    bytes += kv.key.length + kv.value.length;
-    const known = byKey.get(change.watched.key);
-    if (known === undefined) byKey.set(change.watched.key, [change]);
+/** The changes of a block while it is read. */
+class BlockContent {
+  readonly changes: BlockChange[] = [];
+  readonly byKey = new Map<KeyText, BlockChange[]>();
+  bytes = 0;
+  private revisions = 0;
+
+  /** The number of revisions below the one that the next page starts in. */
+  revisionsBefore(revision: number): number {
+    return this.changes.at(-1)?.revision === revision ? this.revisions - 1 : this.revisions;
+  }
+
+  /** Returns the estimated cost of reading the page. */
+  add(page: readonly RevisionChanges[]): number {
+    const [countBefore, bytesBefore] = [this.changes.length, this.bytes];
+    for (const { revision, changes } of page) {
+      this.revisions = this.revisionsBefore(revision) + 1;
+      for (const change of changes) this.addChange({ revision, watched: new WatchedChange(change) });
+    }
+    return costs.readChange * (this.changes.length - countBefore) + costs.byte * (this.bytes - bytesBefore);
+  }
+
+  private addChange(change: BlockChange): void {
+    const { key, change: stored } = change.watched;
+    this.changes.push(change);
+    this.bytes += stored.kv.key.length + stored.kv.value.length;
+    const known = this.byKey.get(key);
+    if (known === undefined) this.byKey.set(key, [change]);
     else known.push(change);
   }
-  return { changes, byKey, bytes };
 }
 
 /** What a watcher still needs, and how much of it one message may hold. */
@@ -121,8 +157,10 @@ export interface Need {
 }
 
 /** The events of a block that a watcher needs: the same for all that need the same. */
-export function portionOf(block: Block, need: Need): Portion {
-  if (block.last === undefined || !isSame(block.last.need, need)) block.last = { need, portion: pick(block, need) };
+export function* portionOf(block: Block, need: Need, budget: Budget): Work<Portion> {
+  if (block.last === undefined || !isSame(block.last.need, need)) {
+    block.last = { need, portion: yield* pick(block, need, budget) };
+  }
   return block.last.portion;
 }
 
@@ -134,21 +172,16 @@ function isSame(a: Need, b: Need): boolean {
 }
 
 /** Ends early, between two revisions, if the events get large. */
-function pick(block: Block, { options, next, bytesMax }: Need): Portion {
+function* pick(block: Block, { options, next, bytesMax }: Need, budget: Budget): Work<Portion> {
   const { interval } = options;
   const candidates = isSingleKey(interval) ? (block.byKey.get(interval.start) ?? []) : block.changes;
-  const events: Event[] = [];
-  let bytes = 0;
-  let revision = next - 1;
-  for (const candidate of candidates) {
-    if (candidate.revision < next) continue;
-    if (candidate.revision > revision && bytes >= bytesMax) return { events, through: revision };
-    revision = candidate.revision;
-    if (!contains(interval, candidate.watched.key)) continue;
-    const event = candidate.watched.eventFor(options);
-    if (event === undefined) continue;
-    events.push(event);
-    bytes += eventBytes(event);
+  const batch = new EventBatch();
+  let through = next - 1;
+  for (const { revision, watched } of candidates) {
+    if (revision > through && batch.sizeBytes >= bytesMax) return { batch, through };
+    through = Math.max(through, revision);
+    const isWanted = revision >= next && contains(interval, watched.key);
+    if (budget.spend(isWanted ? batch.add(watched, options) : costs.skipChange)) yield;
   }
-  return { events, through: block.through };
+  return { batch, through: block.through };
 }

@@ -1,22 +1,27 @@
 /**
- * Takes what the state machine applied and hands each change to the watchers that want it. Synchronous: it owns no
- * timer; its owner calls {@link WatchHub.onApplied} after every batch and {@link WatchHub.tick} now and then.
+ * Takes what the state machine applied and hands each change to the watchers that want it. It owns no timer: its owner calls
+ * {@link WatchHub.onApplied} after every batch and {@link WatchHub.tick} when progress notifications are due. A batch is delivered
+ * before `onApplied` returns, unless it is so large that it takes several slices (work-queue.ts).
  */
 import { invariant } from "../../base/invariant.js";
 import { contains, type Interval, isSingleKey, type KeyText } from "../../base/keys.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
 import { CatchUpReader, type WatchSource } from "./catch-up.js";
+import { deliver, type WatcherGroup, type WatcherGroups } from "./delivery.js";
 import { type StreamHost, WatchStream, type WatchTally } from "./stream.js";
-import { defaultWatchLimits, WatchedChange, type Watcher, type WatchLimits } from "./watcher.js";
+import { defaultWatchLimits, type Watcher, type WatchLimits } from "./watcher.js";
+import { type Work, WorkQueue } from "./work-queue.js";
 
 export interface WatchHubOptions {
   readonly source: WatchSource;
   readonly clock: { monotonicMs(): number };
   /** Spreads the periodic progress of streams. */
   readonly random: { below(bound: number): number };
+  /** Calls back in a later iteration of the event loop. An error that the work throws must end the process. */
+  readonly schedule: (work: () => void) => void;
   readonly progressNotifyIntervalMs: number;
   readonly limits?: Partial<WatchLimits>;
-  /** Told how many events each applied batch put into streams. */
+  /** Receives the number of events that each revision put into streams. */
   readonly onEvents?: (count: number) => void;
 }
 
@@ -29,14 +34,24 @@ export function createWatchHub(options: WatchHubOptions): WatchHub {
   return new WatchHub(options);
 }
 
+/** Estimated memory of a change that waits for delivery, besides its key and value. */
+const changeOverheadBytes = 48;
+
 export class WatchHub {
+  /** For long work of streams: reading missed changes, and encoding long messages. It never delays live events. */
+  readonly streamWork: WorkQueue;
+  private readonly deliveries: WorkQueue;
   private readonly options: WatchHubOptions;
   private readonly host: StreamHost;
   /** Each open stream and when its next progress tick is due, in monotonic milliseconds. */
   private readonly streams = new Map<WatchStream, number>();
   /** The hub's present: every synced watcher has, or has in its queue, all that it wants up to here. */
   private seen: number;
-  private lastDelivered = 0;
+  /** The revision that is being delivered, or else `seen`. */
+  private started: number;
+  private lastApplied = 0;
+  /** Size of the revisions whose delivery has not started. */
+  private backlogBytes = 0;
   private readonly suspensionListeners = new Set<() => void>();
   /** The member does not follow the log, so no event will come: whoever waits for one has to go to another member. */
   suspended = false;
@@ -44,14 +59,22 @@ export class WatchHub {
   constructor(options: WatchHubOptions) {
     this.options = options;
     this.seen = options.source.state.revision();
+    this.started = this.seen;
     const limits = { ...defaultWatchLimits, ...options.limits };
+    const slices = { schedule: options.schedule, sliceCostMax: limits.sliceCostMax };
+    this.deliveries = new WorkQueue(slices);
+    this.streamWork = new WorkQueue(slices);
     this.host = {
       source: options.source,
       index: new WatcherIndex(),
-      reader: new CatchUpReader(options.source, limits),
+      reader: new CatchUpReader(options.source, limits, this.streamWork),
+      work: this.streamWork,
       limits,
       tally: { watchers: 0, slowWatchers: 0, pendingEvents: 0 },
       seenRevision: () => this.seen,
+      startedRevision: () => this.started,
+      appliedRevision: () => this.lastApplied,
+      awaitingProgress: new Set(),
       closed: (stream) => this.streams.delete(stream),
     };
   }
@@ -65,25 +88,33 @@ export class WatchHub {
 
   /** Every applied batch, in order, each once. */
   onApplied(batch: readonly Applied[]): void {
-    let events = 0;
-    for (const { changes } of batch) if (changes !== undefined) events += this.deliver(changes);
-    if (events > 0) this.options.onEvents?.(events);
+    this.deliveries.refill();
+    for (const { changes } of batch) if (changes !== undefined) this.enqueue(changes);
   }
 
-  /** Sends the periodic progress that is due. Call it several times per progress interval. */
-  tick(nowMs: number): void {
+  /** Sends the periodic progress that is due. Returns the time at which to call again. */
+  tick(nowMs: number): number {
+    // A stream that opens later is not due before this time.
+    let nextMs = nowMs + this.options.progressNotifyIntervalMs;
     for (const [stream, dueMs] of this.streams) {
+      const nextDueMs = nowMs < dueMs ? dueMs : this.nextProgressMs(nowMs);
+      nextMs = Math.min(nextMs, nextDueMs);
       if (nowMs < dueMs) continue;
-      this.streams.set(stream, this.nextProgressMs(nowMs));
+      this.streams.set(stream, nextDueMs);
       stream.tickProgress();
     }
+    return nextMs;
   }
 
   /** The state was replaced by a later one (a snapshot was installed): every watcher reads on from where it stands. */
   restored(): void {
     this.host.reader.forget();
-    for (const stream of this.streams.keys()) stream.resync();
-    this.seen = Math.max(this.seen, this.options.source.state.revision());
+    this.dropBacklog();
+  }
+
+  /** Stops delivering. Call it before the state is closed. */
+  close(): void {
+    this.deliveries.clear();
   }
 
   suspend(suspended: boolean): void {
@@ -106,35 +137,38 @@ export class WatchHub {
     return nowMs + intervalMs + random.below(Math.floor(intervalMs / 10) + 1);
   }
 
-  /** Returns how many events found a watcher. */
-  private deliver({ revision, changes }: AppliedChanges): number {
-    invariant(revision > this.lastDelivered, "revisions reach the hub in order", {
-      revision,
-      last: this.lastDelivered,
-    });
-    this.lastDelivered = revision;
-    this.seen = Math.max(this.seen, revision);
-    if (this.host.index.size === 0) return 0;
-    const touched: Watcher[] = [];
-    for (const change of changes) {
-      const watched = new WatchedChange(change);
-      this.host.index.forEachWatching(watched.key, (watcher) => {
-        // Below its start, or already read from the state by a watcher that was quicker than this call.
-        if (revision < watcher.next) return;
-        const event = watched.eventFor(watcher.options);
-        if (event === undefined) return;
-        if (watcher.gathered.length === 0) touched.push(watcher);
-        watcher.gathered.push(event);
-      });
-    }
-    return touched.reduce((sum, watcher) => sum + this.hand(watcher, revision), 0);
+  private enqueue(changes: AppliedChanges): void {
+    const { revision, counts } = changes;
+    invariant(revision > this.lastApplied, "revisions reach the hub in order", { revision, last: this.lastApplied });
+    this.lastApplied = revision;
+    if (this.deliveries.isIdle && this.host.index.size === 0) return this.delivered(revision);
+    if (this.backlogBytes > this.host.limits.backlogBytesMax) return this.dropBacklog();
+    const bytes = counts.putBytes + counts.deleteBytes + changeOverheadBytes * (counts.puts + counts.deletes);
+    this.backlogBytes += bytes;
+    this.deliveries.add(this.delivery(changes, bytes));
   }
 
-  private hand(watcher: Watcher, revision: number): number {
-    const events = watcher.gathered;
-    watcher.gathered = [];
-    watcher.sink.offer(watcher, revision, events);
-    return events.length;
+  private *delivery(changes: AppliedChanges, bytes: number): Work {
+    this.backlogBytes -= bytes;
+    this.started = Math.max(this.started, changes.revision);
+    const events = yield* deliver(changes, this.host.index, this.deliveries);
+    if (events > 0) this.options.onEvents?.(events);
+    this.delivered(changes.revision);
+  }
+
+  private delivered(revision: number): void {
+    this.seen = Math.max(this.seen, revision);
+    this.started = this.seen;
+    for (const stream of this.host.awaitingProgress) stream.sendRequestedProgress();
+  }
+
+  /** Watchers read from the state what they have not received. */
+  private dropBacklog(): void {
+    this.deliveries.clear();
+    this.backlogBytes = 0;
+    const head = this.options.source.state.revision();
+    for (const stream of this.streams.keys()) stream.resync(head);
+    this.delivered(head);
   }
 }
 
@@ -142,7 +176,7 @@ export class WatchHub {
  * Which synced watchers want a key: single keys by map, ranges by interval tree, equal intervals share one entry. A put costs one
  * look-up and the watchers it really concerns, however many others there are.
  */
-export class WatcherIndex {
+export class WatcherIndex implements WatcherGroups {
   private readonly keys = new Map<KeyText, Set<Watcher>>();
   private readonly ranges = new IntervalTree<Set<Watcher>>();
   private watchers = 0;
@@ -167,9 +201,10 @@ export class WatcherIndex {
     else this.ranges.delete(interval);
   }
 
-  forEachWatching(key: KeyText, visit: (watcher: Watcher) => void): void {
-    this.keys.get(key)?.forEach(visit);
-    this.ranges.forEachHolding(key, (group) => group.forEach(visit));
+  forEachGroup(key: KeyText, visit: (group: WatcherGroup) => void): void {
+    const ofKey = this.keys.get(key);
+    if (ofKey !== undefined) visit(ofKey);
+    this.ranges.forEachHolding(key, visit);
   }
 
   private group({ options: { interval } }: Watcher): Set<Watcher> | undefined {

@@ -7,7 +7,8 @@ import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
 import { type CatchUpReader, portionOf, type WatchSource } from "./catch-up.js";
 import type { WatcherIndex } from "./hub.js";
-import { type EventSink, eventBytes, type Watcher, type WatchLimits, type WatchOptions } from "./watcher.js";
+import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
+import type { Work, WorkQueue } from "./work-queue.js";
 
 /** The id that speaks for all watchers of a stream; none may have it. */
 export const everyWatcher = -1n;
@@ -42,10 +43,17 @@ export interface StreamHost {
   readonly source: WatchSource;
   readonly index: WatcherIndex;
   readonly reader: CatchUpReader;
+  readonly work: WorkQueue;
   readonly limits: WatchLimits;
   readonly tally: WatchTally;
   /** Highest revision whose changes were offered to every synced watcher. */
   seenRevision(): number;
+  /** Highest revision whose delivery has started. A watcher that wants it must read from the state. */
+  startedRevision(): number;
+  /** Highest revision that the hub has received. */
+  appliedRevision(): number;
+  /** Streams whose progress request waits for a delivery. */
+  readonly awaitingProgress: Set<WatchStream>;
   closed(stream: WatchStream): void;
 }
 
@@ -68,6 +76,9 @@ export class WatchStream implements EventSink {
   private queue: WatchMessage[] = [];
   private queuedBytes = 0;
   private nextId = 0n;
+  private catchUpJob: Work | undefined;
+  /** The revision that must be delivered before the pending progress request gets its response. */
+  private progressAfter = 0;
 
   constructor(host: StreamHost, onReady: () => void) {
     this.host = host;
@@ -89,6 +100,11 @@ export class WatchStream implements EventSink {
     return this.behindWatchers.size > 0;
   }
 
+  /** Whether a step of {@link catchUp} is unfinished. `onReady` is called when it ends. */
+  get catchingUp(): boolean {
+    return this.catchUpJob !== undefined;
+  }
+
   /** Makes a watcher, or says why not: either way exactly one message, in the order of the calls. */
   create(options: WatchOptions): void {
     const revision = this.headRevision();
@@ -105,11 +121,10 @@ export class WatchStream implements EventSink {
       next: startRevision === 0 ? revision + 1 : startRevision,
       synced: false,
       quiet: true,
-      gathered: [],
     };
     this.watchers.set(watcher.id, watcher);
     this.host.tally.watchers += 1;
-    this.place(watcher, this.host.seenRevision());
+    this.place(watcher);
     this.push({ kind: "created", watchId: watcher.id, revision });
   }
 
@@ -126,10 +141,21 @@ export class WatchStream implements EventSink {
     this.push({ kind: "canceled", watchId, revision: this.headRevision() });
   }
 
-  /** One message for all watchers, if every one of them has everything up to the current revision; else nothing. */
+  /**
+   * One message for all watchers, if every one of them has everything up to the current revision; else nothing. It follows the
+   * events of all writes that were acknowledged before the request.
+   */
   requestProgress(): void {
-    if (this.watchers.size === 0 || this.behind) return;
+    this.progressAfter = this.host.appliedRevision();
+    this.host.awaitingProgress.add(this);
+    this.sendRequestedProgress();
+  }
+
+  sendRequestedProgress(): void {
     const revision = this.host.seenRevision();
+    if (revision < this.progressAfter) return;
+    this.host.awaitingProgress.delete(this);
+    if (this.watchers.size === 0 || this.behind) return;
     for (const watcher of this.watchers.values()) if (!reached(watcher, revision)) return;
     this.push({ kind: "progress", watchId: everyWatcher, revision });
   }
@@ -155,7 +181,7 @@ export class WatchStream implements EventSink {
     return message;
   }
 
-  offer(watcher: Watcher, revision: number, events: Event[]): void {
+  offer(watcher: Watcher, revision: number, batch: EventBatch): void {
     invariant(watcher.synced && revision >= watcher.next, "a live event reaches a watcher that is ready for it", {
       watchId: watcher.id,
       revision,
@@ -166,37 +192,23 @@ export class WatchStream implements EventSink {
       return;
     }
     watcher.next = revision + 1;
-    this.pushEvents(watcher, revision, events);
+    this.pushEvents(watcher, revision, batch);
   }
 
   /**
    * One bounded step for the watchers that are behind: the oldest first, from one block of the state, until the queue
-   * is full. Call it when the queue is empty, again and again while {@link behind}.
+   * is full. Call it when the queue is empty, again and again while {@link behind}. A long step continues after this call has
+   * returned: see {@link catchingUp}.
    */
-  catchUp(): void {
-    const { limits, reader } = this.host;
-    this.cancelCompacted();
-    const waiting = [...this.behindWatchers].toSorted((a, b) => a.next - b.next).slice(0, limits.stepWatchersMax);
-    const oldest = waiting[0];
-    if (oldest === undefined || this.full) return;
-    const block = reader.blockFor(oldest.next);
-    for (const watcher of waiting) {
-      if (block === undefined || watcher.next > block.through || this.full) break;
-      const { events, through } = portionOf(block, {
-        options: watcher.options,
-        next: watcher.next,
-        bytesMax: limits.catchUpMessageBytesMax,
-      });
-      watcher.next = through + 1;
-      if (events.length > 0) this.pushEvents(watcher, block.head, events);
-      this.place(watcher, this.host.seenRevision());
-    }
+  catchUp(onError: (error: unknown) => void): void {
+    if (this.catchUpJob !== undefined) return;
+    this.catchUpJob = this.runCatchUp(onError);
+    this.host.work.add(this.catchUpJob);
   }
 
-  /** After the state was replaced: a live watcher reads on from its own next revision. */
-  resync(): void {
+  /** The hub skips the revisions up to `head`: a live watcher reads on from its own next revision. */
+  resync(head: number): void {
     const seen = this.host.seenRevision();
-    const head = this.host.source.state.revision();
     for (const watcher of this.watchers.values()) {
       if (!watcher.synced) continue;
       watcher.next = Math.max(watcher.next, seen + 1);
@@ -205,9 +217,40 @@ export class WatchStream implements EventSink {
   }
 
   close(): void {
+    if (this.catchUpJob !== undefined) this.host.work.remove(this.catchUpJob);
+    this.host.awaitingProgress.delete(this);
     for (const watcher of this.watchers.values()) this.drop(watcher);
     while (this.queue.length > 0) this.take();
     this.host.closed(this);
+  }
+
+  private *runCatchUp(onError: (error: unknown) => void): Work {
+    try {
+      yield* this.readMissed();
+    } catch (error) {
+      onError(error);
+    }
+    this.catchUpJob = undefined;
+    this.onReady();
+  }
+
+  /** The client may cancel a watcher between two slices. */
+  private *readMissed(): Work {
+    const { limits, reader, work } = this.host;
+    this.cancelCompacted();
+    const waiting = [...this.behindWatchers].toSorted((a, b) => a.next - b.next).slice(0, limits.stepWatchersMax);
+    const oldest = waiting[0];
+    if (oldest === undefined || this.full) return;
+    const block = yield* reader.blockFor(oldest.next);
+    for (const watcher of waiting) {
+      if (block === undefined || watcher.next > block.through || this.full) break;
+      const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
+      const { batch, through } = yield* portionOf(block, need, work);
+      if (!this.behindWatchers.has(watcher)) continue;
+      watcher.next = through + 1;
+      if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
+      this.place(watcher);
+    }
   }
 
   /** The newest revision that a read finds: the state may be ahead of what the hub was told. */
@@ -233,8 +276,8 @@ export class WatchStream implements EventSink {
   }
 
   /** Live if it wants nothing that exists already, else behind. */
-  private place(watcher: Watcher, head: number): void {
-    if (watcher.next <= head) {
+  private place(watcher: Watcher): void {
+    if (watcher.next <= this.host.startedRevision()) {
       this.fallBehind(watcher, watcher.next);
       return;
     }
@@ -272,8 +315,7 @@ export class WatchStream implements EventSink {
     }
   }
 
-  private pushEvents(watcher: Watcher, revision: number, events: Event[]): void {
-    const sizeBytes = events.reduce((sum, event) => sum + eventBytes(event), 0);
+  private pushEvents(watcher: Watcher, revision: number, { events, sizeBytes }: EventBatch): void {
     watcher.quiet = false;
     this.queuedBytes += sizeBytes;
     this.host.tally.pendingEvents += events.length;

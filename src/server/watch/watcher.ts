@@ -4,6 +4,7 @@ import { type Event, Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type Interval, type KeyText, keyText } from "../../base/keys.js";
 import type { Change } from "../state/types.js";
+import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** What the creator of a watcher asks for. */
 export interface WatchOptions {
@@ -24,7 +25,7 @@ export interface WatchOptions {
 /** Where a watcher's live events go. */
 export interface EventSink {
   /** Takes every event of one revision for one watcher, or makes the watcher fall behind if there is no room. */
-  offer(watcher: Watcher, revision: number, events: Event[]): void;
+  offer(watcher: Watcher, revision: number, batch: EventBatch): void;
 }
 
 export interface Watcher {
@@ -37,8 +38,6 @@ export interface Watcher {
   synced: boolean;
   /** Whether it got no events since the last progress tick. */
   quiet: boolean;
-  /** Events of the revision that the hub is sorting out right now. */
-  gathered: Event[];
 }
 
 /** One change as events with and without the former pair, each made at most once, however many watchers see it. */
@@ -70,6 +69,23 @@ export class WatchedChange {
   }
 }
 
+/** The events of one message. Several watchers may get the same batch. */
+export class EventBatch {
+  readonly events: Event[] = [];
+  /** Sum of {@link eventBytes}. */
+  sizeBytes = 0;
+
+  /** Adds the event for a change unless the options filter it out. Returns the estimated cost of this call. */
+  add(change: WatchedChange, options: WatchOptions): number {
+    const event = change.eventFor(options);
+    if (event === undefined) return costs.skipChange;
+    this.events.push(event);
+    this.sizeBytes += eventBytes(event);
+    const { prevKv } = event;
+    return prevKv === undefined ? costs.buildEvent : costs.readPrevious + costs.byte * prevKv.value.length;
+  }
+}
+
 const wireForms = new WeakMap<Event, Uint8Array>();
 const wireFormsTogether = new WeakMap<readonly Event[], Uint8Array>();
 
@@ -80,6 +96,31 @@ export function wireFormOf(events: readonly Event[]): Uint8Array {
   const known = wireFormsTogether.get(events) ?? encodeEvents(events);
   wireFormsTogether.set(events, known);
   return known;
+}
+
+const wireChunks = new WeakMap<readonly Event[], readonly Uint8Array[]>();
+
+/** Bytes of events that are encoded without a pause. */
+export const chunkBytesMax: number = 128 * 1024;
+
+/** {@link wireFormOf} for a long list of events, in chunks. */
+export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<readonly Uint8Array[]> {
+  const known = wireChunks.get(events);
+  if (known !== undefined) return known;
+  const chunks: Uint8Array[] = [];
+  let start = 0;
+  let bytes = 0;
+  for (const [at, event] of events.entries()) {
+    bytes += eventBytes(event);
+    if (bytes < chunkBytesMax && at < events.length - 1) continue;
+    const chunk = events.slice(start, at + 1);
+    chunks.push(wireFormOf(chunk));
+    if (budget.spend(costs.encodeEvent * chunk.length + costs.byte * bytes)) yield;
+    start = at + 1;
+    bytes = 0;
+  }
+  wireChunks.set(events, chunks);
+  return chunks;
 }
 
 function wireForm(event: Event): Uint8Array {
@@ -98,9 +139,12 @@ const noResponse = WatchResponse.create();
 const eventOverheadBytes = 64;
 
 /** About how many bytes an event takes in memory and on the wire. */
-export function eventBytes(event: Event): number {
-  const pairs = [event.kv, event.prevKv];
-  return pairs.reduce((sum, kv) => sum + (kv === undefined ? 0 : kv.key.length + kv.value.length), eventOverheadBytes);
+export function eventBytes({ kv, prevKv }: Event): number {
+  return eventOverheadBytes + pairBytes(kv) + pairBytes(prevKv);
+}
+
+function pairBytes(kv: Event["kv"]): number {
+  return kv === undefined ? 0 : kv.key.length + kv.value.length;
 }
 
 /** Bounds on what watch streams hold, and on how much one synchronous step does. */
@@ -117,6 +161,10 @@ export interface WatchLimits {
   readonly catchUpMessageBytesMax: number;
   /** Watchers that one catch-up step serves. */
   readonly stepWatchersMax: number;
+  /** Estimated work between two pauses for the event loop; see `costs`. */
+  readonly sliceCostMax: number;
+  /** Bytes of revisions that wait while an earlier one is delivered. Beyond this, all watchers read from the state. */
+  readonly backlogBytesMax: number;
 }
 
 export const defaultWatchLimits: WatchLimits = {
@@ -126,4 +174,6 @@ export const defaultWatchLimits: WatchLimits = {
   blockBytesMax: 16 * 1024 * 1024,
   catchUpMessageBytesMax: 4 * 1024 * 1024,
   stepWatchersMax: 512,
+  sliceCostMax: 15_000,
+  backlogBytesMax: 64 * 1024 * 1024,
 };

@@ -2,6 +2,7 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { type WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
+import type { Encoded } from "../../../src/server/api/types.js";
 import {
   bytes,
   del,
@@ -197,6 +198,24 @@ describe("fragments", () => {
     await world.services.kv.put(put("a", "x".repeat(600_000)), world.context());
     expect(await next(responses)).toMatchObject({ fragment: false, events: [{ type: 0 }] });
   });
+});
+
+it("a long message is encoded in chunks, once for all its watchers", async () => {
+  const world = newWorld({ watchLimits: { sliceCostMax: 100 } });
+  const streams = [0, 1].map(() => {
+    const requests = new Inbox<WatchRequest>();
+    requests.send(watchCreate("k", { rangeEnd: bytes("l") }));
+    return world.services.watch.watchEncoded(requests, world.context())[Symbol.asyncIterator]();
+  });
+  await Promise.all(streams.map(next));
+  const keys = Array.from({ length: 12 }, (_, n) => `k${n}`);
+  await world.services.kv.txn(txn({ success: keys.map((key) => op.put(key, "x".repeat(70_000))) }), world.context());
+  const [first = [], second = []] = (await Promise.all(streams.map(next))).map(
+    (message) => (message as Encoded).pieces,
+  );
+  expect(first).toHaveLength(7);
+  expect(first.slice(1).every((chunk, at) => chunk === second[at + 1])).toBe(true);
+  expect(WatchResponse.decode(Buffer.concat(first)).events.map(({ kv }) => text(kv?.key))).toEqual(keys);
 });
 
 describe("the stream", () => {

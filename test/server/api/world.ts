@@ -190,6 +190,7 @@ export class ApiWorld {
       source: this.replica,
       clock: systemClock,
       random: { below: () => 0 },
+      schedule: setImmediate,
       progressNotifyIntervalMs: 600_000,
       limits: watchLimits ?? {},
     });

@@ -1,7 +1,7 @@
 /** Puts and deletions, what they answer and what watchers are told. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import type { AppliedChanges, Change } from "../../../src/server/state/types.js";
+import type { AppliedChanges, Change, ChangePage } from "../../../src/server/state/types.js";
 import { show as showPair } from "./model.js";
 import { bytes, del, failure, none, op, put, range, text, toEnd, World } from "./world.js";
 
@@ -21,6 +21,12 @@ function show(change: Change): string {
 
 function shown(revisions: readonly Omit<AppliedChanges, "counts">[]): [number, string[]][] {
   return revisions.map(({ revision, changes }) => [revision, Array.from(changes, show)]);
+}
+
+function readPage(from: number, revisionsMax: number, page: Partial<ChangePage>) {
+  return world.reader
+    .changesSince(from, revisionsMax, undefined, { position: 0, changesMax: 100, bytesMax: 1e6, ...page })
+    .map(({ revision, changes, next }) => [revision, changes.map(({ kv }) => text(kv.key)).join(""), next]);
 }
 
 /** Kind and pair of each change, without what it replaced. */
@@ -182,6 +188,19 @@ describe("what watchers are told", () => {
     expect(numbers(world.reader.changesSince(2, 100))).toEqual([2, 3, 4, 5, 6]);
     expect(world.reader.changesSince(2, 1)[0]?.changes).toHaveLength(2);
     expect(world.reader.changesSince(7, 10)).toEqual([]);
+  });
+
+  it("can be read in pages, which may end inside a revision", () => {
+    const long = "x".repeat(20_000);
+    for (const value of ["1", long]) world.txn({ success: ["a", "b", "c"].map((key) => op.put(key, value)) });
+    expect(readPage(2, 9, { changesMax: 2 })).toEqual([[2, "ab", { revision: 2, position: 2 }]]);
+    expect(readPage(2, 9, { position: 2, changesMax: 1 })).toEqual([[2, "c", { revision: 3, position: 0 }]]);
+    expect(readPage(2, 1, { position: 2, changesMax: 1 })).toEqual([[2, "c", undefined]]);
+    expect(readPage(2, 9, { position: 2, bytesMax: 30_000 })).toEqual([
+      [2, "c", undefined],
+      [3, "ab", { revision: 3, position: 2 }],
+    ]);
+    expect(readPage(3, 9, { position: 2, changesMax: 1 })).toEqual([[3, "c", undefined]]);
   });
 
   it("can not be had from before the compact revision, but from it on", () => {

@@ -10,7 +10,7 @@ import type { Applied } from "../../../src/server/state/types.js";
 import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchOptions } from "../../../src/server/watch/watcher.js";
 import { fc } from "../../support/fast-check.js";
-import { HubWorld, text, watching } from "./hub-world.js";
+import { catchUp, HubWorld, text, watching } from "./hub-world.js";
 import type { History, NaiveStore, Write } from "./naive-store.js";
 
 const key = fc.constantFrom("a", "b", "c", "d");
@@ -38,6 +38,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("cancel"), place, watchId: fc.nat({ max: 4 }) }) },
   { weight: 5, arbitrary: fc.record({ kind: fc.constant("take"), place, count: fc.integer({ min: 1, max: 6 }) }) },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant("catchUp"), place }) },
+  { weight: 5, arbitrary: fc.record({ kind: fc.constant("slice") }) },
   { weight: 2, arbitrary: fc.record({ kind: fc.constant("progress"), place }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("tick") }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("compact"), back: fc.nat({ max: 6 }) }) },
@@ -198,16 +199,23 @@ function checkWatcher(watched: Watched, store: NaiveStore): void {
 }
 
 class Run {
-  readonly world = new HubWorld({
-    queueMessagesMax: 3,
-    queueBytesMax: 400,
-    blockRevisionsMax: 4,
-    blockBytesMax: 14,
-    catchUpMessageBytesMax: 250,
-    stepWatchersMax: 3,
-  });
-  private readonly streams = [0, 1, 2].map(() => ({ stream: this.world.open(), client: new Client() }));
+  private readonly world: HubWorld;
+  private readonly streams: readonly { readonly stream: WatchStream; readonly client: Client }[];
   private untold: Applied[] = [];
+
+  constructor(sliceCostMax: number) {
+    this.world = new HubWorld({
+      queueMessagesMax: 3,
+      queueBytesMax: 400,
+      blockRevisionsMax: 4,
+      blockBytesMax: 14,
+      catchUpMessageBytesMax: 250,
+      stepWatchersMax: 3,
+      sliceCostMax,
+      backlogBytesMax: 400,
+    });
+    this.streams = [0, 1, 2].map(() => ({ stream: this.world.open(), client: new Client() }));
+  }
 
   do(one: Step): void {
     const { store, hub } = this.world;
@@ -229,7 +237,9 @@ class Run {
       case "take":
         return this.take(one.place, one.count);
       case "catchUp":
-        return this.at(one.place).stream.catchUp();
+        return catchUp(this.at(one.place).stream);
+      case "slice":
+        return void this.world.slice();
       case "progress":
         return this.at(one.place).stream.requestProgress();
       case "tick":
@@ -246,10 +256,12 @@ class Run {
 
   finish(): void {
     this.tell();
+    this.world.settle();
     for (const [at, { stream: open, client }] of this.streams.entries()) {
       do {
         this.take(at, 1000);
-        open.catchUp();
+        catchUp(open);
+        this.world.settle();
       } while (open.behind || open.queued > 0);
       for (const watched of client.watchers.values()) checkWatcher(watched, this.world.store);
       open.close();
@@ -279,14 +291,17 @@ class Run {
 }
 
 describe("whatever happens, each watcher", () => {
-  it("sees exactly its events: ordered, unique, whole revisions, nothing at or below its progress", () => {
-    fc.assert(
-      fc.property(fc.array(step, { minLength: 10, maxLength: 120 }), (steps) => {
-        const run = new Run();
-        for (const one of steps) run.do(one);
-        run.finish();
-      }),
-      { numRuns: 600 },
-    );
-  });
+  it.each([Number.POSITIVE_INFINITY, 12, 1])(
+    "sees exactly its events: ordered, unique, whole revisions, nothing at or below its progress (slices of %d)",
+    (sliceCostMax) => {
+      fc.assert(
+        fc.property(fc.array(step, { minLength: 10, maxLength: 120, size: "max" }), (steps) => {
+          const run = new Run(sliceCostMax);
+          for (const one of steps) run.do(one);
+          run.finish();
+        }),
+        { numRuns: 400 },
+      );
+    },
+  );
 });

@@ -13,6 +13,7 @@ export class HubWorld {
   readonly hub: WatchHub;
   nowMs = 0;
   events = 0;
+  private readonly scheduled: (() => void)[] = [];
 
   constructor(limits: Partial<WatchLimits> = {}) {
     this.hub = createWatchHub({
@@ -20,7 +21,8 @@ export class HubWorld {
       clock: { monotonicMs: () => this.nowMs },
       random: { below: () => 0 },
       progressNotifyIntervalMs: progressIntervalMs,
-      limits,
+      schedule: (work) => this.scheduled.push(work),
+      limits: { sliceCostMax: Number.POSITIVE_INFINITY, ...limits },
       onEvents: (count) => {
         this.events += count;
       },
@@ -35,6 +37,18 @@ export class HubWorld {
   tick(ms = progressIntervalMs): void {
     this.nowMs += ms;
     this.hub.tick(this.nowMs);
+  }
+
+  /** Runs the slice that was scheduled first. Returns false if there is none. */
+  slice(): boolean {
+    const work = this.scheduled.shift();
+    work?.();
+    return work !== undefined;
+  }
+
+  /** Runs slices until none is scheduled. */
+  settle(): void {
+    while (this.slice());
   }
 
   open(): WatchStream {
@@ -62,10 +76,16 @@ export function watching(key: string, options: Partial<WatchOptions> & { rangeEn
 export function drain(stream: WatchStream): WatchMessage[] {
   const messages = takeAll(stream);
   while (stream.behind) {
-    stream.catchUp();
+    catchUp(stream);
     messages.push(...takeAll(stream));
   }
   return messages;
+}
+
+export function catchUp(stream: WatchStream): void {
+  stream.catchUp((error) => {
+    throw error;
+  });
 }
 
 /** Takes what waits and reads nothing. */

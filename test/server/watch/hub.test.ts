@@ -1,6 +1,6 @@
 /** The hub and its streams, case by case, the ways in which watches of etcd went wrong included. */
 import { describe, expect, it } from "vitest";
-import { drain, HubWorld, lines, takeAll, text, watching } from "./hub-world.js";
+import { catchUp, drain, HubWorld, lines, takeAll, text, watching } from "./hub-world.js";
 import { put, remove } from "./naive-store.js";
 
 describe("creating a watcher", () => {
@@ -371,7 +371,7 @@ describe("a slow consumer", () => {
     const stream = world.open();
     for (const startRevision of [5, 4, 3, 2]) stream.create(watching("a", { startRevision }));
     takeAll(stream);
-    stream.catchUp();
+    catchUp(stream);
     expect(takeAll(stream).map((message) => "watchId" in message && message.watchId)).toEqual([3n, 2n, 1n]);
     expect(lines(drain(stream))).toEqual(["0 events @5: put a@5"]);
   });

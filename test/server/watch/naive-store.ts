@@ -2,7 +2,7 @@
 
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { status, WireError } from "../../../proto/status.js";
-import type { Applied, Change, RevisionChanges } from "../../../src/server/state/types.js";
+import type { Applied, Change, ChangePage, ChangePosition, RevisionChanges } from "../../../src/server/state/types.js";
 import { countChanges } from "../../../src/server/state/write.js";
 import type { WatchSource } from "../../../src/server/watch/catch-up.js";
 
@@ -24,6 +24,8 @@ export class NaiveStore {
   readonly source: WatchSource;
   /** What the state is asked for, in order; tests of sharing count these. */
   readonly reads: { readonly from: number; readonly revisionsMax: number }[] = [];
+  /** Changes that were returned, and previous values that were looked up. */
+  changesRead = 0;
   private readonly pairs = new Map<string, KeyValue>();
   private currentRevision = 1;
   private compacted = -1;
@@ -35,7 +37,7 @@ export class NaiveStore {
       state: {
         revision: () => this.currentRevision,
         compactRevision: () => this.seenCompacted,
-        changesSince: (from, revisionsMax, bytesMax) => this.changesSince(from, revisionsMax, bytesMax),
+        changesSince: (...request) => this.changesSince(...request),
       },
     };
   }
@@ -71,24 +73,44 @@ export class NaiveStore {
     this.compacted = revision;
   }
 
-  changesSince(from: number, revisionsMax: number, bytesMax = Number.POSITIVE_INFINITY): RevisionChanges[] {
+  changesSince(
+    from: number,
+    revisionsMax: number,
+    bytesMax = Number.POSITIVE_INFINITY,
+    page?: ChangePage,
+  ): RevisionChanges[] {
     this.reads.push({ from, revisionsMax });
     this.seenCompacted = this.compacted;
     if (from < this.compacted) throw new WireError(status.Compacted);
-    const revisions = new Map<number, Change[]>();
+    const { position = 0, changesMax = Number.POSITIVE_INFINITY } = page ?? {};
+    const found: { revision: number; changes: Change[]; next?: ChangePosition }[] = [];
     let bytes = 0;
-    for (const entry of this.history) {
-      if (entry.revision < from) continue;
-      const changes = revisions.get(entry.revision) ?? [];
-      if (changes.length === 0 && (revisions.size === revisionsMax || bytes >= bytesMax)) break;
+    for (const [count, entry] of this.history
+      .filter(({ revision }) => revision >= from)
+      .slice(position)
+      .entries()) {
+      const { revision } = entry;
+      const last = found.at(-1);
+      if (last !== undefined && last.revision !== revision && (found.length === revisionsMax || bytes >= bytesMax))
+        break;
+      if (last !== undefined && count >= changesMax) {
+        last.next = { revision, position: this.history.filter((one) => one.revision === revision).indexOf(entry) };
+        break;
+      }
+      this.changesRead += 1;
       bytes += entry.kv.key.length + entry.kv.value.length;
-      revisions.set(entry.revision, [...changes, this.change(entry)]);
+      if (last?.revision === revision) last.changes.push(this.change(entry));
+      else found.push({ revision, changes: [this.change(entry)] });
     }
-    return [...revisions].map(([revision, changes]) => ({ revision, changes }));
+    return found;
   }
 
   private change({ kind, kv, replaced, revision }: History): Change {
-    return { kind, kv, previous: () => (revision - 1 < this.compacted ? undefined : replaced) };
+    const previous = (): KeyValue | undefined => {
+      this.changesRead += 1;
+      return revision - 1 < this.compacted ? undefined : replaced;
+    };
+    return { kind, kv, previous };
   }
 
   private write(write: Write, revision: number): History[] {

@@ -33,6 +33,8 @@ export interface Tuning {
 }
 
 const mebibyte = 1024 * 1024;
+/** A revision of a few changes takes several slices. */
+const tinyWatchLimits = { catchUpMessageBytesMax: 256, sliceCostMax: 6, backlogBytesMax: 200 };
 
 /** `opsPerSecond` is what all clients together ask for. */
 export function tune(random: RandomStream, opsPerSecond: number): Tuning {
@@ -57,7 +59,7 @@ export function tune(random: RandomStream, opsPerSecond: number): Tuning {
       compactionSleepMs: random.pick([1, 10, 100]),
     },
     watch: tiny
-      ? { queueMessagesMax: random.between(1, 4), blockRevisionsMax: random.between(1, 8), catchUpMessageBytesMax: 256 }
+      ? { queueMessagesMax: random.between(1, 4), blockRevisionsMax: random.between(1, 8), ...tinyWatchLimits }
       : {},
     watchProgressMs: random.pick([500, 5000, 60_000]),
     markIntervalEntries: random.pick([16, 64]),

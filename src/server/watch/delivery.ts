@@ -1,0 +1,65 @@
+/**
+ * Delivers one applied revision to the synced watchers. Watchers with the same interval and options share one list of events, which
+ * is therefore also encoded once.
+ */
+import type { AppliedChanges } from "../state/types.js";
+import { EventBatch, WatchedChange, type Watcher, type WatchOptions } from "./watcher.js";
+import { type Budget, costs, type Work } from "./work-queue.js";
+
+/** The synced watchers of one interval. */
+export type WatcherGroup = ReadonlySet<Watcher>;
+
+export interface WatcherGroups {
+  forEachGroup(key: WatchedChange["key"], visit: (group: WatcherGroup) => void): void;
+}
+
+/**
+ * Returns the number of events that were offered to watchers. Watchers may come and go between two slices; one that comes must not
+ * want this revision.
+ */
+export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget: Budget): Work<number> {
+  const { revision } = applied;
+  let offered = 0;
+  for (const [group, changes] of yield* match(applied, groups, budget)) {
+    const batches: (EventBatch | undefined)[] = [];
+    for (const watcher of group) {
+      // The watcher starts later, or has already read this revision from the state.
+      if (revision < watcher.next) continue;
+      const batch = (batches[variantOf(watcher.options)] ??= yield* buildEvents(changes, watcher.options, budget));
+      if (batch.events.length === 0 || !group.has(watcher)) continue;
+      watcher.sink.offer(watcher, revision, batch);
+      offered += batch.events.length;
+    }
+  }
+  return offered;
+}
+
+function* match(
+  { changes }: AppliedChanges,
+  groups: WatcherGroups,
+  budget: Budget,
+): Work<ReadonlyMap<WatcherGroup, readonly WatchedChange[]>> {
+  const matches = new Map<WatcherGroup, WatchedChange[]>();
+  for (const change of changes) {
+    const watched = new WatchedChange(change);
+    groups.forEachGroup(watched.key, (group) => {
+      const known = matches.get(group);
+      if (known === undefined) matches.set(group, [watched]);
+      else known.push(watched);
+      budget.spend(costs.skipChange);
+    });
+    if (budget.spend(costs.matchChange + costs.byte * (change.kv.key.length + change.kv.value.length))) yield;
+  }
+  return matches;
+}
+
+function* buildEvents(changes: readonly WatchedChange[], options: WatchOptions, budget: Budget): Work<EventBatch> {
+  const batch = new EventBatch();
+  for (const change of changes) if (budget.spend(batch.add(change, options))) yield;
+  return batch;
+}
+
+/** Equal for options that produce the same events. */
+function variantOf({ puts, deletes, previousKv }: WatchOptions): number {
+  return (puts ? 1 : 0) + (deletes ? 2 : 0) + (previousKv ? 4 : 0);
+}

@@ -1,0 +1,87 @@
+/**
+ * Runs long synchronous jobs in slices, with the event loop free in between. One revision can hold a million changes; handling them in
+ * one go would stop heartbeats for longer than an election timeout. Jobs run one after the other, so only one holds partial results,
+ * and later jobs find the cached results of earlier ones.
+ */
+
+/** A job yields whenever {@link Budget.spend} returns true. */
+export type Work<Result = void> = Generator<void, Result, void>;
+
+export interface Budget {
+  /** Adds to the cost of the current slice. Returns true if the slice is used up. */
+  spend(cost: number): boolean;
+}
+
+/** Estimated costs, about one unit per microsecond. Estimates instead of a clock keep the simulator deterministic. */
+export const costs = {
+  skipChange: 0.1,
+  matchChange: 2,
+  readChange: 4,
+  buildEvent: 0.5,
+  readPrevious: 12,
+  encodeEvent: 4,
+  byte: 0.002,
+} as const;
+
+export interface WorkQueueOptions {
+  /** Calls back in a later iteration of the event loop. */
+  readonly schedule: (work: () => void) => void;
+  readonly sliceCostMax: number;
+}
+
+export class WorkQueue implements Budget {
+  private readonly options: WorkQueueOptions;
+  /** In order of arrival. */
+  private readonly jobs = new Set<Work>();
+  private spent = 0;
+  /** A slice is running or scheduled. */
+  private isActive = false;
+
+  constructor(options: WorkQueueOptions) {
+    this.options = options;
+  }
+
+  get isIdle(): boolean {
+    return !this.isActive;
+  }
+
+  spend(cost: number): boolean {
+    this.spent += cost;
+    return this.spent >= this.options.sliceCostMax;
+  }
+
+  /** Starts a new slice. Without this call, jobs share the current slice however far apart they arrive. */
+  refill(): void {
+    if (!this.isActive) this.spent = 0;
+  }
+
+  /** Starts the job at once if the queue is idle. An error of the job is thrown by the call that runs its slice. */
+  add(job: Work): void {
+    this.jobs.add(job);
+    if (!this.isActive) this.runSlice();
+  }
+
+  remove(job: Work): void {
+    this.jobs.delete(job);
+  }
+
+  clear(): void {
+    this.jobs.clear();
+  }
+
+  private runSlice(): void {
+    this.isActive = true;
+    for (const job of this.jobs) {
+      if (this.spend(0) || job.next().done !== true) return this.scheduleSlice();
+      this.jobs.delete(job);
+    }
+    this.isActive = false;
+  }
+
+  private scheduleSlice(): void {
+    this.options.schedule(() => {
+      this.spent = 0;
+      this.runSlice();
+    });
+  }
+}

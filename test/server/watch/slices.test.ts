@@ -1,0 +1,158 @@
+/** A large revision is delivered, and read by watchers that are behind, in slices of bounded work. */
+import { describe, expect, it } from "vitest";
+import type { WatchMessage } from "../../../src/server/watch/stream.js";
+import type { WatchLimits } from "../../../src/server/watch/watcher.js";
+import { catchUp, drain, HubWorld, lines, takeAll, watching } from "./hub-world.js";
+import { put, remove } from "./naive-store.js";
+
+const keys = Array.from({ length: 600 }, (_, n) => `k${n}`);
+const allKeys = { rangeEnd: "l", previousKv: true };
+
+/** Revision 2 holds the keys. A slice is enough for about 50 events with their previous values. */
+function filled(limits: Partial<WatchLimits> = {}): HubWorld {
+  const world = new HubWorld({ sliceCostMax: 600, ...limits });
+  world.write(...keys.map((key) => put(key)));
+  return world;
+}
+
+/** The most changes that `start` or any later slice has read from the store. */
+function longestSlice(world: HubWorld, start: () => void): number {
+  let before = world.store.changesRead;
+  let longest = 0;
+  start();
+  do {
+    longest = Math.max(longest, world.store.changesRead - before);
+    before = world.store.changesRead;
+  } while (world.slice());
+  return longest;
+}
+
+function shape(messages: readonly WatchMessage[]): string[] {
+  return messages.map((message) => {
+    if (message.kind !== "events") return lines([message]).join();
+    const previous = message.events.filter(({ prevKv }) => prevKv !== undefined);
+    return `${message.watchId}: ${message.events.length} events, ${previous.length} previous`;
+  });
+}
+
+describe("a large revision", () => {
+  it("reaches a synced watcher in one message, but is read in slices", () => {
+    const world = filled();
+    const stream = world.open();
+    stream.create(watching("k", allKeys));
+    expect(longestSlice(world, () => world.write(...keys.map(remove)))).toBeLessThanOrEqual(50);
+    expect(shape(takeAll(stream))).toEqual(["0 created @2", "0: 600 events, 600 previous"]);
+  });
+
+  it("reaches a watcher that is behind in one message, but is read in slices", () => {
+    const world = filled();
+    world.write(...keys.map(remove));
+    const stream = world.open();
+    stream.create(watching("k", { ...allKeys, startRevision: 3 }));
+    expect(longestSlice(world, () => catchUp(stream))).toBeLessThanOrEqual(150);
+    expect(shape(takeAll(stream))).toEqual(["0 created @3", "0: 600 events, 600 previous"]);
+    expect(stream.behind).toBe(false);
+  });
+
+  it("is read once for many streams that are behind, without longer slices", () => {
+    const world = filled();
+    world.write(...keys.map(remove));
+    const streams = Array.from({ length: 20 }, () => world.open());
+    for (const stream of streams) stream.create(watching("k", { ...allKeys, startRevision: 3 }));
+    expect(longestSlice(world, () => streams.forEach(catchUp))).toBeLessThanOrEqual(150);
+    expect(world.store.changesRead).toBe(2 * keys.length);
+    for (const stream of streams) expect(shape(takeAll(stream))).toContain("0: 600 events, 600 previous");
+  });
+
+  it("becomes one list of events for all watchers that want the same", () => {
+    const world = filled();
+    const streams = [world.open(), world.open()];
+    for (const stream of streams) stream.create(watching("k", allKeys));
+    world.write(...keys.map(remove));
+    world.settle();
+    const [first, second] = streams.map((stream) => takeAll(stream).find((message) => message.kind === "events"));
+    expect(first?.events).toHaveLength(600);
+    expect(second?.events).toBe(first?.events);
+  });
+
+  it("comes before later revisions and before the response to a progress request", () => {
+    const world = filled();
+    const stream = world.open();
+    stream.create(watching("k", allKeys));
+    world.write(...keys.map(remove));
+    world.write(put("k1"));
+    stream.requestProgress();
+    expect(shape(takeAll(stream))).toEqual(["0 created @2"]);
+    world.settle();
+    expect(shape(takeAll(stream))).toEqual([
+      "0: 600 events, 600 previous",
+      "0: 1 events, 0 previous",
+      "-1 progress @4",
+    ]);
+  });
+
+  it("reaches a watcher that is created during its delivery, and none that is canceled", () => {
+    const world = filled();
+    const stream = world.open();
+    stream.create(watching("k", allKeys));
+    world.write(...keys.map(remove));
+    for (let n = 0; n < 4; n += 1) expect(world.slice()).toBe(true);
+    stream.cancel(0n);
+    stream.create(watching("k", { rangeEnd: "m", startRevision: 3 }));
+    catchUp(stream);
+    world.settle();
+    expect(shape(takeAll(stream))).toEqual([
+      "0 created @2",
+      "0 canceled @3",
+      "1 created @3",
+      "1: 600 events, 0 previous",
+    ]);
+  });
+
+  it("does not end a synced watcher if it is compacted during its delivery", () => {
+    const world = filled();
+    const stream = world.open();
+    stream.create(watching("k", { rangeEnd: "l" }));
+    world.write(...keys.map(remove));
+    world.write(put("other"));
+    world.store.compact(4);
+    world.settle();
+    expect(shape(drain(stream))).toEqual(["0 created @2", "0: 600 events, 0 previous"]);
+  });
+
+  it("makes watchers read from the state when too many revisions wait behind it", () => {
+    const world = filled({ backlogBytesMax: 1000 });
+    const stream = world.open();
+    stream.create(watching("k", allKeys));
+    world.write(...keys.map(remove));
+    world.write(put("k1", "v".repeat(1000)));
+    expect(stream.behind).toBe(false);
+    world.write(put("k1"));
+    expect(stream.behind).toBe(true);
+    catchUp(stream);
+    world.settle();
+    expect(shape(takeAll(stream))).toEqual(["0 created @2", "0: 602 events, 601 previous"]);
+  });
+
+  it("is read no further when its stream or the hub is closed", () => {
+    const world = filled();
+    const [live, behind] = [world.open(), world.open()];
+    live.create(watching("k", allKeys));
+    world.write(...keys.map(remove));
+    behind.create(watching("k", { ...allKeys, startRevision: 2 }));
+    catchUp(behind);
+    behind.close();
+    world.hub.close();
+    expect(longestSlice(world, () => undefined)).toBe(0);
+  });
+});
+
+it("the hub asks for its next tick at the time when the first progress notification is due", () => {
+  const world = new HubWorld();
+  expect(world.hub.tick(0)).toBe(1000);
+  world.nowMs = 333;
+  world.open();
+  world.nowMs = 777;
+  world.open();
+  expect([1000, 1333, 1777].map((nowMs) => world.hub.tick(nowMs))).toEqual([1333, 1777, 2333]);
+});
