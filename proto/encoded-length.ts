@@ -1,8 +1,6 @@
 /** The length of a message in wire form, computed without copying its keys and values. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 
-export type Writer = BinaryWriter;
-
 /** Writes tags and numbers as usual, but only counts bytes fields and finished nested messages. */
 class CountingWriter extends BinaryWriter {
   private counted = 0;
