@@ -30,7 +30,9 @@ export async function readIfLong(
     const outcome = await new Promise<ReadOutcome | undefined>((resolve) => wholeAside(read, caller, resolve));
     if (outcome === undefined) return undefined;
     const result = outcome.kind === "read" ? outcome.result : undefined;
-    if (read.kind === "range" || read.kind === "txn") onRead?.({ ...read, result }, clock.monotonicMs() - startedMs);
+    const durationMs = clock.monotonicMs() - startedMs;
+    if (read.kind === "txn") onRead?.({ ...read, result }, durationMs);
+    else if ("request" in read) onRead?.({ kind: "range", request: read.request, result }, durationMs);
     if (outcome.kind === "refused") throw new WireError(outcome.status);
     return result;
   });

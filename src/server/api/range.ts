@@ -14,16 +14,17 @@ import { status, WireError } from "../../../proto/status.js";
 import type { Replica } from "../replica/types.js";
 import { abortErrorOr, nextTurn } from "../replica/waiting.js";
 import { decodePair } from "../state/key-value.js";
-import { isFarBack, scannedKeysMax } from "../state/long-reads.js";
 import {
+  addPiece,
   bytesOf,
-  decodePairs,
+  followingPiece,
   isDone,
   lastKeyOf,
   nextKeys,
   nextPiece,
   type Progress,
   readOn,
+  splitPairs,
 } from "../state/range-pieces.js";
 import type { PieceAside, RangePiece, RangeResult, RangeTurn } from "../state/types.js";
 import { readKnown } from "./dependencies.js";
@@ -31,7 +32,7 @@ import { validateRange } from "./kv-validate.js";
 import type { LongReadDependencies, Turns } from "./long-reads.js";
 import { encodeAnswer, type NewestAnswers } from "./range-answers.js";
 import { type CallContext, decoded, Encoded, headerAt } from "./types.js";
-import { type Reading as AnyReading, readFirst, readWhole, type WholeRange } from "./whole-range.js";
+import { type Reading as AnyReading, readFirst, readPieceIfLong, readWhole, type WholeRange } from "./whole-range.js";
 
 /** Keys of the first piece: enough for many ranges, and few enough that each may be large. */
 const firstKeys = 32;
@@ -66,26 +67,15 @@ export async function rangeEncoded(
   if (!request.serializable) await deps.replica.linearizableRead(context);
   const caller = await deps.guard.caller(context);
   const reading = { deps, request, context, caller };
-  const answer =
-    comesInPieces(request) && !followsLongHistory(reading)
-      ? await encodedAnswer(reading)
-      : wholeAnswer(deps.replica, await readWhole(reading));
+  const answer = comesInPieces(request)
+    ? await encodedAnswer(reading)
+    : wholeAnswer(deps.replica, await readWhole(reading));
   deps.onCall?.("range");
   return answer;
 }
 
 function comesInPieces(request: RangeRequest): boolean {
   return !request.countOnly && isInKeyOrder(request) && !hasFilter(request);
-}
-
-/**
- * One key with a million newer versions takes a second to read, which pieces cannot split. The range thread reads it instead, unless
- * the response could be so long that it should not be decoded in one go.
- */
-function followsLongHistory({ deps: { replica }, request }: Reading): boolean {
-  const { state } = replica;
-  if (request.revision <= 0n || state.wholeAside === undefined || !isFarBack(request, state.revision())) return false;
-  return (request.limit > 0n && request.limit <= scannedKeysMax) || !state.hasMoreKeys(request, scannedKeysMax);
 }
 
 function responseOf(replica: Replica, { kvs, count, more, revision }: RangeResult): RangeResponse {
@@ -132,7 +122,7 @@ async function readInPieces(reading: Reading): Promise<ReadAnswer> {
     const turn = await readAside(reading, first);
     if (turn !== undefined) return await goOnFrom(turn, first, reading);
     // Most reads end within their first turn, and so need not wait for long ones.
-    readTurn(reading, progress);
+    await readTurn(reading, progress);
     if (!isDone(request, progress)) await deps.longReads.take(() => readRest(reading, progress));
   }
   const header = headerAt(deps.replica, revision);
@@ -183,17 +173,22 @@ async function readRest(reading: Reading, progress: Progress): Promise<void> {
   while (!isDone(request, progress)) {
     await nextTurn(deps.clock);
     if (context.signal.aborted) throw abortErrorOr(context.signal, status.Canceled);
-    readTurn(reading, progress);
+    await readTurn(reading, progress);
   }
 }
 
 /** Reads at least one piece, and more while the turn lasts. */
-function readTurn({ deps, request, caller }: Reading, progress: Progress): void {
+async function readTurn(reading: Reading, progress: Progress): Promise<void> {
+  const { deps, request, caller } = reading;
+  const pieceBytes = deps.limits.requestBytesMax;
+  const next = followingPiece(request, progress, pieceBytes);
+  const long = await readPieceIfLong(reading, next);
+  if (long !== undefined) return addPiece(progress, next, long);
   const endMs = deps.clock.monotonicMs() + turnMs;
   const { state } = deps.replica;
   readOn(request, progress, {
     reader: { rangePiece: (piece) => state.rangePiece(piece, caller) },
-    pieceBytes: deps.limits.requestBytesMax,
+    pieceBytes,
     goesOn: () => deps.clock.monotonicMs() < endMs,
   });
 }
@@ -227,10 +222,8 @@ export async function* rangeStream(
     await nextTurn(clock);
     if (context.signal.aborted) throw abortErrorOr(context.signal, status.Canceled);
     chunkKeys = nextKeys(bytesOf(chunk), chunkKeys, deps.limits.requestBytesMax);
-    chunk = replica.state.rangePiece(
-      nextPiece(request, chunkKeys, { lastKey: lastKeyOf(chunk), taken, revision }),
-      caller,
-    );
+    const next = nextPiece(request, chunkKeys, { lastKey: lastKeyOf(chunk), taken, revision });
+    chunk = (await readPieceIfLong(reading, next)) ?? replica.state.rangePiece(next, caller);
     taken += chunk.pairs.length;
   }
   const ending = { header: headerAt(replica, revision), count: BigInt(count ?? taken), more: chunk.more };
@@ -247,7 +240,8 @@ async function* inChunks(
   let chunk: KeyValue[] = [];
   let chunkKeys = firstChunkKeys;
   let bytes = 0;
-  for (const kv of "kvs" in whole ? whole.kvs : decodePairs(whole.pairs)) {
+  for (const pair of "kvs" in whole ? whole.kvs : splitPairs(whole.pairs)) {
+    const kv = pair instanceof Uint8Array ? decodePair(pair) : pair;
     if (chunk.length >= chunkKeys || bytes > 2 * limits.requestBytesMax) {
       yield part(chunk);
       await nextTurn(clock);

@@ -1,6 +1,6 @@
-/** Ranges that need all their keys at once, to count, sort or filter them. */
+/** Reads of ranges that the range thread performs if they are long: whole ranges to count, sort or filter, and pieces of old revisions. */
 import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { firstPiece } from "../state/range-pieces.js";
+import { firstPiece, splitPairs } from "../state/range-pieces.js";
 import type { EncodedList, RangePiece, RangeResult } from "../state/types.js";
 import { readPiece, readRange } from "./dependencies.js";
 import { type LongReadDependencies, type ReadCall, readIfLong } from "./long-reads.js";
@@ -23,13 +23,23 @@ export async function readWhole(reading: Reading): Promise<RangeResult | WholeRa
   return { pairs: long.list, count: Number(count), more, revision: long.revision };
 }
 
+/** Undefined if the caller has to read the piece itself. */
+export async function readPieceIfLong(reading: Reading, request: RangeRequest): Promise<RangePiece | undefined> {
+  const long = await readIfLong(reading, { kind: "piece", request });
+  return (
+    long && { pairs: [...splitPairs(long.list)], more: RangeResponse.decode(long.head).more, revision: long.revision }
+  );
+}
+
 /** The first piece of a range, and how many keys the range has at the same revision, if that is asked for and others follow. */
 export async function readFirst(
   reading: Reading,
   keys: number,
 ): Promise<{ readonly first: RangePiece; readonly count: number | undefined }> {
   const { deps, request, caller } = reading;
-  const first = readPiece(deps, firstPiece(request, keys), caller);
+  const piece = firstPiece(request, keys);
+  const first =
+    (request.revision > 0n ? await readPieceIfLong(reading, piece) : undefined) ?? readPiece(deps, piece, caller);
   // Without a limit all keys are read, and need no separate count.
   if (request.limit <= 0n || !first.more) return { first, count: undefined };
   const { count, revision } = await readWhole({ ...reading, request: { ...request, limit: 0n, countOnly: true } });

@@ -13,7 +13,7 @@ import type { StateSource } from "./store.js";
 import type { WholeRead } from "./types.js";
 
 /** Keys that SQLite counts, filters or sorts in a few milliseconds. */
-export const scannedKeysMax = 10_000;
+const scannedKeysMax = 10_000;
 /** Pairs, and their bytes, that are decoded and encoded again in about 10 ms. */
 const pairsMax = 1000;
 const bytesMax = 4 * 2 ** 20;
@@ -22,7 +22,9 @@ const unmeasuredPairsMax = 4;
 /** Listing a lease can take several index seeks, to check the caller's permissions. */
 const leasesMax = 200;
 /** A read of an older revision follows each key's changes backwards, at about a microsecond per change. */
-const revisionsBackMax = 20_000;
+export const changesBackMax = 20_000;
+/** A key changes at most once per revision, so even the longest read on the main thread may go back this far. */
+const uncountedRevisionsMax = changesBackMax / scannedKeysMax;
 
 /** One range or comparison of a request. */
 interface Lookup {
@@ -37,6 +39,8 @@ export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead
   switch (read.kind) {
     case "range":
       return isLong(store, point, { ranges: [read.request], compares: [] });
+    case "piece":
+      return isFarBack(store, point, read.request);
     case "txn":
       return isLong(store, point, { ranges: rangesOf(read.request), compares: read.request.compare });
     case "leaseKeys": {
@@ -48,9 +52,12 @@ export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead
   }
 }
 
-/** Whether so many revisions follow the requested one that even a single key may take long to read. */
-export function isFarBack({ revision }: RangeRequest, newest: number): boolean {
-  return revision > 0n && newest - Number(revision) > revisionsBackMax;
+/** Whether so many changes follow the requested revision that even a few keys may take long to read. */
+function isFarBack({ tables }: StateSource, point: ReadPoint, { revision, rangeEnd }: RangeRequest): boolean {
+  const revisionsBack = revision > 0n ? point.revision - Number(revision) : 0;
+  if (revisionsBack > changesBackMax) return true;
+  if (revisionsBack <= uncountedRevisionsMax || rangeEnd.length === 0) return false;
+  return tables.revisions.hasMoreFrom(revisionId(Number(revision) + 1, 0), changesBackMax);
 }
 
 /** Of both branches. */
@@ -58,12 +65,22 @@ function rangesOf({ success, failure }: TxnRequest): RangeRequest[] {
   return [...success, ...failure].flatMap(({ request }) => (request?.$case === "requestRange" ? [request.value] : []));
 }
 
+/** The oldest read of one key and the oldest read of an interval, so that changes are counted once for a transaction. */
+function oldestOf(ranges: readonly RangeRequest[]): readonly RangeRequest[] {
+  const past = ranges.filter(({ revision }) => revision > 0n).toSorted((a, b) => Number(a.revision - b.revision));
+  return [
+    past.find(({ rangeEnd }) => rangeEnd.length === 0) ?? [],
+    past.find(({ rangeEnd }) => rangeEnd.length > 0) ?? [],
+  ].flat();
+}
+
 function isLong(
-  { tables: { scanner } }: StateSource,
+  store: StateSource,
   point: ReadPoint,
   { ranges, compares }: { readonly ranges: readonly RangeRequest[]; readonly compares: readonly Compare[] },
 ): boolean {
-  if (ranges.some((request) => isFarBack(request, point.revision))) return true;
+  const { scanner } = store.tables;
+  if (oldestOf(ranges).some((request) => isFarBack(store, point, request))) return true;
   const lookups = [...ranges.map((request) => rangeLookup(request, point)), ...compares.map(compareLookup)];
   let [scanned, measured, loaded] = [0, 0, 0];
   for (const { interval, loadsMax } of lookups) {

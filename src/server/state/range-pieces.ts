@@ -1,10 +1,8 @@
 /** Ranges that are read piece by piece: where each piece begins, how many keys it has, and how its pairs are encoded. */
-
-import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../base/keys.js";
-import { decodePair, keyFieldBytes, keyOf } from "./key-value.js";
+import { keyFieldBytes, keyOf } from "./key-value.js";
 import type { RangePiece, StateReader } from "./types.js";
 
 /** Also for small keys: a client makes objects of them, which take many times their size on the wire. */
@@ -38,14 +36,23 @@ export function isDone({ limit }: RangeRequest, { piece, taken }: Progress): boo
 /** Reads at least one piece more, and others while the turn goes on. */
 export function readOn(request: RangeRequest, progress: Progress, { reader, pieceBytes, goesOn }: Turn): void {
   do {
-    const { piece, keys, taken, revision } = progress;
-    progress.keys = nextKeys(bytesOf(piece), keys, pieceBytes);
-    progress.piece = reader.rangePiece(
-      nextPiece(request, progress.keys, { lastKey: lastKeyOf(piece), taken, revision }),
-    );
-    progress.taken += progress.piece.pairs.length;
-    progress.rest.push(encodePairs(progress.piece.pairs));
+    const next = followingPiece(request, progress, pieceBytes);
+    addPiece(progress, next, reader.rangePiece(next));
   } while (!isDone(request, progress) && goesOn());
+}
+
+/** The request for the piece after the newest one. */
+export function followingPiece(request: RangeRequest, progress: Progress, pieceBytes: number): RangeRequest {
+  const { piece, keys, taken, revision } = progress;
+  return nextPiece(request, nextKeys(bytesOf(piece), keys, pieceBytes), { lastKey: lastKeyOf(piece), taken, revision });
+}
+
+/** Records the result of a {@link followingPiece}. */
+export function addPiece(progress: Progress, { limit }: RangeRequest, piece: RangePiece): void {
+  progress.keys = Number(limit);
+  progress.piece = piece;
+  progress.taken += piece.pairs.length;
+  progress.rest.push(encodePairs(piece.pairs));
 }
 
 /** The request for the first `keys` keys of a range. */
@@ -109,12 +116,12 @@ export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = n
   return bytes;
 }
 
-/** The pairs of an encoded field `kvs`, decoded one at a time. */
-export function* decodePairs(field: Uint8Array): Generator<KeyValue> {
+/** The pairs of an encoded field `kvs`, in wire form. */
+export function* splitPairs(field: Uint8Array): Generator<Uint8Array> {
   for (let start = 0; start < field.length; ) {
     // A pair in this field has the same layout as the key in a pair: a tag, a length and the bytes.
     const rest = field.subarray(start);
-    yield decodePair(keyOf(rest));
+    yield keyOf(rest);
     start += keyFieldBytes(rest);
   }
 }

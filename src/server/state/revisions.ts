@@ -69,6 +69,7 @@ export class RevisionTable {
   readonly #dropTombstones: Statement<[bigint, bigint]>;
   readonly #run: Statement<[bigint, bigint, number], RevisionRow>;
   readonly #has: Statement<[bigint], [bigint]>;
+  readonly #atOffset: Statement<[bigint, number], [bigint]>;
   readonly #last: Statement<[], [bigint | null]>;
 
   constructor(database: Database) {
@@ -84,6 +85,7 @@ export class RevisionTable {
     this.#dropTombstones = database.statement(revisionSql.dropTombstones);
     this.#run = database.rawStatement(`${revisionSql.since} LIMIT +?`);
     this.#has = database.rawStatement("SELECT 1 FROM rev WHERE id = ?");
+    this.#atOffset = database.rawStatement("SELECT 1 FROM rev WHERE id >= ? LIMIT 1 OFFSET +?");
     this.#last = database.rawStatement("SELECT max(id) FROM rev");
   }
 
@@ -107,6 +109,11 @@ export class RevisionTable {
 
   has(id: bigint): boolean {
     return this.#has.get(id) !== undefined;
+  }
+
+  /** Whether more than `count` changes are stored from an id on. */
+  hasMoreFrom(id: bigint, count: number): boolean {
+    return this.#atOffset.get(id, count) !== undefined;
   }
 
   /** Id of the newest stored change. */

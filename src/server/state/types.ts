@@ -176,6 +176,8 @@ export interface RangeTurn {
 /** A read that cannot be split into pieces. */
 export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
+  /** As {@link StateReader.rangePiece}. */
+  | { readonly kind: "piece"; readonly request: RangeRequest }
   | { readonly kind: "txn"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
   /** `order` has the ids that are listed first. */

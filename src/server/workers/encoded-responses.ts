@@ -8,6 +8,7 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code, WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
 import { orderLeases } from "../state/long-reads.js";
+import { encodePairs } from "../state/range-pieces.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 
 /** Cloning or encoding a pair costs about as much as copying this many bytes; its other fields are shorter than this. */
@@ -27,6 +28,11 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       assertFits(pairBytes(kvs, 0));
       const head = encode(rpc.RangeResponse, { count: BigInt(count), more });
       return { revision, head, list: encode(rpc.RangeResponse, { kvs: [...kvs] }), items: kvs.length };
+    }
+    case "piece": {
+      const { pairs, more, revision } = reader.rangePiece(read.request, caller);
+      const list = new Uint8Array(encodePairs(pairs));
+      return { revision, head: encode(rpc.RangeResponse, { more }), list, items: pairs.length };
     }
     case "txn": {
       const { response, revision } = reader.readTxn(read.request, caller);

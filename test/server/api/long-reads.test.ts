@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { Compare_CompareTarget } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext, Services } from "../../../src/server/api/types.js";
-import { isFarBack } from "../../../src/server/state/long-reads.js";
+import { changesBackMax } from "../../../src/server/state/long-reads.js";
 import type { WholeAside } from "../../../src/server/state/types.js";
 import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
 import { all, compare, del, op, put, range, text, times, txn } from "./wire.js";
@@ -112,10 +112,30 @@ describe("the range thread", () => {
   it("reads a key at a revision that a long history follows", async () => {
     const { services, context, replica, isLong } = member();
     const rewrite = () => services.kv.put(put("k"), context());
-    while (!isFarBack(range("k", "", { revision: 2n }), replica.state.revision())) await rewrite();
+    while (replica.state.revision() <= 2 + changesBackMax) await rewrite();
     expect(await isLong(ranged("k", "", { revision: 2n }))).toBe(true);
     expect(await isLong(ranged("k", "l", { revision: 2n }))).toBe(true);
     expect(await isLong(ranged("k", "", { revision: 1000n }))).toBe(false);
+  });
+
+  it("reads every piece of a range at a revision that many changes in few revisions follow", async () => {
+    const { services, context, replica, isLong } = member();
+    const rewrite = () => services.kv.txn(txn({ success: times(125, (n) => op.put(keyOf(n))) }), context());
+    for (let changes = 0; changes <= changesBackMax + 125; changes += 125) await rewrite();
+    const stream: Call = ({ kv }, call) => all(kv.rangeStream(range("k", "l", { revision: 2n }), call));
+    const calls = [ranged("k", "l", { revision: 2n }), ranged("k", "l", { revision: 2n, limit: 100n }), stream];
+    for (const call of calls) expect(await isLong(call)).toBe(true);
+    expect(await isLong(transacted({ success: [op.range("k", "l", { revision: 2n })] }))).toBe(true);
+    expect(await isLong(ranged("k", "l", { revision: 3n }))).toBe(false);
+    expect(await isLong(ranged(keyOf(0), "", { revision: 2n }))).toBe(false);
+
+    const onThread = Object.create(replica.state, {
+      rangePiece: { value: replica.state.rangePiece.bind(replica.state) },
+    });
+    const wholeAside: WholeAside = (read, caller, done) =>
+      done({ kind: "read", result: encodeRead(read.kind === "piece" ? onThread : replica.state, read, caller) });
+    Object.assign(replica.state, { wholeAside, rangePiece: () => expect.unreachable("a piece on the main thread") });
+    for (const call of calls) await call(services, context());
   });
 });
 
