@@ -4,6 +4,8 @@
  */
 import { resolve } from "node:path";
 import { memberVersion } from "../base/versions.js";
+import { AuditLog } from "./api/audit-log.js";
+import type { ApiDependencies } from "./api/dependencies.js";
 import { quotaBytes } from "./api/quota.js";
 import { createServices } from "./api/services.js";
 import type { ApiLimits } from "./api/types.js";
@@ -134,10 +136,11 @@ interface PortsOptions extends StartOptions {
   readonly tracing: Tracing | undefined;
 }
 
-function openPorts(options: PortsOptions, member: Member): Promise<ClientPorts> {
+async function openPorts(options: PortsOptions, member: Member): Promise<ClientPorts> {
   const { config, logger, security, authentication, metrics, tracing } = options;
   const measured = observeReads({ metrics, logger: logger.in("apply"), slowApplyMs: config.slowApplyMs });
-  const services = createServices({
+  const audit = new AuditLog({ ...member, logger });
+  const dependencies: ApiDependencies = {
     ...member,
     replica: tracing?.replica(member.replica) ?? member.replica,
     tokens: authentication.tokens(member.replica),
@@ -149,12 +152,14 @@ function openPorts(options: PortsOptions, member: Member): Promise<ClientPorts> 
       measured(read, durationMs);
       tracing?.stateRead(read, durationMs);
     },
-  });
+  };
+  const services = createServices(dependencies, audit);
   readMetricsFrom(metrics, member, config);
   const { clock } = member;
   const observed = observeCalls(services, { metrics, clock, logger: logger.in("api"), slowCallMs: config.slowCallMs });
   const traced = tracing?.services(observed) ?? observed;
-  return openClientPorts({ ...options, member, services: traced, admission: security.clients });
+  const ports = await openClientPorts({ ...options, member, services: traced, admission: security.clients });
+  return { ...ports, close: () => ports.close().finally(() => audit.flush()) };
 }
 
 /** Until the cluster knows this member, connections of clients wait in the queue of the port. */

@@ -96,6 +96,12 @@ export class AuditLog {
     this.failedLogins.warn(`${hostOf(context)} ${name}`, { "user-name": name, reason, ...sourceFields(context) });
   }
 
+  /** Logs the counts of suppressed lines now, before the member stops. */
+  flush(): void {
+    this.failedLogins.endWindow();
+    this.unknownOutcomes.endWindow();
+  }
+
   private isAdmin(caller: Caller): boolean {
     try {
       this.replica.state.auth().assertAdmin(caller);
@@ -192,7 +198,7 @@ class RateLimitedLog {
     this.logger.warn(this.message, fields);
   }
 
-  private endWindow(): void {
+  endWindow(): void {
     const { message, suppressed } = this;
     if (suppressed > 0) this.logger.warn("suppressed repeated log lines", { message, suppressed });
     this.sources.clear();

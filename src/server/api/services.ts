@@ -13,8 +13,8 @@ import { createTimes } from "./times.js";
 import type { Services } from "./types.js";
 import { createWatch } from "./watch.js";
 
-export function createServices(unguarded: ApiDependencies): Services {
-  const deps = { ...unguarded, guard: new Guard(unguarded), audit: new AuditLog(unguarded) };
+export function createServices(unguarded: ApiDependencies, audit: AuditLog = new AuditLog(unguarded)): Services {
+  const deps = { ...unguarded, guard: new Guard(unguarded), audit };
   const quota = new Quota(deps);
   const serving = new ServingStatus();
   deps.hub.onSuspension(() => serving.change(deps.hub.suspended ? 1 : -1));

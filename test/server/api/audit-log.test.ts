@@ -135,6 +135,17 @@ describe("the audit log", () => {
     expect(take()).toMatchObject([{ msg: "authentication failed" }]);
   });
 
+  it("reports suppressed logins when the member stops", async () => {
+    const { logger, take } = capturedLog();
+    await using server = await startTestServer({ logger, auth: true });
+    const login = { method: "POST", body: '{"name":"root","password":"wrong"}' };
+    for (let count = 0; count < 3; count++) await fetch(`${server.endpoints[0]}/v3/auth/authenticate`, login);
+    await server.close();
+    // On a slow machine a window may end in between.
+    const failures = take().filter(({ msg, message = msg }) => message === "authentication failed");
+    expect(failures.reduce((sum, { suppressed = 1 }) => sum + Number(suppressed), 0)).toBe(3);
+  });
+
   it.each(["json", "console"] as const)("keeps any name on one short line in the %s format", async (format) => {
     const { auth, root, raw } = await authenticated(format);
     const name = 'x"}\n\r\u001b[2K\u009b\u0085\u2028\u202e{"msg":"forged"}';
