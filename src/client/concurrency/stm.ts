@@ -54,13 +54,12 @@ export async function stm<T>(
   const { isolation = "serializable-snapshot", maxAttempts = attemptsMaxDefault } = options;
   const kv = store.as(bytes);
   const bounds = new Bounds("stm", options);
-  let prefetch: Prefetch | undefined;
   try {
     for (let number = 1; number <= maxAttempts; number++) {
-      const attempt = new Attempt(kv, { isolation, bounds, number }, prefetch);
+      const attempt = new Attempt(kv, { isolation, bounds, number });
       const done = await runOnce(attempt, run);
       if (done.committed) return done.value;
-      ({ prefetch } = done);
+      // The next attempt reads everything again: on a busy key, values from before the backoff would conflict again.
       await bounds.sleep(conflictPauseMs(number));
       throwIfAborted(bounds.signal);
     }
@@ -127,9 +126,7 @@ export interface StmTransaction<V = string> {
   as<U>(codec: Codec<U>): StmTransaction<U>;
 }
 
-type Done<T> =
-  | { readonly committed: true; readonly value: T }
-  | { readonly committed: false; readonly prefetch?: Prefetch };
+type Done<T> = { readonly committed: true; readonly value: T } | { readonly committed: false };
 
 async function runOnce<T>(attempt: Attempt, run: (transaction: StmTransaction) => Promise<T>): Promise<Done<T>> {
   let value: T;
@@ -142,9 +139,7 @@ async function runOnce<T>(attempt: Attempt, run: (transaction: StmTransaction) =
     attempt.close();
   }
   if (attempt.stale) return { committed: false };
-  const outcome = await attempt.commit();
-  if (outcome === "done") return { committed: true, value };
-  return outcome === undefined ? { committed: false } : { committed: false, prefetch: outcome };
+  return (await attempt.commit()) ? { committed: true, value } : { committed: false };
 }
 
 function conflicts(attempts: number): ConflictError {
@@ -227,12 +222,6 @@ interface Entry extends Stored {
   readonly keyBytes: Bytes;
 }
 
-/** What a failed commit has read again, at one revision: the next attempt begins with it. */
-interface Prefetch {
-  readonly revision: bigint;
-  readonly answers: ReadonlyMap<string, readonly KeyValue<Bytes>[]>;
-}
-
 /** One run of the function: what it read, what it wants to write, and the commit. */
 class Attempt {
   readonly number: number;
@@ -241,7 +230,6 @@ class Attempt {
   private readonly kv: Kv<Bytes>;
   private readonly isolation: Isolation;
   private readonly bounds: Bounds;
-  private readonly prefetch: Prefetch | undefined;
   private readonly keys = new Map<string, { readonly key: Key; readonly found: Found }>();
   private readonly ranges = new Map<string, KeyRange>();
   private readonly writes = new Map<string, Write>();
@@ -253,14 +241,11 @@ class Attempt {
   constructor(
     kv: Kv<Bytes>,
     settings: { readonly isolation: Isolation; readonly bounds: Bounds; readonly number: number },
-    prefetch: Prefetch | undefined,
   ) {
     this.kv = kv;
     this.isolation = settings.isolation;
     this.bounds = settings.bounds;
     this.number = settings.number;
-    this.prefetch = prefetch;
-    this.snapshot = prefetch?.revision;
   }
 
   async get(key: Key): Promise<Stored | undefined> {
@@ -307,23 +292,15 @@ class Attempt {
     this.over = true;
   }
 
-  /** "done"; after a conflict, what was read again for the next attempt, or undefined. */
-  async commit(): Promise<"done" | Prefetch | undefined> {
+  /** False after a conflict. */
+  async commit(): Promise<boolean> {
     const reads = this.keys.size + this.ranges.size;
     // What was read at one revision, or in a single read, needs no guard if nothing is written.
-    if (this.writes.size === 0 && (this.pinned || reads < 2)) return "done";
+    if (this.writes.size === 0 && (this.pinned || reads < 2)) return true;
     const guards = this.guards();
-    if (this.writes.size === 0 && guards.length === 0) return "done";
+    if (this.writes.size === 0 && guards.length === 0) return true;
     const then = [...this.writes.values()].map(writeOp);
-    const again = this.again();
-    const result = await this.bounds.call((call) => {
-      const transaction = { if: guards, then, else: again.map(({ range }) => op.get(range)) };
-      return this.kv.txn<readonly Op[], readonly Op<"range">[]>(transaction, call);
-    });
-    if (result.succeeded) return "done";
-    if (!this.pinned) return undefined;
-    const answers = new Map(again.map(({ id }, index) => [id, result.results[index]?.kvs ?? []]));
-    return { revision: result.header.revision, answers };
+    return (await this.bounds.call((call) => this.kv.txn({ if: guards, then }, call))).succeeded;
   }
 
   private get pinned(): boolean {
@@ -332,13 +309,6 @@ class Attempt {
 
   private checkOpen(): void {
     if (this.over) throw new TypeError("a transaction is of use only while its function runs");
-  }
-
-  private again(): { readonly id: string; readonly range: KeyRange }[] {
-    if (!this.pinned) return [];
-    const inRanges = (key: Bytes): boolean => [...this.ranges.values()].some((range) => isInRange(range, key));
-    const single = [...this.keys.values()].map(({ key }) => key).filter((key) => !inRanges(keyBytes(key)));
-    return [...single, ...this.ranges.values()].map((range) => ({ id: rangeIdentity(range), range }));
   }
 
   private guards(): Compare[] {
@@ -371,8 +341,6 @@ class Attempt {
   }
 
   private async read(range: KeyRange): Promise<readonly KeyValue<Bytes>[]> {
-    const ready = this.prefetch?.answers.get(rangeIdentity(range));
-    if (ready !== undefined) return ready;
     if (!this.pinned) return (await this.fetch(range)).kvs;
     if (this.snapshot === undefined && this.first === undefined) {
       this.first = this.fetch(range);

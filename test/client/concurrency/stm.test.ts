@@ -189,6 +189,19 @@ onTargets("stm", (stage) => {
     },
   );
 
+  it("reads current values after its backoff, not those of the time of the conflict", async () => {
+    const { client } = stage;
+    const key = stage.name();
+    const attempts = await stm(client, async (tx) => {
+      if (tx.attempt === 2) await client.put(key, "during the backoff");
+      const value = await tx.get(key);
+      if (tx.attempt === 1) await client.put(key, "a conflict");
+      tx.put(key, `after ${value}`);
+      return tx.attempt;
+    });
+    expect([attempts, (await client.get(key))?.value]).toEqual([2, "after during the backoff"]);
+  });
+
   it("gives up after so many conflicts, after so much time, and when told to", async () => {
     const { client } = stage;
     const name = stage.name();
