@@ -1,5 +1,5 @@
 /** The raw client: every RPC on etcd's own messages, made from the table of methods. */
-import { type DeepPartial, WatchCreateRequest, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { type DeepPartial, type TxnRequest, WatchCreateRequest, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { adviceForOption, refuseStrayArguments } from "../base/write-options.js";
 import type { Calls } from "./calls/call.js";
 import {
@@ -34,6 +34,10 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
       deleteRange: async (request, options) => {
         refuseIgnoredFields("deleteRange", request, options);
         return await kv.deleteRange(request, options);
+      },
+      txn: async (request, options) => {
+        refuseIgnoredOperations(request);
+        return await kv.txn(request, options);
       },
       rangeStream: (request, options) => written(calls.serverStream(streamMethods.rangeStream, request, options)),
     },
@@ -71,15 +75,19 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
   };
 }
 
-const condition = "for a condition, use raw.kv.txn()";
+const condition = "for a condition, use the `compare` of raw.kv.txn()";
 const rawAdvice = {
   put: { expiry: "for an expiry, grant a lease and pass its id as the request's lease", condition },
   deleteRange: { condition },
 };
 
 /** Throws a TypeError for an expiry or a condition in the request or the options: the encoder would drop it. */
-function refuseIgnoredFields(method: keyof typeof rawAdvice, request: object, options: object | undefined): void {
-  const call = `raw.kv.${method}()`;
+function refuseIgnoredFields(
+  method: keyof typeof rawAdvice,
+  request: object,
+  options: object | undefined,
+  call = `raw.kv.${method}()`,
+): void {
   refuseStrayArguments(call, rawAdvice[method], [options]);
   const fields: Record<string, unknown> = { ...options, ...request };
   // A range request may be reused for a delete, and has this default.
@@ -88,6 +96,17 @@ function refuseIgnoredFields(method: keyof typeof rawAdvice, request: object, op
   for (const name of Object.keys(fields)) {
     const instead = adviceForOption(rawAdvice[method], name, given);
     if (instead !== undefined) throw new TypeError(`${call} has no option ${JSON.stringify(name)}: ${instead}`);
+  }
+}
+
+/** The same for the writes of a transaction. */
+function refuseIgnoredOperations(txn: DeepPartial<TxnRequest> | undefined): void {
+  for (const { request } of [...(txn?.success ?? []), ...(txn?.failure ?? [])]) {
+    if (request?.$case === "requestTxn") refuseIgnoredOperations(request.value);
+    else if (request?.$case === "requestPut" || request?.$case === "requestDeleteRange") {
+      const method = request.$case === "requestPut" ? "put" : "deleteRange";
+      refuseIgnoredFields(method, request.value ?? {}, undefined, `${request.$case} in raw.kv.txn()`);
+    }
   }
 }
 

@@ -208,6 +208,12 @@ describe("another client's expiry or condition", () => {
       (others) => client.txn(withOthers({ then: [op.put("a", "1")] }, others)),
       (others) => op.txn(withOthers({ then: [op.put("a", "1")] }, others)),
       (others) => client.raw.kv.put(withOthers({ key: Buffer.from("a") }, others)),
+      (others) => {
+        const success = [
+          { request: { $case: "requestPut", value: withOthers({ key: Buffer.from("a") }, others) } },
+        ] as const;
+        return client.raw.kv.txn({ success: [{ request: { $case: "requestTxn", value: { success: [...success] } } }] });
+      },
     ];
     for (const call of calls) await expectRefused(call, [[{ ttl: 60 }], [{ when: [] }]]);
     await expectRefused(
