@@ -68,7 +68,9 @@ export async function startGrpcProxy(given: GrpcProxyValues, surroundings: Surro
   ports.serve();
   if (values["resolver-prefix"] !== "") {
     const { namespace, "resolver-prefix": prefix, "resolver-ttl": ttl } = values;
-    const client = { endpoints, ...(settings.tls === undefined ? {} : { tls: settings.tls }) };
+    // Through this proxy itself, the namespace would be added twice.
+    const direct = namespace === "" ? endpoints : await members.endpointsWithoutLoops();
+    const client = { endpoints: direct, ...(settings.tls === undefined ? {} : { tls: settings.tls }) };
     listing = new Listing({ client, prefix: namespace + prefix, ttl: Number(ttl), address: advertised, logger });
   }
   logger.info("started gRPC proxy", { address: ports.address });

@@ -154,6 +154,16 @@ export class Members {
     for (const member of this.all) void this.keepProbing(member);
   }
 
+  /** The configured endpoints, except those that lead back to this proxy, unless all do. The proxy must be serving. */
+  async endpointsWithoutLoops(): Promise<readonly string[]> {
+    const { endpoints } = this.options;
+    const loops = await Promise.all(
+      this.all.map(async (member) => ((await this.loopError(member)) === undefined ? [] : [member.endpoint])),
+    );
+    const others = endpoints.filter((endpoint) => !loops.flat().includes(endpoint));
+    return others.length > 0 ? others : endpoints;
+  }
+
   /** Where calls go now. */
   get endpoint(): string | undefined {
     return this.choose()?.endpoint;
@@ -326,8 +336,7 @@ export class Members {
     try {
       const list = await member.list({ metadata: withLeader, signal }).catch(async (error: unknown) => {
         // A proxy reports "no leader" before it checks for a loop. Two proxies would confirm that to each other forever.
-        if (stateAfter(error) === "leaderless") await this.refuseLoop(member);
-        throw error;
+        throw (stateAfter(error) === "leaderless" ? await this.loopError(member) : undefined) ?? error;
       });
       this.header = list.header;
       if (member.state !== "well" || member.id === undefined) this.reportSeparateStores(member, list.header?.memberId);
@@ -338,10 +347,12 @@ export class Members {
     }
   }
 
-  private async refuseLoop(member: Member): Promise<void> {
-    await member.list({ metadata: viaThisProxy, signal: member.gone.signal }).catch((error: unknown) => {
-      if (isLoop(error)) throw error;
-    });
+  /** The error that shows a loop; undefined for any other outcome, which the probes report. */
+  private loopError(member: Member): Promise<unknown> {
+    return member.list({ metadata: viaThisProxy, signal: member.gone.signal }).then(
+      () => undefined,
+      (error: unknown) => (isLoop(error) ? error : undefined),
+    );
   }
 
   /** Two endpoints with one member id are two addresses of a member, or members that each started alone. */

@@ -61,6 +61,17 @@ it("does not pass a call around between two proxies that list each other", async
   expect(second.log).not.toMatch(loopWarning);
 });
 
+it("does not register through itself, which would add its namespace twice", async () => {
+  await using member = await Member.create(residentLitecd);
+  await member.start();
+  const address = await freeAddress();
+  const flags = ["--namespace=team/", "--resolver-prefix=proxies", "--resolver-ttl=60", `--listen-addr=${address}`];
+  await using proxy = await Front.start("grpc-proxy", [`--endpoints=${address},${member.endpoint}`, ...flags]);
+  await expect.poll(() => proxy.log).toContain("registered session with lease");
+  const { kvs } = await clientOf(member.endpoint).range({ key: bytes("team/"), rangeEnd: bytes("team0") });
+  expect(kvs.map(({ key }) => Buffer.from(key).toString())).toEqual([expect.stringMatching(/^team\/proxies\//)]);
+});
+
 it("closes a connection that two gateways pass to each other", async () => {
   const address = await freeAddress();
   await using first = await Front.start("gateway", [`--endpoints=${address}`]);
