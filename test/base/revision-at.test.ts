@@ -1,6 +1,9 @@
 /** The warnings about a revision that was found by a time. */
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { findRevision } from "../../src/base/revision-at.js";
+import type { Calls } from "../../src/client/calls/call.js";
+import { silent } from "../../src/client/options.js";
+import { revisionAt } from "../../src/client/times.js";
 
 const past = { time: new Date(100_250), isWholeSecond: false };
 const format = (time: Date): string => `${time.getTime()}`;
@@ -19,4 +22,13 @@ it("names the end of a restored backup", async () => {
     unordered: undefined,
     missing: expect.stringMatching(/restored from a backup whose history ends at 50000$/) as string,
   });
+});
+
+it("emits one process warning about missing history if the client has no logger", async () => {
+  using emitWarning = vi.spyOn(process, "emitWarning").mockReturnValue();
+  const calls = { unary: restoredServer, context: { settings: { log: silent } } } as unknown as Calls;
+  for (let count = 0; count < 2; count++) expect(await revisionAt(calls, past.time, {})).toBe(7n);
+  expect(emitWarning.mock.calls).toEqual([
+    [expect.stringContaining("restored from a backup"), { code: "LITECD_HISTORY_INCOMPLETE" }],
+  ]);
 });

@@ -14,6 +14,9 @@ export const releasedCommits = {
   "members over HTTP/2 of our own": "084324b660567584406185db471c704d5be6ad1e",
 } as const;
 
+/** Has the current member version, so it mixes with current members without a downgrade. It records times in whole seconds. */
+export const wholeSecondsCommit = "ebcdee7d9a566986bc5b11286f299b89476effb3";
+
 /** False in a shallow clone or a source archive. */
 export const hasReleasedCommits: boolean = Object.values(releasedCommits).every(
   (commit) => spawnSync("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: root }).status === 0,

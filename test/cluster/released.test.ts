@@ -8,9 +8,10 @@ import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Moment } from "../../src/client/index.js";
 import { Authority } from "../support/certificates.js";
 import { Cluster } from "../support/cluster.js";
+import { timeBetweenWrites } from "../support/instants.js";
 import { litecd, type Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
-import { buildReleasedVersion, hasReleasedCommits, releasedCommits } from "./released-version.js";
+import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
 import { Load, outrun, polling, replace, shortLog, start } from "./rolling.js";
 
 const area = "Members of the released version and of today";
@@ -241,3 +242,32 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
     });
   },
 );
+
+describe.runIf(hasReleasedCommits && isNightly)(`${area}: members that record whole seconds`, () => {
+  it("share logs and state files with members that record milliseconds", { timeout: 600_000 }, async () => {
+    await using released = await buildReleasedVersion(wholeSecondsCommit);
+    const checking = [...flags, "--scrub-interval=1s", "--corrupt-check-time=1s"];
+    await using cluster = await Cluster.create({ program: released, size: 3, flags: checking });
+    await Promise.all(cluster.members.map(start));
+    const options = { endpoints: cluster.endpoints, timeoutMs: polling.timeout };
+    await using client = createClient(options);
+    await using load = new Load(options, "idempotent");
+    const scene: Scene = { members: [cluster.member(1), cluster.member(2), cluster.member(3)], client, load };
+    const noted: [Date, string][] = [];
+    for (const program of [litecd, released, litecd]) {
+      await replaceAll(scene, program);
+      expect(await isDated(scene)).toBe(true);
+      if (program === released) continue;
+      const value = `before ${noted.length}`;
+      await client.put("deployed", value);
+      noted.push([await timeBetweenWrites(), value]);
+      await client.put("deployed", "after");
+    }
+    for (const member of scene.members) {
+      for (const [time, value] of noted)
+        expect((await client.get("deployed", { ...at(member), at: time }))?.value).toBe(value);
+    }
+    expect(await client.maintenance.alarms()).toEqual([]);
+    await load.end();
+  });
+});

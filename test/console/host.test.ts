@@ -306,6 +306,25 @@ describe("writing", () => {
     },
   );
 
+  it("reports how far a revert got before it failed", async () => {
+    await using small = await Member.create(residentLitecd);
+    await small.start(["--max-txn-ops=4"]);
+    await using root = createClient({ endpoints: small.endpoint });
+    for (const key of "abcdefgh") await root.put(`k/${key}`, "old");
+    const revision = Number((await root.delete({ prefix: "k/" })).header.revision) - 1;
+    await root.auth.users.add("root", { password: "r" });
+    await root.auth.users.grant("root", "root");
+    await root.auth.roles.add("half");
+    await root.auth.roles.grant("half", { kind: "read", range: { prefix: "k/" } });
+    await root.auth.roles.grant("half", { kind: "write", range: { from: "k/", to: "k/e" } });
+    await root.auth.users.add("ada", { password: "a" });
+    await root.auth.users.grant("ada", "half");
+    await root.auth.enable();
+    await using limited = await startConsole(small.endpoint, ["--write", "--user=ada:a"]);
+    const { answer } = await ask(limited, "revert", { prefix: "k/", revision, deletesNew: false });
+    expect(JSON.stringify(answer)).toMatch(/4 keys had been reverted when it failed\..*permission denied/);
+  });
+
   it("does not delete the key of a held lock in a revert", async () => {
     await using lease = await client.leases.grant(600);
     const revision = Number((await client.put("held/plain", "")).header.revision);

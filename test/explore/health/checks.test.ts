@@ -419,6 +419,12 @@ describe("what is said", () => {
     );
   });
 
+  it("does not let a member's name add a line at a terminal", () => {
+    const text = styledText(diagnose(cluster([member(1), member(2), silent(3, { name: "x\nAll is well" })])));
+    expect(text).toContain("x\\x0aAll");
+    expect(stripVTControlCharacters(text)).not.toMatch(/^ *All is well/m);
+  });
+
   it("quotes a URL for the shell, since anybody may have advertised it", () => {
     const endpoint = "http://$(reboot):2379";
     const size = { dbSize: 1_000_000_000n, dbSizeInUse: 400_000_000n };

@@ -2,10 +2,11 @@
 import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
+import { systemClock } from "../../../src/server/runtime/clock.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { type OpenedMember as Member, openOneMember } from "./one-member.js";
 
@@ -51,6 +52,14 @@ function keys(member: Member): string[] {
   const request = RangeRequest.fromPartial({ key: new Uint8Array(1), rangeEnd: new Uint8Array(1) });
   return member.replica.state.range(request).kvs.map(({ key }) => new TextDecoder().decode(key));
 }
+
+it("a member ticks its watch hub at the time that the hub asks for", () => {
+  const member = openOne();
+  vi.spyOn(member.hub, "tick").mockImplementation((nowMs) => nowMs + 337);
+  using after = vi.spyOn(systemClock, "after");
+  member.start();
+  expect(after.mock.calls.map(([delayMs]) => Math.round(delayMs))).toContain(337);
+});
 
 describe("a replica that is the only voter", () => {
   it("leads term 2 at once and gives the first write revision 2", async () => {
