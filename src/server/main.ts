@@ -11,6 +11,7 @@ import type { DevProgram } from "./dev/run.js";
 import { type OpenLog, openLog } from "./log-output.js";
 import { createLogger, type Logger } from "./runtime/logger.js";
 import { boundNewSpace } from "./runtime/new-space.js";
+import { growOldSpaceWithBuffers } from "./runtime/old-space.js";
 import { defaultHost, readerGone, type StandardOutput, tellServiceManager } from "./runtime/process.js";
 
 /** What the program needs of its process. */
@@ -87,6 +88,7 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
       world.on("SIGUSR2", () => logger.warn("the log level has changed", { "log-level": log.toggleDebug() }));
       for (const { message, fields } of parsed.warnings) logger.warn(message, fields);
       boundNewSpace();
+      growOldSpaceWithBuffers();
       await runMember(world, { config: parsed.config, logger, load, unread });
     }
   }
