@@ -28,7 +28,7 @@ import type { SpareLeases } from "./lease/spare-leases.js";
 import { ttlsIn, underTtls } from "./lease/ttl.js";
 import type { Binding, Leases } from "./lease/types.js";
 import { fullKey, NamespacedCalls } from "./namespace.js";
-import { known, withoutLease } from "./option-names.js";
+import { known, txnOptionNames, withoutLease } from "./option-names.js";
 import { checkKey, type KeyRange, wireRange } from "./ranges.js";
 import { readRange, startScan } from "./read.js";
 import type {
@@ -48,7 +48,7 @@ import type {
 } from "./read-write-types.js";
 import { asOf, momentsOf, revisionAt } from "./times.js";
 import type { LogEntry } from "./transport/transport.js";
-import { anyGuardFailed, txnOptionNames, txnRequest, txnResultOf } from "./txn.js";
+import { anyGuardFailed, txnRequest, txnResultOf } from "./txn.js";
 import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
 import type { UpdateQueues } from "./update-queue.js";
 import { startFollow } from "./watch/follow.js";

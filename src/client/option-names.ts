@@ -3,6 +3,7 @@ import { optionNames } from "../base/option-names.js";
 import type { Cluster, Maintenance, SnapshotOptions } from "./admin-types.js";
 import type { CallOptions } from "./calls/options.js";
 import type { EtcdClient } from "./client-types.js";
+import { putsIn } from "./lease/ttl.js";
 import type { Leases } from "./lease/types.js";
 import type { ClientOptions, PasswordAuth, TokenAuth } from "./options.js";
 import type { RawWatchOptions } from "./raw-types.js";
@@ -105,6 +106,14 @@ export const known = {
   }),
   opDelete: optionNames<OpDeleteOptions>()("op.delete()", ["previous"]).forWrite({ condition: withCompare }),
 };
+
+/** The option names that apply to this transaction. */
+export function txnOptionNames(spec: TxnSpec<readonly Op[], readonly Op[]>): typeof known.txn {
+  // `then` may be missing or misspelt here, which the check of the names reports.
+  const puts = putsIn([spec.then ?? [], spec.else ?? []].flat());
+  const hasExpiry = puts.some(({ options }) => options.ttl !== undefined || options.lease !== undefined);
+  return puts.length === 0 || hasExpiry ? known.txn : known.txnWithoutExpiry;
+}
 
 /** Of a client, and of what its options consist of. */
 export const knownOfClient = {

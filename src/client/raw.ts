@@ -90,7 +90,9 @@ function refuseIgnoredFields(
 ): void {
   refuseStrayArguments(call, rawAdvice[method], [options]);
   const fields: Record<string, unknown> = { ...options, ...request };
-  // A range request may be reused for a delete, and has this default.
+  // Requests are often made by spreading a pair that was read. A range request may be reused for a delete, and has revision 0n.
+  delete fields["modRevision"];
+  delete fields["createRevision"];
   if (fields["revision"] === 0n) delete fields["revision"];
   const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
   for (const name of Object.keys(fields)) {

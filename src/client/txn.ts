@@ -13,9 +13,9 @@ import {
   rangeResultOf,
 } from "./convert.js";
 import type { Header, RevisionInput } from "./key-value.js";
-import { type LeaseFor, putsIn } from "./lease/ttl.js";
+import { type LeaseFor } from "./lease/ttl.js";
 import type { Binding, Lease } from "./lease/types.js";
-import { known, withoutLease } from "./option-names.js";
+import { known, txnOptionNames, withoutLease } from "./option-names.js";
 import { type KeyRange, wireRange } from "./ranges.js";
 import type {
   Compare,
@@ -76,14 +76,6 @@ function withArgumentCheck<Make extends (...given: never[]) => unknown>(
     names.checkArguments(given[position], given.slice(position + 1));
     return made;
   }) as Make;
-}
-
-/** The option names that apply to this transaction. */
-export function txnOptionNames(spec: TxnSpec<readonly Op[], readonly Op[]>): typeof known.txn {
-  // `then` may be missing or misspelt here, which the check of the names reports.
-  const puts = putsIn([spec.then ?? [], spec.else ?? []].flat());
-  const hasExpiry = puts.some(({ options }) => options.ttl !== undefined || options.lease !== undefined);
-  return puts.length === 0 || hasExpiry ? known.txn : known.txnWithoutExpiry;
 }
 
 /**
