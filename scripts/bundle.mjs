@@ -5,9 +5,10 @@
  * and an import would spend much of their time on finding and reading small modules.
  */
 import { readFileSync } from "node:fs";
-import { copyFile, rm } from "node:fs/promises";
+import { copyFile, mkdir, rm, writeFile } from "node:fs/promises";
 import { build } from "esbuild";
 import { bundleCommonJs } from "./bundle/common-js.mjs";
+import { withoutDocComments } from "./bundle/doc-comments.mjs";
 import { finishForOldNode, forOldNode } from "./bundle/old-node.mjs";
 import { bundleQuickStart } from "./bundle/quick-start.mjs";
 
@@ -74,14 +75,20 @@ await Promise.all([
   bundle(
     "dist/lib",
     { ...exported, ...threads, "grpc-resolver": "src/client/discovery/resolver.ts" },
-    { ...library, plugins: [resolverApart] },
-  ).then(() => finishForOldNode("dist/lib", exported)),
+    { ...library, plugins: [resolverApart], write: false },
+  ).then(finishLibrary),
   bundleCommonJs("dist/common", exported, library),
 ]);
 
+async function finishLibrary({ outputFiles }) {
+  await mkdir("dist/lib", { recursive: true });
+  await Promise.all(outputFiles.map(({ path, text }) => writeFile(path, withoutDocComments(text))));
+  await finishForOldNode("dist/lib", exported);
+}
+
 async function bundle(outdir, entryPoints, options) {
   await rm(outdir, { recursive: true, force: true });
-  await build({
+  return await build({
     entryPoints,
     outdir,
     bundle: true,

@@ -5,6 +5,7 @@
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { build, transform } from "esbuild";
+import { withoutDocComments } from "./doc-comments.mjs";
 
 const common = { platform: "node", target: "node20", minifySyntax: true, logLevel: "warning" };
 
@@ -54,7 +55,7 @@ export async function bundleCommonJs(outdir, entryPoints, { external, inject }) 
         supported: { "dynamic-import": false },
         define: { "import.meta.url": "libraryPlace" },
       });
-      await writeFile(join(outdir, basename(path)), withHelpers(code));
+      await writeFile(join(outdir, basename(path)), withHelpers(withoutDocComments(code)));
     }),
   );
 }

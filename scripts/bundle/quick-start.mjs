@@ -12,7 +12,7 @@ const apart = new RegExp(
     "^(?:inquirer|yaml)$",
     "/(?:console/host|health|offline)/",
     "/(?:program|session|shell|explain|table|load|top-lines|snapshot-agent|write-counter)[.]js$",
-    "/(?:change-lines|comparison|copy-and-move|look-back|performance-check|readable-keys)[.]js$",
+    "/(?:change-lines|comparison|copy-and-move|dry-run|look-back|performance-check|readable-keys|web-pages)[.]js$",
     "/(?:keys/(?:revert|search|tree)|transfer/(?:export|import|mirror))[.]js$",
   ].join("|"),
 );
