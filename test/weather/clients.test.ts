@@ -145,8 +145,9 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
     });
     const ends = await Promise.all(puts.map(({ call }) => call.end));
     // The server's clock may be the first to notice, and then a member says so in its own words. etcd may also reset the call at its
-    // deadline, for which tonic has no better ones.
-    const late = ["etcdserver: request timed out", ...(server === "etcd" ? ["transport error"] : [])];
+    // deadline, which tonic and grpcio report in theirs.
+    const reset = ["transport error", "Received RST_STREAM with error code 8"];
+    const late = ["etcdserver: request timed out", ...(server === "etcd" ? reset : [])];
     const isExpected = ({ code, details }: End): boolean =>
       code === Code.OK || code === Code.DEADLINE_EXCEEDED || late.includes(details);
     expect(ends.filter((end) => !isExpected(end))).toEqual([]);

@@ -94,7 +94,7 @@ async function look(checks = 1): Promise<void> {
 }
 
 function applied(kind: "put" | "delete"): readonly Applied[] {
-  return [{ changes: { revision: 2, changes: [{ kind }] } }] as unknown as readonly Applied[];
+  return [{ changes: { revision: 2, counts: { puts: kind === "put" ? 1 : 0 } } }] as unknown as readonly Applied[];
 }
 
 describe("the quota", () => {
