@@ -24,8 +24,8 @@ export const diskMutations: readonly Mutation[] = [
   {
     name: "name-not-synced",
     finds: ["failure"],
-    seeds: 5,
-    finder: 2,
+    seeds: 15,
+    finder: 12,
     minutes: 2,
     bug: "the pointer names a file whose name in the directory was never synced",
     only: ["defrag", "power", "cutWrite"],

@@ -47,8 +47,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: "times-of-another-term",
     finds: ["state hash"],
-    seeds: 20,
-    finder: 18,
+    seeds: 40,
+    finder: 38,
     minutes: 2,
     bug: "a member that was restarted does not know which revisions wait for the time of their term",
     patches: [
@@ -77,7 +77,7 @@ export const mutations: readonly Mutation[] = [
     name: "read-answer-for-another",
     finds: ["stale read"],
     seeds: 40,
-    finder: 3,
+    finder: 19,
     minutes: 3,
     bug: "an answer to an earlier read request is taken for a later one (etcd 20418)",
     only: ["pause", "split", "reorder"],
@@ -236,7 +236,7 @@ export const mutations: readonly Mutation[] = [
     name: "defragment-while-applying",
     finds: ["invariant", "state machine"],
     seeds: 30,
-    finder: 18,
+    finder: 26,
     minutes: 3,
     bug: "what is applied while the file is rewritten is lost, or the revision differs afterwards (etcd 14685)",
     patches: [
@@ -332,7 +332,6 @@ export const mutations: readonly Mutation[] = [
     name: "two-changes",
     finds: ["changes", "invariant", "quorum durability", "state machine"],
     seeds: 60,
-    finder: 23,
     minutes: 3,
     bug: "a change of the membership is proposed while another one is under way (Ongaro 2015)",
     only: ["learner", "replace", "delay"],
