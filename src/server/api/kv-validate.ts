@@ -41,9 +41,23 @@ export function validateCompaction(request: CompactionRequest): void {
 
 /** `opsMax` bounds the longest list of a transaction plus that of each transaction nested in it. */
 export function validateTxn(request: TxnRequest, opsMax: number): void {
+  for (const steps = txnChecks(request, opsMax); steps.next().done !== true; );
+}
+
+/** {@link validateTxn} in steps. Yields the number of writes that each step has checked. */
+export function* txnChecks(request: TxnRequest, opsMax: number): Generator<number, void> {
   validateTxnOps(request, opsMax);
-  collectWrites(request.success);
-  collectWrites(request.failure);
+  yield* collectWrites(request.success);
+  yield* collectWrites(request.failure);
+}
+
+/** Compares and operations of both branches, including nested ones. */
+export function operationCount({ compare, success, failure }: TxnRequest): number {
+  let count = compare.length;
+  for (const branch of [success, failure]) {
+    for (const { request } of branch) count += request?.$case === "requestTxn" ? 1 + operationCount(request.value) : 1;
+  }
+  return count;
 }
 
 /** Whether a transaction writes nothing, whatever branch it takes. A nested transaction counts as a write. */
@@ -96,7 +110,7 @@ interface Writes {
  * Only the two branches of one nested transaction may put the same key, since at most one of them runs. As in etcd, a
  * nested put is checked against the deletes of its list and of earlier siblings, not of later ones.
  */
-function collectWrites(ops: readonly RequestOp[]): Writes {
+function* collectWrites(ops: readonly RequestOp[]): Generator<number, Writes> {
   const puts = new Set<KeyText>();
   const deletes = new DeletedKeys();
   for (const { request } of ops) {
@@ -109,10 +123,14 @@ function collectWrites(ops: readonly RequestOp[]): Writes {
   };
   for (const { request } of ops) {
     if (request?.$case !== "requestTxn") continue;
-    const branches = [collectWrites(request.value.success), collectWrites(request.value.failure)] as const;
+    const branches = [
+      yield* collectWrites(request.value.success),
+      yield* collectWrites(request.value.failure),
+    ] as const;
     for (const key of branches[0].puts) add(key);
     for (const key of branches[1].puts) add(key, branches[0].puts);
     for (const branch of branches) branch.deletes.forEach((interval) => deletes.add(interval));
+    yield branches.reduce((sum, branch) => sum + branch.puts.size + branch.deletes.length, 0);
   }
   for (const { request } of ops) if (request?.$case === "requestPut") add(keyText(request.value.key));
   return { puts, deletes: deletes.intervals };

@@ -1,10 +1,12 @@
 /** The KV service: validate, read behind a barrier or propose, add the header. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { CallOptions } from "../replica/waiting.js";
+import { CallOptions, nextTurn } from "../replica/waiting.js";
 import { type GuardedDependencies, readTxn } from "./dependencies.js";
 import {
   isReadOnly,
   isSerializable,
+  operationCount,
+  txnChecks,
   validateCompaction,
   validateDeleteRange,
   validatePut,
@@ -66,10 +68,27 @@ type TxnResult = rpc.TxnResponse | Encoded;
 async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { limits } = deps;
   await deps.quota.check(txnCostBytes(request, limits.txnOpsMax), context);
-  validateTxn(request, limits.txnOpsMax);
+  if (operationCount(request) <= turnOperationsMax) validateTxn(request, limits.txnOpsMax);
+  else await validateInTurns(deps, request);
   const response = await (isReadOnly(request) ? readOnlyTxn : writeTxn)(deps, request, context);
   deps.onCall?.("txn");
   return response;
+}
+
+/** Operations that are checked in about 10 ms. Nesting allows tens of thousands within the default limits. */
+const turnOperationsMax = 2000;
+
+/** Also pauses before and after: decoding the request and encoding its command each take as long as several turns. */
+async function validateInTurns({ clock, limits }: KvDependencies, request: rpc.TxnRequest): Promise<void> {
+  await nextTurn(clock);
+  let checked = 0;
+  for (const writes of txnChecks(request, limits.txnOpsMax)) {
+    checked += writes;
+    if (checked < turnOperationsMax) continue;
+    checked = 0;
+    await nextTurn(clock);
+  }
+  await nextTurn(clock);
 }
 
 /** A transaction that only compares is linearizable too, while etcd answers it from local state. */

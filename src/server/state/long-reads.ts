@@ -21,10 +21,10 @@ const bytesMax = 4 * 2 ** 20;
 const unmeasuredPairsMax = 4;
 /** Listing a lease can take several index seeks, to check the caller's permissions. */
 const leasesMax = 200;
-/** A read of an older revision follows each key's changes backwards, at about a microsecond per change. */
-export const changesBackMax = 20_000;
-/** A key changes at most once per revision, so even the longest read on the main thread may go back this far. */
-const uncountedRevisionsMax = changesBackMax / scannedKeysMax;
+/** A read of an older revision follows each key's changes backwards, at a few microseconds per change. */
+export const changesBackMax = 5000;
+/** A key changes at most once per revision, so even the longest piece may go back this far. */
+const uncountedRevisionsMax = 2;
 
 /** One range or comparison of a request. */
 interface Lookup {
@@ -33,6 +33,8 @@ interface Lookup {
   readonly loadsMax: number;
   /** Set for an older revision: the id of the first change after it. */
   readonly bound: bigint | undefined;
+  /** The most changes of one key that it has to skip. */
+  readonly revisionsBack: number;
 }
 
 export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead): boolean {
@@ -65,28 +67,18 @@ function rangesOf({ success, failure }: TxnRequest): RangeRequest[] {
   return [...success, ...failure].flatMap(({ request }) => (request?.$case === "requestRange" ? [request.value] : []));
 }
 
-/** The oldest read of one key and the oldest read of an interval, so that changes are counted once for a transaction. */
-function oldestOf(ranges: readonly RangeRequest[]): readonly RangeRequest[] {
-  const past = ranges.filter(({ revision }) => revision > 0n).toSorted((a, b) => Number(a.revision - b.revision));
-  return [
-    past.find(({ rangeEnd }) => rangeEnd.length === 0) ?? [],
-    past.find(({ rangeEnd }) => rangeEnd.length > 0) ?? [],
-  ].flat();
-}
-
 function isLong(
-  store: StateSource,
+  { tables: { scanner } }: StateSource,
   point: ReadPoint,
   { ranges, compares }: { readonly ranges: readonly RangeRequest[]; readonly compares: readonly Compare[] },
 ): boolean {
-  const { scanner } = store.tables;
-  if (oldestOf(ranges).some((request) => isFarBack(store, point, request))) return true;
   const lookups = [...ranges.map((request) => rangeLookup(request, point)), ...compares.map(compareLookup)];
-  let [scanned, measured, loaded] = [0, 0, 0];
-  for (const { interval, loadsMax } of lookups) {
+  let [scanned, skipped, measured, loaded] = [0, 0, 0, 0];
+  for (const { interval, loadsMax, revisionsBack } of lookups) {
     const keys = interval.kind === "one" ? 1 : scanner.countUpTo(interval, scannedKeysMax - scanned + 1);
     scanned += keys;
-    if (scanned > scannedKeysMax) return true;
+    skipped += keys * revisionsBack;
+    if (scanned > scannedKeysMax || skipped > changesBackMax) return true;
     if (loadsMax > 0) measured += keys;
     loaded += Math.min(keys, loadsMax);
   }
@@ -104,13 +96,14 @@ function rangeLookup(request: RangeRequest, point: ReadPoint): Lookup {
   const isLimited = limit > 0n && !isPast && sortTarget !== RangeRequest_SortTarget.VALUE;
   const loadsMax = isLimited ? Number(limit) : Number.POSITIVE_INFINITY;
   const bound = isPast ? revisionId(Number(revision) + 1, 0) : undefined;
-  return { interval: intervalOf(request), loadsMax: countOnly ? 0 : loadsMax, bound };
+  const revisionsBack = isPast ? point.revision - Number(revision) : 0;
+  return { interval: intervalOf(request), loadsMax: countOnly ? 0 : loadsMax, bound, revisionsBack };
 }
 
 function compareLookup(compare: Compare): Lookup {
   const interval = intervalOf(compare);
   const loadsPairs = interval.kind !== "one" || compare.target === Compare_CompareTarget.VALUE;
-  return { interval, loadsMax: loadsPairs ? Number.POSITIVE_INFINITY : 0, bound: undefined };
+  return { interval, loadsMax: loadsPairs ? Number.POSITIVE_INFINITY : 0, bound: undefined, revisionsBack: 0 };
 }
 
 /** The stored leases in the given order; those that it does not name follow. */

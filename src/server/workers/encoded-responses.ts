@@ -63,7 +63,10 @@ export function encodeLongResult(result: CommandResult): CommandResult {
     const list = encode(rpc.DeleteRangeResponse, { prevKvs: [...response.previous] });
     return { ...result, response: { ...response, previous: [], list } };
   }
-  if (response.kind === "txn" && isLong(pairsIn(response.response.responses))) {
+  if (
+    response.kind === "txn" &&
+    isLong(pairsIn(response.response.responses), responseCount(response.response.responses))
+  ) {
     const list = encode(rpc.TxnResponse, { responses: response.response.responses });
     return { ...result, response: { kind: "txn", response: { ...response.response, responses: [] }, list } };
   }
@@ -76,8 +79,11 @@ export function encodedListOf(result: CommandResult | undefined): EncodedList | 
 }
 
 /** A result that no message can hold is not encoded: to fail here would stop the member, not only the call. */
-function isLong(pairs: readonly KeyValue[]): boolean {
-  return pairBytes(pairs, pairOverheadBytes) > clonedBytesMax && pairBytes(pairs, 0) <= messageBytesMax;
+function isLong(pairs: readonly KeyValue[], responses = 0): boolean {
+  return (
+    pairBytes(pairs, pairOverheadBytes) + responses * pairOverheadBytes > clonedBytesMax &&
+    pairBytes(pairs, 0) <= messageBytesMax
+  );
 }
 
 function assertFits(bytes: number): void {
@@ -88,6 +94,13 @@ function assertFits(bytes: number): void {
 
 function pairBytes(pairs: readonly KeyValue[], overheadBytes: number): number {
   return pairs.reduce((sum, { key, value }) => sum + key.length + value.length + overheadBytes, 0);
+}
+
+function responseCount(responses: readonly rpc.ResponseOp[]): number {
+  return responses.reduce(
+    (sum, { response }) => sum + 1 + (response?.$case === "responseTxn" ? responseCount(response.value.responses) : 0),
+    0,
+  );
 }
 
 function pairsIn(responses: readonly rpc.ResponseOp[]): readonly KeyValue[] {

@@ -1,7 +1,8 @@
 /** Which reads go to the range thread, and that their responses equal those of the main thread. */
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { Compare_CompareTarget } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext, Services } from "../../../src/server/api/types.js";
+import { systemClock } from "../../../src/server/runtime/clock.js";
 import { changesBackMax } from "../../../src/server/state/long-reads.js";
 import type { WholeAside } from "../../../src/server/state/types.js";
 import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
@@ -57,6 +58,7 @@ const withKeys =
     lease.leaseTimeToLive({ ID, keys: true }, context);
 const listed: Call = ({ lease }, context) => lease.leaseLeases({}, context);
 const streamed: Call = ({ kv }, context) => all(kv.rangeStream(range("k", "l", { sortTarget: 3 }), context));
+const streamedPast: Call = ({ kv }, context) => all(kv.rangeStream(range("k", "l", { revision: 2n }), context));
 const everyKey = { rangeEnd: Buffer.from("l") };
 
 describe("the range thread", () => {
@@ -122,10 +124,12 @@ describe("the range thread", () => {
     const { services, context, replica, isLong } = member();
     const rewrite = () => services.kv.txn(txn({ success: times(125, (n) => op.put(keyOf(n))) }), context());
     for (let changes = 0; changes <= changesBackMax + 125; changes += 125) await rewrite();
-    const stream: Call = ({ kv }, call) => all(kv.rangeStream(range("k", "l", { revision: 2n }), call));
-    const calls = [ranged("k", "l", { revision: 2n }), ranged("k", "l", { revision: 2n, limit: 100n }), stream];
+    const calls = [ranged("k", "l", { revision: 2n }), ranged("k", "l", { revision: 2n, limit: 100n }), streamedPast];
     for (const call of calls) expect(await isLong(call)).toBe(true);
     expect(await isLong(transacted({ success: [op.range("k", "l", { revision: 2n })] }))).toBe(true);
+    const gets = (count: number) =>
+      transacted({ success: times(count, (n) => op.range(keyOf(n), "", { revision: 2n })) });
+    expect([await isLong(gets(128)), await isLong(gets(100))]).toEqual([true, false]);
     expect(await isLong(ranged("k", "l", { revision: 3n }))).toBe(false);
     expect(await isLong(ranged(keyOf(0), "", { revision: 2n }))).toBe(false);
 
@@ -137,6 +141,19 @@ describe("the range thread", () => {
     Object.assign(replica.state, { wholeAside, rangePiece: () => expect.unreachable("a piece on the main thread") });
     for (const call of calls) await call(services, context());
   });
+});
+
+it("checks a transaction of thousands of nested operations in several turns, and still finds a duplicate key", async () => {
+  using after = vi.spyOn(systemClock, "after");
+  const { services, context } = world();
+  const nested = (last: string) => {
+    const parts = times(60, (n) => op.txn({ success: times(60, (m) => op.put(keyOf(60 * n + m))) }));
+    return txn({ success: [...parts, op.txn({ success: [op.put(last)] })] });
+  };
+  await expect(services.kv.txn(nested(keyOf(0)), context())).rejects.toThrow("duplicate key");
+  after.mockClear();
+  expect((await services.kv.txn(nested("other"), context())).responses).toHaveLength(61);
+  expect(after.mock.calls.filter(([delayMs]) => delayMs === 0)).toHaveLength(3);
 });
 
 it("ends a piece of a range early when large values follow small ones", async () => {

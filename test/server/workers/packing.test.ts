@@ -137,6 +137,14 @@ describe("applied entries", () => {
     expect(DeleteRangeResponse.decode(previous).prevKvs).toMatchObject(pairs);
   });
 
+  it("transfer the responses of many nested operations encoded", () => {
+    const inner = { compare: [], success: Array.from({ length: 60 }, () => op.range("missing")), failure: [] };
+    const success = Array.from({ length: 20 }, () => ({ request: { $case: "requestTxn", value: inner } }) as const);
+    const applied = world.applyBatch([{ $case: "txn", value: { compare: [], success, failure: [] } }]);
+    const [entry] = unpackApplied(send(packApplied(applied, { origin: memberId, boot: 1 })), handle);
+    expect(TxnResponse.decode(encodedListOf(entry?.result) ?? new Uint8Array()).responses).toHaveLength(20);
+  });
+
   it("do not keep a large batch alive for one small pair", () => {
     const large = world.applyBatch([
       { $case: "put", value: put("large", "x".repeat(100_000)) },
