@@ -67,3 +67,14 @@ export function common(one: Interval, other: Interval): Interval {
   const isOneShorter = one.end !== undefined && (other.end === undefined || one.end < other.end);
   return { start, end: isOneShorter ? one.end : other.end };
 }
+
+/** Index of the first of the sorted keys that is not below `start`. */
+export function lowerBound(keys: readonly KeyText[], start: KeyText): number {
+  let [low, high] = [0, keys.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((keys[middle] ?? start) < start) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

@@ -1,7 +1,7 @@
 /** What the cache holds: the keys of its range at one revision, in order, within its limits. Synchronous. */
 import { isDeepStrictEqual } from "node:util";
 import { rangeObjectInterval } from "../../base/key-range.js";
-import { type Interval, isEmpty, type KeyText, keyAfter, keyText } from "../../base/keys.js";
+import { type Interval, isEmpty, type KeyText, keyAfter, keyText, lowerBound } from "../../base/keys.js";
 import {
   EtcdError,
   isEtcdError,
@@ -298,16 +298,4 @@ export class SortedMap<T> {
     const at = last ? chunk.keys.length - 1 : chunk.keys.length >>> 1;
     this.chunks.splice(index + 1, 0, { keys: chunk.keys.splice(at), values: chunk.values.splice(at) });
   }
-}
-
-/** The first place whose key is not below `key`. */
-function lowerBound(keys: readonly KeyText[], key: KeyText): number {
-  let low = 0;
-  let high = keys.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((keys[middle] as KeyText) < key) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

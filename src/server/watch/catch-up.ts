@@ -4,7 +4,7 @@
  * read and one message, and not one each.
  */
 import { status, WireError } from "../../../proto/status.js";
-import { contains, isSingleKey, type KeyText } from "../../base/keys.js";
+import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
 import type { ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
 import { EventBatch, WatchedChange, type WatchLimits, type WatchOptions } from "./watcher.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
@@ -16,6 +16,8 @@ export interface WatchSource {
 
 interface BlockChange {
   readonly revision: number;
+  /** Index in the block. */
+  readonly position: number;
   readonly watched: WatchedChange;
 }
 
@@ -28,6 +30,8 @@ export interface Block {
   readonly changes: readonly BlockChange[];
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
+  /** The keys in order, once a second range has been picked out of a long block. */
+  sortedKeys: readonly KeyText[] | undefined;
   /** What was picked out last. Only one is kept: each may be as large as the block. */
   last: { readonly need: Need; readonly portion: Portion } | undefined;
 }
@@ -74,7 +78,16 @@ export class CatchUpReader {
     const { changes, byKey, bytes } = content;
     // If a limit cut the block short, it reaches to its last revision; with none there is nothing up to the head.
     const through = changes.at(-1)?.revision ?? head;
-    const block = { from, through, head: Math.max(head, through), changes, byKey, bytes, last: undefined };
+    const block = {
+      from,
+      through,
+      head: Math.max(head, through),
+      changes,
+      byKey,
+      bytes,
+      sortedKeys: undefined,
+      last: undefined,
+    };
     this.keep(block);
     return block;
   }
@@ -133,7 +146,8 @@ class BlockContent {
     const [countBefore, bytesBefore] = [this.changes.length, this.bytes];
     for (const { revision, changes } of page) {
       this.revisions = this.revisionsBefore(revision) + 1;
-      for (const change of changes) this.addChange({ revision, watched: new WatchedChange(change) });
+      for (const change of changes)
+        this.addChange({ revision, position: this.changes.length, watched: new WatchedChange(change) });
     }
     return costs.readChange * (this.changes.length - countBefore) + costs.byte * (this.bytes - bytesBefore);
   }
@@ -174,14 +188,39 @@ function isSame(a: Need, b: Need): boolean {
 /** Ends early, between two revisions, if the events get large. */
 function* pick(block: Block, { options, next, bytesMax }: Need, budget: Budget): Work<Portion> {
   const { interval } = options;
-  const candidates = isSingleKey(interval) ? (block.byKey.get(interval.start) ?? []) : block.changes;
   const batch = new EventBatch();
   let through = next - 1;
-  for (const { revision, watched } of candidates) {
+  for (const { revision, watched } of candidatesFor(block, interval, budget)) {
     if (revision > through && batch.sizeBytes >= bytesMax) return { batch, through };
     through = Math.max(through, revision);
     const isWanted = revision >= next && contains(interval, watched.key);
     if (budget.spend(isWanted ? batch.add(watched, options) : costs.skipChange)) yield;
   }
   return { batch, through: block.through };
+}
+
+/** A range with up to this many changes is looked up by key. Otherwise thousands of narrow watchers would each scan the whole block. */
+const narrowChangesMax = 500;
+
+/** The changes in the interval and perhaps others, in order. */
+function candidatesFor(block: Block, interval: Interval, budget: Budget): readonly BlockChange[] {
+  const { changes, byKey } = block;
+  if (isSingleKey(interval)) return byKey.get(interval.start) ?? [];
+  if (changes.length <= narrowChangesMax || block.last === undefined) return changes;
+  if (block.sortedKeys === undefined) {
+    block.sortedKeys = [...byKey.keys()].toSorted();
+    budget.spend(costs.sortKey * byKey.size);
+  }
+  const { sortedKeys: keys } = block;
+  const found: BlockChange[] = [];
+  for (
+    let at = lowerBound(keys, interval.start), key = keys[at];
+    key !== undefined && contains(interval, key);
+    key = keys[++at]
+  ) {
+    const ofKey = byKey.get(key) ?? [];
+    if (found.length + ofKey.length > narrowChangesMax) return changes;
+    found.push(...ofKey);
+  }
+  return found.toSorted((a, b) => a.position - b.position);
 }

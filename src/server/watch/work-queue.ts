@@ -15,6 +15,7 @@ export interface Budget {
 /** Estimated costs, about one unit per microsecond. Estimates instead of a clock keep the simulator deterministic. */
 export const costs = {
   skipChange: 0.1,
+  sortKey: 0.5,
   matchChange: 2,
   readChange: 4,
   buildEvent: 0.5,

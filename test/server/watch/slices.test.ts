@@ -1,5 +1,5 @@
 /** A large revision is delivered, and read by watchers that are behind, in slices of bounded work. */
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import type { WatchMessage } from "../../../src/server/watch/stream.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
 import { catchUp, drain, HubWorld, lines, takeAll, watching } from "./hub-world.js";
@@ -62,6 +62,22 @@ describe("a large revision", () => {
     expect(longestSlice(world, () => streams.forEach(catchUp))).toBeLessThanOrEqual(150);
     expect(world.store.changesRead).toBe(2 * keys.length);
     for (const stream of streams) expect(shape(takeAll(stream))).toContain("0: 600 events, 600 previous");
+  });
+
+  it("is not scanned once for each of many narrow watchers that are behind", () => {
+    const world = filled();
+    world.write(put("k101"));
+    world.write(put("k100"));
+    const stream = world.open();
+    for (let n = 10; n < 60; n++) stream.create(watching(`k${n}0`, { rangeEnd: `k${n}2`, startRevision: 2 }));
+    using spend = vi.spyOn(world.hub.streamWork, "spend");
+    catchUp(stream);
+    world.settle();
+    const messages = takeAll(stream).flatMap((message) => (message.kind === "events" ? [message] : []));
+    expect(spend.mock.calls.length).toBeLessThan(3 * keys.length);
+    const received = messages.map(({ events }) => events.map(({ kv }) => Buffer.from(kv?.key ?? []).toString()).join());
+    const expected = Array.from({ length: 49 }, (_, n) => `k${n + 11}0,k${n + 11}1`);
+    expect(received.toSorted()).toEqual(["k100,k101,k101,k100", ...expected]);
   });
 
   it("becomes one list of events for all watchers that want the same", () => {
