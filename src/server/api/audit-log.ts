@@ -2,6 +2,7 @@
  * Logs changes of users, roles and members, and failed logins, with the caller and its address. Only the member that receives a
  * request knows the address, so that member logs it. Fields are picked one by one: no password, hash or token can reach the log.
  */
+import { isUtf8 } from "node:buffer";
 import { Permission_Type } from "../../../proto/gen/etcd/auth.js";
 import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -161,7 +162,12 @@ function permissionName(type: number): string | undefined {
 }
 
 function range({ key, rangeEnd }: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array }): LogFields {
-  return { key: shortened(Buffer.from(key).toString()), "range-end": shortened(Buffer.from(rangeEnd).toString()) };
+  return { key: keyField(key), "range-end": keyField(rangeEnd) };
+}
+
+/** A key that is not UTF-8 is logged in hex: with replacement characters, different ranges would look the same. */
+function keyField(key: Uint8Array): string | undefined {
+  return shortened(isUtf8(key) ? Buffer.from(key).toString() : `0x${Buffer.from(key).toString("hex")}`);
 }
 
 /** Log collectors split long lines, and the rest of a split line would be text of the caller's choice. */

@@ -135,6 +135,16 @@ describe("the audit log", () => {
     expect(take()).toMatchObject([{ msg: "authentication failed" }]);
   });
 
+  it("logs a key that is not UTF-8 in hex", async () => {
+    const { auth, root, take } = await authenticated();
+    await auth.roleAdd({ name: "r" }, root);
+    await auth.roleGrantPermission(
+      { name: "r", perm: { permType: 0, key: Buffer.from("é"), rangeEnd: Buffer.of(0xff, 0x0a) } },
+      root,
+    );
+    expect(take().at(-1)).toMatchObject({ key: "é", "range-end": "0xff0a" });
+  });
+
   it("reports suppressed logins when the member stops", async () => {
     const { logger, take } = capturedLog();
     await using server = await startTestServer({ logger, auth: true });
