@@ -78,6 +78,8 @@ export class Feed {
   ending: Ending | undefined;
   /** True once its stream has broken. It ends after a pause, and takes no new readers meanwhile. */
   isBroken = false;
+  /** True if a member had the request, but the connection failed. */
+  wasInterrupted = false;
   readonly lineage = new Lineage();
   /** When it last had a reader. */
   readMs = performance.now();
@@ -169,6 +171,7 @@ export class Feed {
     } catch (error) {
       const failure = { kind: "failed", error: passedOn(error) } as const;
       if (!isPassing(error)) this.end(isCreated ? failure : { ...failure, caller: this.caller });
+      this.wasInterrupted = this.stream !== undefined && !signal.aborted;
     }
     timer.cancel();
     stopWaiting();

@@ -24,6 +24,7 @@ import type { Members } from "./members.js";
 import { Rounds } from "./rounds.js";
 import type { WatchMemory } from "./watch-memory.js";
 
+const checkAttemptsMax = 3;
 /** What all feeds together keep. */
 const keptBytesMax = 128 << 20;
 const sweepMs = 1_000;
@@ -74,8 +75,14 @@ export class Feeds implements FeedHost {
   check(shape: Shape, caller: Caller, start: bigint): Promise<WatchResponse> {
     const asked = start < 0n ? -1n : 0n;
     return this.checks.run(`${caller.id} ${asked} ${shape.id}`, async () => {
-      const feed = new Feed(this, shape, { caller, start: asked });
-      const answer = await feed.created;
+      const open = (): Feed => new Feed(this, shape, { caller, start: asked });
+      let feed = open();
+      let answer = await feed.created;
+      // The member has died with the request, and another one may be well.
+      for (let attempts = 1; answer === undefined && feed.wasInterrupted && attempts < checkAttemptsMax; attempts++) {
+        feed = open();
+        answer = await feed.created;
+      }
       if (answer === undefined) {
         throw feed.ending?.kind === "failed" ? feed.ending.error : unavailable("no member has answered");
       }

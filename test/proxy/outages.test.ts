@@ -49,6 +49,20 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("v");
   });
 
+  it("do not fail a watch whose member goes away while it is created", async () => {
+    await using stage = await startStage(target);
+    await create(stage.client.watch(), "first/");
+    stage.line.flow({ replies: "hold" });
+    const stream = stage.client.watch();
+    const created = create(stream, "w/");
+    await expect.poll(() => stage.atMember("etcd_debugging_mvcc_watcher_total")).toBe(2);
+    stage.line.cut();
+    stage.line.flow({ replies: "pass" });
+    expect(await created).toMatchObject({ created: true, canceled: false });
+    const revision = await stage.put("w/a");
+    expect((await stream.next()).events).toMatchObject([{ kv: { modRevision: revision } }]);
+  });
+
   it('end a watch that requires a leader with an error that clients retry, not with "no leader"', async () => {
     await using stage = await startStage(target);
     const stream = stage.client.watch({ metadata: { hasleader: "true" } });
