@@ -93,7 +93,7 @@ export class OptionNames<T extends object> {
     if (options[name] === undefined || !Object.hasOwn(options, name)) return;
     const shown = `${call} has no option ${JSON.stringify(name)}`;
     const advice = Object.hasOwn(this.advice, name) ? this.advice[name] : undefined;
-    if (advice !== undefined) throw new TypeError(`${shown}: ${advice}`);
+    if (advice !== undefined && options[name] !== false) throw new TypeError(`${shown}: ${advice}`);
     const meant = this.meaning(name);
     // Where the right one is there too, this one belongs to somebody else.
     if (meant !== undefined && options[meant] === undefined) throw new TypeError(`${shown}: did you mean ${meant}?`);

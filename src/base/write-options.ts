@@ -13,9 +13,9 @@ type Options = Readonly<Record<string, unknown>>;
 
 // Names are matched from their start, in lower case and without separators: `cacheTtl` in a program's configuration is not about this key.
 const expiryName =
-  /^(?:ttl|expir|timetolive|lifetime|lifespan|maxage|keepttl|ephemeral$|valid(?:for|until)$|delete(?:after|at)|[ep]x(?:at)?$|(?:with)?lease(?:id|ttl.*)?$)/;
+  /^(?:ttl|expir|timetolive|lifetime|lifespan|maxage|keepttl|ephemeral$|seconds$|valid(?:for|until)$|delete(?:after|at)|[ep]x(?:at)?$|(?:with)?lease(?:id|ttl.*)?$)/;
 const conditionName =
-  /^(?:[nx]x|setnx|cas|if(?:eq|ne|absent|(?:not)?exists?)?|when|unless|onlyif.*|guards?|compares?|(?:pre)?conditions?|conditionexpression|createonly|must(?:not)?exist|(?:fail|error)if.*|nooverwrite|etag|versionstamp|(?:expect(?:ed)?|prev(?:ious)?|old)(?:value|version|index|rev|(?:mod)?revision))$/;
+  /^(?:[nx]x|setnx|cas|if(?:eq|ne|absent|(?:not)?exists?)?|when|unless|onlyif.*|guards?|compares?|(?:pre)?conditions?|conditionexpression|createonly|exclusive|must(?:not)?exist|(?:fail|error)if.*|nooverwrite|etag|versionstamp|(?:expect(?:ed)?|prev(?:ious)?|old)(?:value|version|index|rev|(?:mod)?revision))$/;
 /** `ifVersion`, `IfNoneMatch` and `if_match`, but not `iface`. */
 const ifPrefix = /^(?:[iI]f|[uU]nless)[A-Z_-]/;
 /** These set a condition when they are false. */
@@ -28,7 +28,8 @@ export function adviceForOption(
   { options, known }: { readonly options: Options; readonly known: ReadonlySet<string> },
 ): string | undefined {
   // A key that was read may be passed back whole, for its lease.
-  if (options["key"] !== undefined && options["createRevision"] !== undefined) return undefined;
+  if (options["createRevision"] !== undefined && (options["key"] ?? options["modRevision"]) !== undefined)
+    return undefined;
   // A program that passes the supported option as well gets what it asked for.
   const isSet = (own: string): boolean => known.has(own) && options[own] !== undefined && options[own] !== false;
   if (isExpiry(name, options[name])) return ["ttl", "lease"].some(isSet) ? undefined : advice.expiry;

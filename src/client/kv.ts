@@ -294,6 +294,8 @@ function edgeOf({ by = "key", ...options }: EdgeOptions, order: NonNullable<Sort
 
 /** The modification revision that the key must have, 0n if it must not exist; undefined if the put is not guarded. */
 function guardOf({ ifRevision, ifAbsent }: PutOptions): bigint | undefined {
+  // Falsy values ask for nothing, as in `{ ifAbsent: isNew && true }`.
+  if (Boolean(ifAbsent) && ifAbsent !== true) throw new TypeError("ifAbsent must be true or false");
   if (ifRevision !== undefined && ifAbsent === true) throw new TypeError("ifRevision and ifAbsent exclude each other");
   return ifAbsent === true ? 0n : ifRevision;
 }

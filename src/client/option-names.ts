@@ -35,6 +35,9 @@ const watch = [...call, "previous", "only", "progress", "highWaterMark", "overfl
 /** A key that is to go, and would stay. */
 const noTtl = { ttl: "grant a lease, with keepAlive: false, and pass it as lease" };
 
+/** Fields of etcd's request. Ignoring one would remove the key's lease or overwrite its value. */
+const etcdPut = { ignoreLease: 'pass { lease: "keep" }', ignoreValue: "use bind()" };
+
 const withTtl = "for an expiry, pass { ttl } in seconds";
 const withLease = `for an expiry, ${noTtl.ttl}`;
 const withBinding = "for an expiry, pass a lease as the second argument";
@@ -56,7 +59,11 @@ export const known = {
   first: optionNames<EdgeOptions>()("first()", edge),
   last: optionNames<EdgeOptions>()("last()", edge),
   count: optionNames<ReadOptions>()("count()", read),
-  put: optionNames<PutOptions>()("put()", [...call, "lease", "ttl", "ifRevision", "ifAbsent", "previous"]).forWrite({
+  put: optionNames<PutOptions>()(
+    "put()",
+    [...call, "lease", "ttl", "ifRevision", "ifAbsent", "previous"],
+    etcdPut,
+  ).forWrite({
     expiry: withTtl,
     condition: "for a condition, pass { ifAbsent: true } or { ifRevision }, or use txn()",
   }),
@@ -96,7 +103,7 @@ export const known = {
     ],
     { at: "pass revision: await client.revisionAt(time)" },
   ),
-  opPut: optionNames<OpPutOptions>()("op.put()", ["lease", "ttl", "previous"]).forWrite({
+  opPut: optionNames<OpPutOptions>()("op.put()", ["lease", "ttl", "previous"], etcdPut).forWrite({
     expiry: withTtl,
     condition: withCompare,
   }),

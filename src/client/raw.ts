@@ -28,11 +28,11 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
     kv: {
       ...kv,
       put: async (request, options) => {
-        refuseIgnoredFields("put", request, options);
+        refuseIgnoredFields("put", request ?? {}, options);
         return await kv.put(request, options);
       },
       deleteRange: async (request, options) => {
-        refuseIgnoredFields("deleteRange", request, options);
+        refuseIgnoredFields("deleteRange", request ?? {}, options);
         return await kv.deleteRange(request, options);
       },
       txn: async (request, options) => {
@@ -89,10 +89,10 @@ function refuseIgnoredFields(
   call = `raw.kv.${method}()`,
 ): void {
   refuseStrayArguments(call, rawAdvice[method], [options]);
-  const fields: Record<string, unknown> = { ...options, ...request };
-  // Requests are often made by spreading a pair that was read. A range request may be reused for a delete, and has revision 0n.
-  delete fields["modRevision"];
-  delete fields["createRevision"];
+  // Requests are often made by spreading a pair that was read.
+  const { modRevision: _mod, createRevision: _create, ...own } = request as Record<string, unknown>;
+  const fields: Record<string, unknown> = { ...options, ...own };
+  // A range request may be reused for a delete, and has this default.
   if (fields["revision"] === 0n) delete fields["revision"];
   const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
   for (const name of Object.keys(fields)) {

@@ -155,6 +155,7 @@ const deletes: Readonly<Record<string, Write>> = {
   "stm delete": inStm("delete", "a"),
 };
 const otherWrites: Readonly<Record<string, Write>> = {
+  stm: (options) => stm(client, async () => 1, options),
   "raw put": (options) => client.raw.kv.put({ key: Buffer.from("a") }, options),
   keepRegistered: (options) => keepRegistered(client, "a", "1", options),
   register: (options) => register(client, "shop", "10.0.0.7:80", options),
@@ -167,12 +168,12 @@ const expiries: readonly unknown[][] = [
   [60],
   ["EX", 60],
   [new Date()],
-  ...["expireIn", "PX", "EXAT", "ttlMs", "expirationTtl", "time_to_live"].map((name) => [{ [name]: 60 }]),
+  ...["expireIn", "PX", "EXAT", "ttlMs", "expirationTtl", "time_to_live", "seconds"].map((name) => [{ [name]: 60 }]),
 ];
 const conditions: readonly unknown[][] = [
   ["NX"],
   [7n],
-  ...["NX", "XX", "ifNotExists", "onlyIfNew", "if_match"].map((name) => [{ [name]: true }]),
+  ...["NX", "XX", "ifNotExists", "onlyIfNew", "if_match", "exclusive"].map((name) => [{ [name]: true }]),
   ...["overwrite", "prevExist"].map((name) => [{ [name]: false }]),
   ...["ifVersion", "expectedRevision", "modRevision", "cas"].map((name) => [{ [name]: 0 }]),
 ];
@@ -201,6 +202,18 @@ describe("another client's expiry or condition", () => {
       [undefined, "NX"],
       [{}, { ttl: 60 }],
     ]);
+  });
+
+  it("is refused under etcd's own names, and as a value that is not a boolean", async () => {
+    for (const name of ["put", "op.put"])
+      await expectRefused(puts[name] as Write, [[{ ignoreLease: true }], [{ ignoreValue: true }]]);
+    await expect(client.put("a", "1", untyped({ ifAbsent: 1 }))).rejects.toThrow("ifAbsent must be true or false");
+    expect(transport.requests).toEqual([]);
+  });
+
+  it("is not seen in the fields of a pair or of a request that ask for nothing", () => {
+    const fields = { createRevision: 2n, modRevision: 3n, version: 2, ignoreLease: false, ignoreValue: false };
+    expect(op.put("a", "1", untyped(fields))).toMatchObject({ kind: "put" });
   });
 
   it("is refused in a transaction's operations and in a raw request", async () => {

@@ -24,7 +24,7 @@ export interface Patience {
 }
 
 const patience = ["signal", "timeoutMs"] as const;
-export const knownOfLocks = optionNames<LockOptions>()("the call", [...patience, "lease", "ttl"]).forWrite({
+const knownOfLocks = optionNames<LockOptions>()("the call", [...patience, "lease", "ttl"]).forWrite({
   expiry: "for an expiry, pass { ttl } in seconds",
   condition: "to limit the wait, pass { timeoutMs }, or use tryLock()",
 });
@@ -34,6 +34,11 @@ const knownOfWaits = optionNames<Patience>()("the call", patience);
 export function checkLockOptions(options: LockOptions, client: Kv<unknown>): void {
   knownOfLocks.checkArguments(options);
   knownOfLocks.check(options, client);
+}
+
+/** Throws a TypeError if `options` is a bare value, such as a number of seconds. */
+export function checkLockArguments(options: unknown): void {
+  knownOfLocks.checkArguments(options);
 }
 
 /** Of waits without a lease. */

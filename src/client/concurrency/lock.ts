@@ -7,7 +7,7 @@ import { onAbort } from "../../base/abort.js";
 import { thrownHere } from "../../base/stacks.js";
 import { after, type Timer } from "../../base/timers.js";
 import { cmp, formatId, isEtcdError, type Kv, type Lease, op } from "../index.js";
-import { allUnder, Bounds, checkLockOptions, keyUnder, knownOfLocks, textOf, textView } from "./bounds.js";
+import { allUnder, Bounds, checkLockArguments, checkLockOptions, keyUnder, textOf, textView } from "./bounds.js";
 import { acquire, Claim, LockLostError, type Wanted, withdrawOnFailure } from "./claim.js";
 import { type Line, waitInLine } from "./line.js";
 import { type EndTurn, openSession, tryTurn } from "./session.js";
@@ -90,7 +90,7 @@ export async function withLock<T>(
   work: (held: Held, signal: AbortSignal) => Promise<T>,
   options: WithLockOptions = {},
 ): Promise<T> {
-  knownOfLocks.checkArguments(options);
+  checkLockArguments(options);
   const { workTimeoutMs, ...waiting } = options;
   const held = await lock(client, name, waiting);
   const { signal } = options;

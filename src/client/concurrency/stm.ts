@@ -34,6 +34,7 @@ import { Bounds, identityOf, type Patience, textOf } from "./bounds.js";
 const attemptsMaxDefault = 100;
 const condition = "for a condition, read the key in the transaction and decide whether to write it";
 const knownOfStm = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]).forWrite({
+  expiry: "for an expiry, grant a lease, with keepAlive: false, and pass it to the transaction's put()",
   condition,
 });
 const knownOfPut = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
@@ -50,6 +51,7 @@ export async function stm<T>(
   run: (transaction: StmTransaction) => Promise<T>,
   options: StmOptions = {},
 ): Promise<T> {
+  knownOfStm.checkArguments(options);
   knownOfStm.check(options, store);
   const { isolation = "serializable-snapshot", maxAttempts = attemptsMaxDefault } = options;
   const kv = store.as(bytes);
