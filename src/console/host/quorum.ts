@@ -18,6 +18,8 @@ export class Quorum {
   private readonly cluster: Pick<ReachedCluster, "client" | "deadline">;
   /** Aborted while the quorum is lost. */
   private present = new AbortController();
+  /** The error of the latest probe. */
+  private outage: unknown;
   private probing: Promise<void> | undefined;
 
   constructor(cluster: Pick<ReachedCluster, "client" | "deadline">) {
@@ -55,13 +57,17 @@ export class Quorum {
     };
   }
 
-  /** For reads that have no serializable form. If `read` times out without a quorum, the error names that cause. */
+  /** For reads that have no serializable form. Without a quorum the error names that cause, at once if it is known. */
   async readOrExplain<T>(read: () => Promise<T>): Promise<T> {
+    if (this.isLost) {
+      void this.probe();
+      throw explained(this.outage);
+    }
     try {
       return await this.probeIfSlow(read);
     } catch (error) {
       if (!this.isLost || !isOutage(error)) throw error;
-      throw new Failure(ExitCode.Error, "this cannot be read until the cluster has a quorum again", { cause: error });
+      throw explained(error);
     }
   }
 
@@ -81,8 +87,15 @@ export class Quorum {
   private async sendProbe(): Promise<void> {
     const { client } = this.cluster;
     const timeoutMs = Math.min(probeMsMax, this.cluster.deadline().timeoutMs);
-    const isLost = await client.count("health", { timeoutMs }).then(() => false, isOutage);
-    if (isLost) this.present.abort();
+    this.outage = await client.count("health", { timeoutMs }).then(
+      () => undefined,
+      (error: unknown) => error,
+    );
+    if (this.outage !== undefined && isOutage(this.outage)) this.present.abort();
     else if (this.isLost) this.present = new AbortController();
   }
+}
+
+function explained(cause: unknown): Failure {
+  return new Failure(ExitCode.Error, "this cannot be read until the cluster has a quorum again", { cause });
 }

@@ -1,0 +1,17 @@
+/** The console's knowledge of a lost quorum. */
+import { expect, it, vi } from "vitest";
+import { createClient } from "../../src/client/index.js";
+import { isOutage } from "../../src/console/host/question.js";
+import { Quorum } from "../../src/console/host/quorum.js";
+import { freePort } from "../support/free-ports.js";
+
+it("fails a read that needs a quorum at once while that is known to be lost", async () => {
+  await using client = createClient({ endpoints: `127.0.0.1:${await freePort()}` });
+  const quorum = new Quorum({ client, deadline: () => ({ timeoutMs: 50 }) });
+  await quorum.probe();
+  const read = vi.fn<() => Promise<void>>();
+  const error = await quorum.readOrExplain(read).catch((reason: unknown) => reason);
+  expect(String(error)).toContain("until the cluster has a quorum again");
+  expect([isOutage(error), read.mock.calls]).toEqual([true, []]);
+  await quorum.probe();
+});
