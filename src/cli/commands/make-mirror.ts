@@ -1,6 +1,6 @@
 /** `make-mirror`: copies keys to another cluster and follows their changes. */
 import { setTimeout as delay } from "node:timers/promises";
-import { bytesOf } from "../../base/go.js";
+import { bytesOf, goQuote } from "../../base/go.js";
 import { counted, humanSize } from "../../base/shown-numbers.js";
 import { badArguments } from "../../explore/failure.js";
 import { type KeyMove } from "../../explore/transfer/moved-keys.js";
@@ -72,8 +72,12 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
     await using source = await this.connect(values.until === "" ? undefined : "summary");
     await using destination = await openToChange(source, address, values);
     const plan = planOf(values, move, await then(source));
+    if (plan.until !== undefined && (await source.client.count(plan.until, source.longDeadline())) > 0) {
+      await writeError(`Warning: ${goQuote(plan.until)} exists already; the mirror ends when it is put again`);
+    }
     const { Mirror } = await import("../transfer/mirror.js");
     const mirror = new Mirror({ source, destination }, plan);
+    await mirror.refuseLoop();
     await report(mirror, plan);
     await summarize(source, mirror);
   }
@@ -100,6 +104,10 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
   const others = `${counted(leases, "lease")}, ${counted(users, "user")} and ${counted(roles, "role")}`;
   const message = `Mirrored the keys up to revision ${revision}, ${others}`;
   await source.print({ kind: "summary", message, counts: { revision, leases, users, roles } });
+  if (mirror.newUsers.length > 0) {
+    const names = mirror.newUsers.map((name) => goQuote(name)).join(", ");
+    await writeError(`Passwords are not copied. Before 'auth enable', make sure that you have set those of ${names}.`);
+  }
   if (await mirror.hasMissedChanges()) {
     await writeError(`Warning: the source has changed after revision ${revision}, and those changes were not copied`);
   }

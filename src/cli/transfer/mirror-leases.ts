@@ -44,7 +44,11 @@ export class LeaseMirror {
 
   /** Revokes the copies of leases that have ended, and copies idle ones. Throws Failure if a copy has expired and its original has not. */
   async sync(): Promise<void> {
-    const listed = await this.source.leases.list(withoutLimit);
+    const listed = await this.source.leases.list(withoutLimit).catch((error: unknown) => {
+      // etcd lists leases only for a user who may read the keys of all of them. Each copy is then looked up by itself.
+      if (this.withIdle || !isEtcdError(error, "PermissionDenied")) throw error;
+      return [];
+    });
     const alive = new Set(listed);
     await forEach([...this.copies.keys()], async (id) => {
       const copy = await this.copies.get(id);

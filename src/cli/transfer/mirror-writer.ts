@@ -1,6 +1,7 @@
 /** Writes the changes of a mirror to its destination, in transactions within the destination's limits. */
-import type { DeepPartial, RequestOp } from "../../../proto/gen/etcd/rpc.js";
+import type { DeepPartial, RequestOp, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { isEtcdError, type RawClient } from "../../client/index.js";
+import { ExitCode, Failure } from "../../explore/failure.js";
 import { isTooMuch } from "../../explore/keys/revert.js";
 import { inParts } from "../../explore/transfer/guarded-batches.js";
 import { withoutLimit } from "../session/each-endpoint.js";
@@ -28,6 +29,11 @@ export class MirrorWriter {
   private readonly opsMax: number;
   /** Limits of a batch. They start below a server's defaults, and are lowered when the destination refuses a batch. */
   private readonly batchMax: { operations: number; bytes: number };
+
+  /** Of the destination's last response. */
+  private revision = 0n;
+  /** A key that the user may write. */
+  private lastKey: Uint8Array | undefined;
 
   /** `opsMax` 0 is no limit. */
   constructor(destination: RawClient, opsMax: number) {
@@ -61,6 +67,25 @@ export class MirrorWriter {
     }
   }
 
+  /** Throws Failure if the destination has lost data since the last write. */
+  async checkRevision(): Promise<void> {
+    const key = this.lastKey;
+    if (key === undefined) return;
+    // A write that never runs still goes through the log, so no lagging member can respond.
+    const failure = [operationOf({ key, value: undefined, lease: 0n })];
+    this.follow((await this.destination.kv.txn({ failure }, untilDone)).header, 0n);
+  }
+
+  /** A write that is repeated after an outage may arrive at a destination that was emptied or restored meanwhile. */
+  private follow(header: ResponseHeader | undefined, advanceMin: bigint): void {
+    const revision = header?.revision ?? 0n;
+    if (revision < this.revision + advanceMin) {
+      const problem = `the destination has lost data: its revision went back from ${this.revision} to ${revision - advanceMin}`;
+      throw new Failure(ExitCode.Error, `${problem}; empty it and start the mirror again`);
+    }
+    this.revision = revision;
+  }
+
   /** The longest batch from `start` on that is within the limits, but at least one change. */
   private batchAt(changes: readonly Change[], start: number): { batch: readonly Change[]; sizeBytes: number } {
     const batch: Change[] = [];
@@ -75,13 +100,19 @@ export class MirrorWriter {
   }
 
   private async commit(changes: readonly Change[]): Promise<void> {
+    const hasPut = changes.some(({ value }) => value !== undefined);
+    this.follow((await this.send(changes)).header, hasPut ? 1n : 0n);
+    this.lastKey = changes.at(-1)?.key;
+  }
+
+  private async send(changes: readonly Change[]): Promise<{ readonly header: ResponseHeader | undefined }> {
     try {
-      await this.destination.kv.txn({ success: changes.map(operationOf) }, untilDone);
+      return await this.destination.kv.txn({ success: changes.map(operationOf) }, untilDone);
     } catch (error) {
       const [only] = changes;
       if (changes.length > 1 || only?.value === undefined || !isTooMuch(error)) throw error;
       // The largest value that fits in a put does not fit in a transaction.
-      await this.destination.kv.put({ ...only, value: only.value }, untilDone);
+      return await this.destination.kv.put({ ...only, value: only.value }, untilDone);
     }
   }
 }

@@ -15,6 +15,7 @@ import { keyRange } from "../command-line/argument-checks.js";
 import { withoutLimit } from "../session/each-endpoint.js";
 import { LeaseMirror } from "./mirror-leases.js";
 import { type Change, MirrorWriter } from "./mirror-writer.js";
+import { type Ends, refuseMirrorOntoItself } from "./same-cluster.js";
 
 export interface MirrorPlan extends KeyMove {
   /** The first revision to copy, without the keys that were there before; undefined copies those, too. */
@@ -55,15 +56,17 @@ const leaseSyncMs = 10_000;
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
   private readonly source: ClusterCalls["client"];
+  private readonly ends: Ends;
   private readonly plan: MirrorPlan;
   private readonly writer: MirrorWriter;
   private readonly leases: LeaseMirror | undefined;
   private readonly auth: AuthMirror | undefined;
 
   /** Copies of leases are renewed until the destination's client is closed. */
-  constructor(ends: { readonly source: ClusterCalls; readonly destination: ClusterCalls }, plan: MirrorPlan) {
+  constructor(ends: Ends, plan: MirrorPlan) {
     const [source, destination] = [ends.source.client, ends.destination.client];
     this.source = source;
+    this.ends = ends;
     this.plan = plan;
     this.writer = new MirrorWriter(destination.raw, plan.opsMax);
     const withIdle = plan.prefix.length === 0;
@@ -76,6 +79,11 @@ export class Mirror {
     return { leases: this.leases?.count ?? 0, users: 0, roles: 0, ...this.auth?.counts };
   }
 
+  /** Throws Failure (128) if the mirror would copy its own writes. */
+  refuseLoop(): Promise<void> {
+    return refuseMirrorOntoItself(this.ends, this.plan);
+  }
+
   /** Resolves only if the plan has `until`. Throws Failure when the source ends the watch, and what reads and writes throw. */
   async run(): Promise<void> {
     const { since } = this.plan;
@@ -85,6 +93,12 @@ export class Mirror {
     await this.follow();
     await this.auth?.run();
     await this.leases?.sync();
+    await this.writer.checkRevision();
+  }
+
+  /** Users that the mirror has created, with a random password. */
+  get newUsers(): readonly string[] {
+    return this.auth?.newUsers ?? [];
   }
 
   /** Counts the keys that are to be copied at first. */
@@ -166,15 +180,18 @@ export class Mirror {
 
   /** The changes with the destination's key names, after their leases have been granted there. */
   private async atDestination(changes: readonly Change[]): Promise<readonly Change[]> {
-    const { prefix, destPrefix } = this.plan;
     const copied = changes.filter(({ key }) => !this.isMarker(key));
     await this.leases?.grant(copied.map(({ lease }) => lease));
     return copied.map(({ key: sourceKey, value, lease }) => {
-      const key = Buffer.concat([destPrefix, sourceKey.subarray(prefix.length)]);
+      const key = this.moved(sourceKey);
       if (this.leases === undefined || lease === 0n) return { key, value, lease: 0n };
       // The lease has ended at the source, so a later event deletes or replaces the key.
       return this.leases.has(lease) ? { key, value, lease } : { key, value: undefined, lease: 0n };
     });
+  }
+
+  private moved(key: Uint8Array): Uint8Array {
+    return Buffer.concat([this.plan.destPrefix, key.subarray(this.plan.prefix.length)]);
   }
 
   private isMarker(key: Uint8Array): boolean {

@@ -34,6 +34,7 @@ export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecor
 export class AuthMirror {
   private readonly source: ClusterCalls;
   private readonly destination: ClusterCalls;
+  private readonly created = new Set<string>();
   private copied = { role: new Set<string>(), user: new Set<string>() };
 
   constructor({ source, destination }: { readonly source: ClusterCalls; readonly destination: ClusterCalls }) {
@@ -46,12 +47,18 @@ export class AuthMirror {
     return { roles: this.copied.role.size, users: this.copied.user.size };
   }
 
+  /** Users that did not exist at the destination, and so got a random password. */
+  get newUsers(): readonly string[] {
+    return [...this.created].filter((name) => this.copied.user.has(name));
+  }
+
   async run(): Promise<void> {
     const { destination } = this;
     const moves = new AuthMoves(destination, { existing: "overwrite", mode: "write" });
     const copied = { role: new Set<string>(), user: new Set<string>() };
     for await (const record of readAuth(this.source)) {
-      await (record.kind === "role" ? moves.role(record) : moves.user(record));
+      if (record.kind === "role") await moves.role(record);
+      else if ((await moves.user(record)) === "written") this.created.add(record.name);
       copied[record.kind].add(record.name);
     }
     const { auth } = destination.client.raw;

@@ -189,6 +189,45 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(keys).toEqual(["away/2", "away/3"]);
   });
 
+  it("refuses to copy keys onto themselves, under any name of the cluster, and leaves no lease behind", async () => {
+    const { header } = await source.put("self/1", "x");
+    const itself = members[0].endpoint.replace("127.0.0.1", "localhost");
+    for (const more of [[], ["--dest-prefix=self/copy/"]]) {
+      const result = await litectl([
+        "make-mirror",
+        itself,
+        "--endpoints",
+        members[0].endpoint,
+        "--prefix=self/",
+        ...more,
+      ]);
+      expect(result).toMatchObject({
+        exitCode: 128,
+        stderr: expect.stringContaining("is the source cluster") as string,
+      });
+    }
+    expect([(await source.list("self/1")).header.revision, await source.leases.list()]).toEqual([header.revision, []]);
+  });
+
+  it("warns that the key of --until exists already", async () => {
+    await source.put("until/end", "earlier");
+    await source.put("until/1", "x");
+    const ended = litectl([
+      "make-mirror",
+      members[1].endpoint,
+      "--endpoints",
+      members[0].endpoint,
+      "--prefix=until/",
+      "--until=until/end",
+    ]);
+    await arrived("until/1", "x");
+    await source.put("until/end", "now");
+    expect(await ended).toMatchObject({
+      exitCode: 0,
+      stderr: expect.stringContaining('"until/end" exists already') as string,
+    });
+  });
+
   it("ends with the error of the destination", async () => {
     await source.put("whole", "x");
     const mirror = start("--prefix=whole", "--no-dest-prefix");

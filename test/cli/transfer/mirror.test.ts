@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { Mirror, type MirrorPlan } from "../../../src/cli/transfer/mirror.js";
 import { LeaseMirror } from "../../../src/cli/transfer/mirror-leases.js";
+import { MirrorWriter } from "../../../src/cli/transfer/mirror-writer.js";
 import { createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { Member } from "../../support/member.js";
@@ -123,6 +124,7 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
     expect([await destination.auth.users.list(), await destination.auth.roles.list()]).toEqual([["ada"], ["reader"]]);
     expect((await destination.raw.auth.userGet({ name: "ada" })).roles).toEqual(["reader"]);
     expect(mirror.counts).toEqual({ leases: 3, users: 1, roles: 1 });
+    expect(mirror.newUsers).toEqual(["ada"]);
     expect(await mirror.hasMissedChanges()).toBe(false);
     await source.put("missed", "1");
     expect(await mirror.hasMissedChanges()).toBe(true);
@@ -141,3 +143,45 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
     await expect(leases.grant([other.id])).rejects.toThrow("has a TTL of 600s at the source, but exists with 500s");
   });
 });
+
+it("a mirror's writer fails if its destination has lost data", async () => {
+  await using first = await startTestServer();
+  await using emptied = await startTestServer();
+  const destination = { ...first.client().raw };
+  const writer = new MirrorWriter(destination, 128);
+  const change = { key: Buffer.from("k"), value: Buffer.from("v"), lease: 0n };
+  await writer.writeBatched([change]);
+  await writer.checkRevision();
+  expect(await first.client().count("k")).toBe(1);
+  destination.kv = emptied.client().raw.kv;
+  await expect(writer.checkRevision()).rejects.toThrow("its revision went back from 2 to 1");
+  await expect(writer.writeTogether([change])).rejects.toThrow("its revision went back from 2 to 1");
+});
+
+it.each(serverTargets)(
+  "a user who may not read the keys of all leases can mirror the leases of $name",
+  async ({ program }) => {
+    await using member = await Member.create(program, ["--unsafe-no-fsync", "--bcrypt-cost=4"]);
+    await member.start();
+    await using server = await startTestServer();
+    await using root = createClient({ endpoints: member.endpoint });
+    const [own, other] = [await root.leases.grant(600), await root.leases.grant(600)];
+    await root.put("other", "", { lease: other });
+    await root.auth.roles.add("app");
+    await root.auth.roles.grant("app", { kind: "readwrite", range: { prefix: "app/" } });
+    for (const name of ["root", "app"]) {
+      await root.auth.users.add(name, { password: "pw" });
+      await root.auth.users.grant(name, name);
+    }
+    await root.auth.enable();
+    await using source = createClient({ endpoints: member.endpoint, auth: { username: "app", password: "pw" } });
+    const destination = server.client();
+    const leases = new LeaseMirror({ source, destination }, { withIdle: false });
+    await leases.grant([own.id]);
+    await leases.sync();
+    expect(await destination.leases.list()).toEqual([own.id]);
+    await source.leases.revoke(own.id);
+    await leases.sync();
+    expect(await destination.leases.list()).toEqual([]);
+  },
+);
