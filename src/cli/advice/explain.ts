@@ -1,6 +1,6 @@
 /**
  * Advice about a failure, on stderr after etcdctl's own words. A terminal gets it in plain words. A script that reads stderr gets only
- * a log line with the cause of a deadline, in the form of etcdctl's own log lines, which it skips.
+ * a log line with the cause of a deadline or an "EOF", in the form of etcdctl's own log lines, which it skips.
  */
 import { status } from "../../../proto/status.js";
 import { isEtcdError } from "../../client/index.js";
@@ -20,6 +20,9 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
   if (!isReadByPerson()) {
     const facts = await deadlineFacts(error, tree, argv);
     if (facts !== undefined) await writeLog("warn", "the request was not answered in time", facts);
+    const cause = error instanceof Failure && error.message === "EOF" ? textsOf(error)[1] : undefined;
+    if (cause !== undefined)
+      await writeLog("warn", cause, { hint: "a blank line must end the compares and the success requests" });
     return;
   }
   const { failedLine } = await import("./failed-line.js");

@@ -1,6 +1,7 @@
 /** Shows changes of keys as differences, and what became of them. */
 import { bytesOf, byteText } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
+import { beforeDying } from "../../base/signals.js";
 import { ExitCode, quietFailure } from "../../explore/failure.js";
 import { isSameValue, type KeyChange, type State } from "../../explore/keys/key-change.js";
 import { scanRange } from "../../explore/keys/ranges.js";
@@ -77,6 +78,12 @@ export async function revertPrefix(
   const plan = { ...rest, range: scanRange(prefix) };
   const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
   const { isRehearsal, revision: then } = plan;
+  // A time such as "10m" would be another one at the next attempt.
+  const advice = `To finish it, repeat the command with --to ${then}.`;
+  using _ = reportingInterruption(() => {
+    const done = counted(counts.written + counts.deleted, "key");
+    if (!isRehearsal) void writeError(`The revert was interrupted after at least ${done}. ${advice}`);
+  });
   try {
     for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
       counts[outcome]++;
@@ -88,8 +95,7 @@ export async function revertPrefix(
     }
   } catch (error) {
     const progress = isRehearsal ? undefined : progressBefore(error, counts.written + counts.deleted);
-    // A time such as "10m" would be another one at the next attempt.
-    if (progress !== undefined) await writeError(`${progress} To finish it, repeat the command with --to ${then}.`);
+    if (progress !== undefined) await writeError(`${progress} ${advice}`);
     throw error;
   }
   if (session.printer.format === "simple") {
@@ -100,9 +106,22 @@ export async function revertPrefix(
     const note =
       skipped === 0 ? "" : `; skipped ${counted(skipped, "key")} with a lease (--no-leases restores such keys)`;
     const held = counts.held === 0 ? "" : `; skipped ${counted(counts.held, "key")} in use by a lock or an election`;
-    await session.print({ kind: "report", text: `${text}${note}${held}\n`, data: {} });
+    const conflicts = counts.conflict === 0 ? "" : `; skipped ${counted(counts.conflict, "key")} changed meanwhile`;
+    await session.print({ kind: "report", text: `${text}${note}${held}${conflicts}\n`, data: {} });
   }
   if (counts.conflict > 0) throw quietFailure(ExitCode.Error);
+}
+
+/** Until it is disposed, calls `warn` before a signal or a closed stdout ends the process. */
+function reportingInterruption(warn: () => void): Disposable {
+  const forget = beforeDying(warn);
+  process.once("exit", warn);
+  return {
+    [Symbol.dispose]: () => {
+      forget();
+      process.off("exit", warn);
+    },
+  };
 }
 
 export const skipTexts = {

@@ -1,8 +1,11 @@
 /** `revert --prefix` against servers with other limits than the default ones, and its failures halfway. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { text } from "node:stream/consumers";
 import { describe, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { revertKeys } from "../../../src/explore/keys/revert.js";
-import { Member } from "../../support/member.js";
+import { litectl as built, Member, residentLitecd } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
@@ -59,4 +62,30 @@ describe.each(serverTargets)("with $name", ({ program }) => {
       `64 keys had been reverted when it failed. To finish it, repeat the command with --to ${revision}.`,
     );
   });
+});
+
+it.each(["SIGINT", "a closed stdout"])("says how to finish after %s", async (cause) => {
+  await using member = await Member.create(residentLitecd);
+  await member.start();
+  await using client = createClient({ endpoints: member.endpoint });
+  // The listing exceeds a pipe's buffer, so the command cannot finish while nobody reads.
+  const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
+  const child = spawn(built.command, [
+    ...built.args,
+    "revert",
+    "--prefix",
+    "k/",
+    "--to",
+    `${revision}`,
+    "--endpoints",
+    member.endpoint,
+  ]);
+  const stderr = text(child.stderr);
+  await once(child.stdout, "readable");
+  if (cause === "SIGINT") child.kill("SIGINT");
+  else child.stdout.destroy();
+  child.stdout.resume();
+  expect(await stderr).toMatch(
+    new RegExp(`^The revert was interrupted after at least \\d+ keys?\\. .* --to ${revision}\\.\\n$`),
+  );
 });

@@ -57,7 +57,9 @@ describe("a transaction", () => {
     await expect(run(["txn"], "\nput colour green")).resolves.toEqual({
       exitCode: 3,
       stdout: "",
-      stderr: "Error: EOF\n",
+      stderr: expect.stringMatching(
+        /^Error: EOF\n\{"level":"warn".*ends in its success requests.*blank line.*\}\n$/,
+      ) as string,
     });
     await expect(client.get("colour")).resolves.toMatchObject({ value: "red" });
   });
