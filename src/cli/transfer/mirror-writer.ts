@@ -30,7 +30,7 @@ export class MirrorWriter {
   /** Limits of a batch. They start below a server's defaults, and are lowered when the destination refuses a batch. */
   private readonly batchMax: { operations: number; bytes: number };
 
-  /** Of the destination's last response. */
+  /** The revision in the destination's last response. */
   private revision = 0n;
   /** A key that the user may write. */
   private lastKey: Uint8Array | undefined;
