@@ -3,7 +3,6 @@ import { optionNames } from "../base/option-names.js";
 import type { Cluster, Maintenance, SnapshotOptions } from "./admin-types.js";
 import type { CallOptions } from "./calls/options.js";
 import type { EtcdClient } from "./client-types.js";
-import { putsIn } from "./lease/ttl.js";
 import type { Leases } from "./lease/types.js";
 import type { ClientOptions, PasswordAuth, TokenAuth } from "./options.js";
 import type { RawWatchOptions } from "./raw-types.js";
@@ -20,6 +19,7 @@ import type {
   UpdateOptions,
 } from "./read-write-types.js";
 import type { TlsOptions } from "./transport/transport.js";
+import { putsIn } from "./txn-puts.js";
 import type { Op, OpDeleteOptions, OpGetOptions, OpPutOptions, TxnSpec } from "./txn-types.js";
 import type { FollowOptions, HistoryOptions, WatchOptions } from "./watch/types.js";
 

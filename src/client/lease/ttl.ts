@@ -9,6 +9,7 @@ import { grantAs, leaseMethods } from "../calls/methods.js";
 import type { CallOptions } from "../calls/options.js";
 import { EtcdError, isEtcdError } from "../errors.js";
 import { fullKey } from "../namespace.js";
+import { putsIn } from "../txn-puts.js";
 import type { Op } from "../txn-types.js";
 import { leaseGroup, type SpareLeases } from "./spare-leases.js";
 
@@ -20,14 +21,6 @@ type Called = keyof typeof grantAs;
 
 /** The keys of a write's puts, by `ttl`. */
 type Ttls = ReadonlyMap<number, readonly Bytes[]>;
-
-/** The puts among these operations, including those of nested transactions. */
-export function putsIn(operations: readonly Op[]): Extract<Op, { kind: "put" }>[] {
-  return operations.flatMap((operation) => {
-    if (operation.kind === "txn") return putsIn([...operation.spec.then, ...(operation.spec.else ?? [])]);
-    return operation.kind === "put" ? [operation] : [];
-  });
-}
 
 export function ttlsIn(operations: readonly Op[]): Ttls {
   const ttls = new Map<number, Bytes[]>();
