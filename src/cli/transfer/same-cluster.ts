@@ -1,8 +1,10 @@
 /** Refuses a mirror that would watch its own writes, and so rewrite the source's keys without end. */
+import { isEtcdError } from "../../client/index.js";
 import { badArguments } from "../../explore/failure.js";
 import type { ClusterCalls } from "../../explore/reached-cluster.js";
 import type { KeyMove } from "../../explore/transfer/moved-keys.js";
 import { withoutLimit } from "../session/each-endpoint.js";
+import { untilDone } from "./mirror-writer.js";
 
 export interface Ends {
   readonly source: ClusterCalls;
@@ -11,6 +13,7 @@ export interface Ends {
 
 /** Seconds after which the lease ends by itself if the command is killed. */
 const probeTtl = 60;
+const probesMax = 5;
 
 /** Throws Failure (128). */
 export async function refuseMirrorOntoItself(ends: Ends, { prefix, destPrefix }: KeyMove): Promise<void> {
@@ -24,10 +27,21 @@ export async function refuseMirrorOntoItself(ends: Ends, { prefix, destPrefix }:
 /** Cluster ids prove nothing, since clusters with default flags have the same. A lease with a random id does. */
 async function isSameCluster({ source, destination }: Ends): Promise<boolean> {
   const { leases } = destination.client;
-  const lease = await leases.grant(probeTtl, { ...withoutLimit, keepAlive: false });
-  try {
-    return (await source.client.leases.timeToLive(lease.id, withoutLimit)) !== undefined;
-  } finally {
-    await leases.revoke(lease.id, withoutLimit);
+  for (let attempt = 1; ; attempt++) {
+    let isAtSource = false;
+    try {
+      const { id } = await leases.grant(probeTtl, { ...untilDone, keepAlive: false });
+      try {
+        isAtSource = (await source.client.leases.timeToLive(id, withoutLimit)) !== undefined;
+      } finally {
+        await leases.revoke(id, untilDone);
+      }
+      return isAtSource;
+    } catch (error) {
+      // The lease may have expired during an outage, before the source was asked for it.
+      if (!isEtcdError(error, "LeaseNotFound")) throw error;
+      if (isAtSource) return true;
+      if (attempt === probesMax) throw error;
+    }
   }
 }
