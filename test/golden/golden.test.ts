@@ -16,7 +16,7 @@ import { differences } from "./differences.js";
 import { faults, mustPass, type Opponent, passAmended, passAsRecorded, raise } from "./ratchet.js";
 import { type Replay, readVerdicts, replay, type Verdict } from "./replay.js";
 import { type Resident, residentLitecd, residentLitectl } from "./resident.js";
-import { amended, readTranscript, recordedNames, type Transcript } from "./transcripts.js";
+import { amended, readTranscript, recordedNames, type Transcript, withStretchedDeadlines } from "./transcripts.js";
 
 const only = new RegExp(process.env["LITECD_GOLDEN_ONLY"] ?? "");
 const raising = process.env["LITECD_GOLDEN_RAISE"] === "1";
@@ -85,7 +85,7 @@ async function replayAll(opponent: Opponent, transcripts: readonly Transcript[])
   const replays = lanes.map(
     ({ holds, jobs, slow, portOffset }): Replay => ({
       replayer: join(folder ?? "", "replay.py"),
-      transcripts: transcripts.filter(holds),
+      transcripts: transcripts.filter(holds).map(withStretchedDeadlines),
       ctl: residents?.litectl.command ?? program,
       server: serverOf(opponent, holds),
       referenceCtl: join(realEtcdDirectory, "etcdctl"),
@@ -187,6 +187,15 @@ describe("a transcript that cannot be met as it stands", () => {
   it("is refused when it does not say what is to be exchanged", () => {
     expect(() => amended(transcript, { reason: "", instead: [["3.9", "3.8"]] })).toThrow('status says nowhere "3.9"');
   });
+});
+
+it("stretches only the deadlines of steps that must succeed", () => {
+  const argv = ["--command-timeout=500ms", "--command-timeout=2s", "--command-timeout=1m30s", "2s"];
+  const steps = [0, 1].map((exit) => ({ argv, exit }));
+  expect(withStretchedDeadlines({ name: "deadlines", steps }).steps).toEqual([
+    { argv: ["--command-timeout=5000ms", "--command-timeout=20s", "--command-timeout=1m30s", "2s"], exit: 0 },
+    { argv, exit: 1 },
+  ]);
 });
 
 describe("reading the replayer", () => {

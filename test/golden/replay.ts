@@ -71,7 +71,8 @@ interface Ended {
 }
 
 async function run(args: readonly string[]): Promise<Ended> {
-  const child = spawn("python3", args, { stdio: ["ignore", "pipe", "pipe"] });
+  // The resident litectl and litecd each serve many scenarios at once. With the CPU share of a single process they stall for seconds.
+  const child = spawn("nice", ["-n", "8", "python3", ...args], { stdio: ["ignore", "pipe", "pipe"] });
   let problems = "";
   child.stderr.on("data", (chunk: Buffer) => {
     problems += chunk.toString();

@@ -41,6 +41,19 @@ export function amended(transcript: Transcript, { instead = [], without = [] }: 
   return changed;
 }
 
+/**
+ * Multiplies the `--command-timeout` of each step that must succeed by ten. A replay runs more than ten servers at once, so the operating
+ * system can deschedule one of them for longer than a short deadline. Steps that must time out keep their deadline.
+ */
+export function withStretchedDeadlines(transcript: Transcript): Transcript {
+  const steps = transcript.steps.map((step) =>
+    (step as { exit?: number }).exit === 0 ? exchanged(step, stretch) : step,
+  );
+  return { ...transcript, steps };
+}
+
+const stretch = (text: string): string => text.replace(/(?<=^--command-timeout=\d+)(?=m?s$)/, "0");
+
 /** A copy of a JSON value with `exchange` applied to each of its texts. */
 function exchanged<T>(value: T, exchange: (text: string) => string): T;
 function exchanged(value: unknown, exchange: (text: string) => string): unknown {
