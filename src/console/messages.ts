@@ -1,66 +1,66 @@
 /**
- * What the page asks its host, and what it is told. Both are JSON. Keys are byte text, as in src/base/go.ts: a byte that is no UTF-8 is a
- * lone surrogate. Ids are in hex, as litectl shows them, and revisions are numbers.
+ * The JSON API between the console's page and its host process. Keys are byte text, as in src/base/go.ts: a byte that is not valid UTF-8 is
+ * encoded as a lone surrogate. Ids are hex strings, as litectl prints them, and revisions are numbers.
  */
 import type { Part } from "../base/key-parts.js";
 
-/** A question by its name, with what it takes and the answer. */
+/** The API methods by name, each with its request type (`ask`) and its response type (`answer`). */
 export interface Questions {
-  /** What the page is about. */
+  /** Returns information about the cluster, the user and the console. */
   about: { ask: Nothing; answer: About };
-  /** What has changed since the last news, and how the cluster is. Answers at once if there is any, and else within a second. */
+  /** Long-polls for key events and cluster health. Returns as soon as there are events, and otherwise after one second. */
   news: { ask: { readonly since: number | undefined; readonly below: string }; answer: News };
-  /** The parts of a level, some thousand at a time; fewer and sooner at its beginning, and if somebody waits for them. */
+  /** Lists one level of the key tree in pages of a few thousand. The first page, and any with `isAwaited`, is smaller and faster. */
   level: { ask: Span & AsOf & { readonly isAwaited?: boolean }; answer: Level };
-  /** How large keys are, and how their values begin. */
+  /** Returns the size of each key and the start of its value. */
   previews: { ask: AsOf & { readonly keys: readonly string[] }; answer: { readonly previews: readonly Preview[] } };
-  /** Whether the user may write a key or a prefix, or anything below that. */
+  /** Returns whether the user may write a key, or all or some of the keys under a prefix. */
   rights: { ask: Part; answer: Rights };
-  /** Which revision the store had at a time. */
+  /** Returns the revision of the store at a given time. */
   at: { ask: { readonly timeMs: number }; answer: Then };
-  /** What is another one now than it was at a revision, some at a time. */
+  /** Lists the differences between a past revision and the current one, in pages. */
   compare: { ask: Span & { readonly revision: number }; answer: Differences };
-  /** Bytes of keys and values by the parts of a level. Those of one part may come in several answers, and are to be added. */
+  /** Returns the bytes of keys and values for each entry of a level. An entry can span several pages; the caller adds up its sizes. */
   sizes: { ask: Span & AsOf; answer: Sizes };
-  /** Keys with a text or a pattern in their names, or with a text in their values. */
+  /** Searches key names for a text or a pattern, or values for a text. */
   search: { ask: SearchFor; answer: Findings };
-  /** Keys with all of some words, in any order and any case. */
+  /** Finds keys that contain all of the given words, in any order, ignoring case. */
   find: { ask: FindWords; answer: Findings };
-  /** One key as it is now, or was at a revision. */
+  /** Returns one key, at the current or a past revision. */
   key: { ask: { readonly key: string; readonly revision?: number }; answer: KeyAnswer };
-  /** What became of a key, newest first. */
+  /** Returns the history of a key, newest first. */
   history: { ask: { readonly key: string }; answer: History };
-  /** What a revision made of a key, and of which others. */
+  /** Returns the change that a revision made to a key, and the other keys that it changed. */
   change: { ask: { readonly key: string; readonly revision: number }; answer: Change };
-  /** Members, and how the cluster did. */
+  /** Returns the members and the cluster's load samples. */
   cluster: { ask: { readonly since: number }; answer: ClusterAnswer };
-  /** Leases with their keys, and who holds and waits for locks and elections. */
+  /** Lists leases with their keys, and the holders and waiters of locks and elections. */
   leases: { ask: Nothing; answer: LeasesAnswer };
-  /** One lease with all of its keys; undefined if it has ended. */
+  /** Returns one lease with all of its keys, or undefined if it no longer exists. */
   lease: { ask: { readonly id: string }; answer: { readonly lease: LeaseView | undefined } };
-  /** Users and roles. */
+  /** Lists users and roles. */
   access: { ask: Nothing; answer: Access };
-  /** An address for one download of a snapshot. */
+  /** Returns a single-use URL for downloading a snapshot. */
   snapshot: { ask: Nothing; answer: Download };
-  /** The same for the bytes of a value. */
+  /** Returns a single-use URL for downloading a raw value. */
   download: { ask: AsOf & { readonly key: string }; answer: Download };
-  /** The same for keys as `litectl export` writes them. */
+  /** Returns a single-use URL for downloading keys in the format of `litectl export`. */
   export: { ask: AsOf & Chosen; answer: Download };
-  /** What the user has marked in this cluster, after a change of that. */
+  /** Optionally adds or removes a favourite, and returns the user's favourites for this cluster. */
   favourites: { ask: { readonly add?: Part; readonly remove?: Part }; answer: Chosen };
-  /** Writes a key, unless it has another revision than the page knows. Only with --write, as the others below. */
+  /** Writes a key if its mod revision matches the expected one. This method and all below it require --write. */
   put: { ask: Put; answer: PutAnswer };
-  /** How many keys a delete would take. */
+  /** Counts the keys that a delete would remove. */
   count: { ask: { readonly prefix: string } | Chosen; answer: Count };
-  /** Deletes a key, all keys below a prefix, or several of both, unless one has changed since a revision or `force` is set. */
+  /** Deletes keys and prefixes. Fails if any of the keys changed after the given revision, unless `force` is set. */
   delete: { ask: Delete; answer: DeleteAnswer };
-  /** Gives all keys below a prefix the values that they had at a revision. */
+  /** Restores all keys under a prefix to their values at a revision. */
   revert: { ask: Revert; answer: RevertAnswer };
-  /** Takes back what was written or deleted, but for keys that have changed again. */
+  /** Undoes writes or deletes, except for keys that have changed again. */
   undo: { ask: { readonly steps: readonly Step[] }; answer: RevertAnswer };
-  /** Gives a key, or all keys below a prefix, another name or a second one. */
+  /** Copies or renames a key, or all keys under a prefix. */
   relocate: { ask: Relocate; answer: Arrivals };
-  /** Writes the keys of a file that `litectl import` takes, as far as they begin with a prefix. */
+  /** Imports the keys with a given prefix from a file in a format that `litectl import` accepts. */
   import: { ask: Import; answer: Arrivals & { readonly leftOut: number; readonly remark: string } };
 }
 export type Question = keyof Questions;
@@ -75,11 +75,11 @@ export interface Staleness {
 type Nothing = Readonly<Record<string, never>>;
 
 interface AsOf {
-  /** The keys as they were then; as they are now if absent. */
+  /** The revision to read at. Defaults to the current revision. */
   readonly revision?: number | undefined;
 }
 
-/** Keys and prefixes, none of which is below another. */
+/** Keys and prefixes that do not overlap. */
 export interface Chosen {
   readonly parts: readonly Part[];
 }
@@ -89,27 +89,27 @@ interface Download {
 }
 
 export interface About {
-  /** A context's name, or the first endpoint. */
+  /** Display name of the cluster: its context name or its first endpoint. */
   readonly place: string;
-  /** Empty if nobody had to log in. */
+  /** Empty if no login was needed. */
   readonly user: string;
   readonly canWrite: boolean;
   readonly separator: string;
-  /** What the user may read, if that is not everything. */
+  /** The key ranges that the user may read. Undefined if all keys are readable. */
   readonly limits: readonly string[] | undefined;
-  /** The context that is looked at; undefined if the cluster was named by its address. */
+  /** The current context. Undefined if the cluster was specified by its endpoints. */
   readonly context: string | undefined;
-  /** Where else one can look. What the console was started for comes first. */
+  /** The clusters that the user can switch to. The first is the one that the console was started for. */
   readonly clusters: readonly { readonly place: string; readonly context: string | undefined }[];
-  /** Why nothing can be written; empty if something can. */
+  /** The reason why writes are disabled. Empty if they are enabled. */
   readonly whyReadOnly: string;
-  /** What links for other people begin with; undefined for the address of the page. */
+  /** Base URL of shareable links. Undefined means the URL of the page. */
   readonly linkBase: string | undefined;
 }
 
 export interface Preview {
   readonly key: string;
-  /** Of the key and its value. */
+  /** Size of the key plus its value. */
   readonly bytes: number;
   readonly value: string;
 }
@@ -118,71 +118,71 @@ export interface Rights {
   readonly writes: "all" | "some" | "none";
 }
 
-/** When a change was made and through whom, as far as the server knows. */
+/** The time and author of a change, if known. */
 export interface Made {
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly timeMs?: number | undefined;
-  /** What is to be known of the time, in words: that a clock was wrong, or that it is when the console saw the change. */
+  /** A caveat about the timestamp: either a clock was wrong, or it is the time at which the console observed the change. */
   readonly doubt?: string | undefined;
-  /** A user, or a lease that has ended. */
+  /** The user who made the change, or the lease whose expiry caused it. */
   readonly author?: string | undefined;
 }
 
 export interface KeyEvent extends Made {
-  /** Grows by one from event to event. */
+  /** Sequence number, incremented for each event. */
   readonly number: number;
   readonly kind: "created" | "changed" | "deleted";
   readonly key: string;
   readonly revision: number;
-  /** Of the key and its value; 0 once it is deleted. */
+  /** Size of the key plus its value. 0 for a delete. */
   readonly bytes: number;
-  /** The beginning of the value, in one line. */
+  /** The start of the value, as a single line. */
   readonly value: string;
 }
 
 export interface News {
-  /** What the next question has to say. */
+  /** The value to pass as `since` in the next request. */
   readonly until: number;
-  /** The latest ones, in their order. */
+  /** The latest events, oldest first. */
   readonly events: readonly KeyEvent[];
-  /** False if there were more: what the page knows of counts is then out of date. */
+  /** False if events were omitted, in which case the page's key counts are stale. */
   readonly isWhole: boolean;
-  /** Why nothing is heard of changes; undefined if it is. */
+  /** The error that stopped the watch. Undefined while the watch works. */
   readonly problem: string | undefined;
-  /** undefined until the cluster has been measured. */
+  /** Undefined until the first sample has been taken. */
   readonly health: Health | undefined;
   /** False while the console's endpoints cannot serve linearizable reads. */
   readonly hasQuorum: boolean;
 }
 
 export interface Health {
-  /** What is wrong, in words; none if all is well. */
+  /** Short descriptions of the current problems. Empty if the cluster is healthy. */
   readonly problems: readonly string[];
-  /** The same with consequence and remedy, the worst first. */
+  /** The same problems as alerts with impact and remedy, most severe first. */
   readonly troubles: readonly Trouble[];
   readonly members: number;
-  /** Empty if nobody leads. */
+  /** Name of the leader. Empty if there is none. */
   readonly leader: string;
   readonly revision: number | undefined;
-  /** Of the largest member. */
+  /** Database size of the largest member. */
   readonly sizeBytes: number | undefined;
   readonly quotaBytes: number | undefined;
 }
 
 export interface Trouble {
-  /** "critical" if clients fail now. */
+  /** "critical" if client requests are currently failing. */
   readonly level: "critical" | "warning";
-  /** What is wrong, and what follows from it. */
+  /** The problem and its impact. */
   readonly what: string;
   readonly remedy: string;
-  /** For a shell, in their order. */
+  /** Shell commands that help, in the order to run them. */
   readonly commands: readonly string[];
 }
 
-/** A part of a level, from a place on. */
+/** A prefix and the position to read from. */
 export interface Span {
   readonly prefix: string;
-  /** Where to go on, as the last answer said; from the beginning if absent. */
+  /** The `next` value of the previous response. Omit to start at the beginning. */
   readonly from?: string | undefined;
 }
 
@@ -191,9 +191,9 @@ export interface Branch extends Part {
 }
 export interface Level {
   readonly branches: readonly Branch[];
-  /** At which they are so. */
+  /** The revision at which the branches were read. */
   readonly revision: number;
-  /** Where the next question has to go on; undefined at the end. */
+  /** The value to pass as `from` in the next request. Undefined on the last page. */
   readonly next: string | undefined;
 }
 
@@ -203,32 +203,32 @@ export interface Sizes {
 }
 
 interface SearchFor extends AsOf {
-  /** With * or ? a pattern for the whole name, as `litectl find` takes it. */
+  /** If it contains * or ?, a pattern for the whole key name, as in `litectl find`. */
   readonly text: string;
   readonly isInValues: boolean;
   readonly from?: string | undefined;
 }
 interface FindWords extends AsOf {
   readonly words: readonly string[];
-  /** "names" reads no values. "values" finds the others: those that have at least one of the words in their value alone. */
+  /** "names" matches only key names. "values" finds the remaining keys, for which at least one word occurs only in the value. */
   readonly among: "names" | "values";
   readonly from?: string | undefined;
 }
 export interface Findings {
   readonly found: readonly { readonly key: string; readonly value: string }[];
-  /** Keys that were looked at. */
+  /** Number of keys scanned. */
   readonly looked: number;
   readonly next: string | undefined;
 }
 
-/** A value as people read it. */
+/** A value formatted for display. */
 export interface ShownValue {
   readonly syntax: "JSON" | "YAML" | "text" | "hex";
-  /** What it is, in words: its kind and size. */
+  /** Description of the value's type and size. */
   readonly about: string;
-  /** JSON is indented; of bytes that are no text, the first ones in hex. */
+  /** The display text. JSON is indented, and a binary value is a hex dump of its first bytes. */
   readonly text: string;
-  /** As it is stored; undefined for what is no text, and cannot be edited here. */
+  /** The value as stored. Undefined for a binary value, which the console cannot edit. */
   readonly raw: string | undefined;
 }
 
@@ -238,14 +238,14 @@ export interface KeyView {
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
-  /** undefined without one. `ttl` is the remaining time in seconds, which is unknown without a quorum. */
+  /** Undefined if the key has no lease. `ttl` is the remaining time in seconds, which is unknown without a quorum. */
   readonly lease: { readonly id: string; readonly ttl: number | undefined } | undefined;
 }
 export interface KeyAnswer {
-  /** undefined if it is not there. */
+  /** Undefined if the key does not exist. */
   readonly kv: KeyView | undefined;
   readonly revision: number;
-  /** Whether the user may write it. */
+  /** Whether the user may write the key. */
   readonly canWrite: boolean;
 }
 
@@ -254,32 +254,32 @@ export interface History {
     readonly kind: KeyEvent["kind"];
     readonly revision: number;
     readonly bytes: number;
-    /** What was changed, if a few words tell it. */
+    /** A short summary of the change, if there is one. */
     readonly summary: string | undefined;
   })[];
-  /** Older ones that are not told. */
+  /** Number of older changes that were omitted. */
   readonly older: number;
-  /** Where compaction has cut; undefined if the history is whole. */
+  /** The compact revision. Undefined if the history is complete. */
   readonly compacted: number | undefined;
 }
 
 export interface Change {
-  /** Lines of a difference to what the key was before, each with its mark; undefined if that is not known any more. */
+  /** Diff against the previous value, as lines with diff markers. Undefined if the previous value is unavailable. */
   readonly difference: readonly string[] | undefined;
-  /** undefined if the key was not there, or if that is not known any more. */
+  /** The previous value. Undefined if the key did not exist or the value was compacted. */
   readonly before: ShownValue | undefined;
   /** The value after the change; undefined if it was deleted. */
   readonly value: ShownValue | undefined;
-  /** What else the revision changed. */
+  /** The other keys that the revision changed. */
   readonly others: readonly Pick<KeyEvent, "kind" | "key">[];
 }
 
-/** What a member has to do, and how long it takes. What is undefined is not known. */
+/** A member's request rate and latencies. Undefined means unknown. */
 export interface Load {
   readonly callsPerSecond: number | undefined;
-  /** What a read takes that needs a quorum. */
+  /** Latency of a linearizable read. */
   readonly readMs: number | undefined;
-  /** What the disk takes for a write. */
+  /** Latency of a disk write (fsync). */
   readonly fsyncMs: number | undefined;
 }
 
@@ -289,25 +289,25 @@ export interface MemberView extends Load {
   readonly clientUrls: readonly string[];
   readonly peerUrls: readonly string[];
   readonly role: string;
-  /** Why it does not answer. */
+  /** The reason why the member is unreachable. */
   readonly problem: string | undefined;
   readonly version: string | undefined;
-  /** Entries of the log that it has still to apply to be where the first one is. */
+  /** Number of log entries by which its applied index trails the most advanced member. */
   readonly lag: number | undefined;
   readonly sizeBytes: number | undefined;
   readonly inUseBytes: number | undefined;
   readonly quotaBytes: number | undefined;
 }
 
-/** A moment of the charts. What is undefined was not known. */
+/** One sample for the charts. Undefined means unknown. */
 export interface Moment {
   readonly timeMs: number;
   readonly callsPerSecond: number | undefined;
   readonly writesPerSecond: number | undefined;
-  /** What a read took that needs a quorum, at the slowest member. */
+  /** Latency of a linearizable read on the slowest member. */
   readonly readMs: number | undefined;
   readonly sizeBytes: number | undefined;
-  /** By their ids. */
+  /** Keyed by member id. */
   readonly members: Readonly<Record<string, Load>>;
 }
 export interface ClusterAnswer {
@@ -320,18 +320,18 @@ export interface LeaseView {
   readonly id: string;
   readonly ttl: number;
   readonly grantedTtl: number;
-  /** In a list of leases, the first ones. */
+  /** In a list of leases, only the first few keys. */
   readonly keys: readonly string[];
   readonly keyCount: number;
 }
-/** Those who stand in line for a lock or an election: the first one has it. */
+/** The wait queue of a lock or an election. The first entry is the holder or leader. */
 export interface Line {
   readonly name: string;
   readonly claims: readonly { readonly key: string; readonly lease: string; readonly value: string }[];
 }
 export interface LeasesAnswer {
   readonly leases: readonly LeaseView[];
-  /** More than are told. */
+  /** Total number of leases, which can exceed the length of `leases`. */
   readonly count: number;
   readonly lines: readonly Line[];
 }
@@ -339,51 +339,51 @@ export interface LeasesAnswer {
 export interface Grant {
   readonly name: string;
   readonly roles: readonly string[];
-  /** What it may do, in words. */
+  /** Descriptions of the permissions. */
   readonly rights: readonly string[];
 }
 export interface Access {
-  /** undefined if the server does not say. */
+  /** Undefined if the server does not report it. */
   readonly isEnabled: boolean | undefined;
   readonly users: readonly Grant[];
   readonly roles: readonly Grant[];
-  /** Why not all are told. */
+  /** The reason why the lists are incomplete. */
   readonly problem: string | undefined;
 }
 
 export interface Put {
   readonly key: string;
   readonly value: string;
-  /** The revision that the page knows; 0 for a key that must not be there. */
+  /** The expected mod revision. 0 requires that the key does not exist. */
   readonly ifRevision: number;
-  /** Seconds until the key goes; it keeps its lease if absent. */
+  /** TTL in seconds of a new lease for the key. If omitted, the key keeps its current lease. */
   readonly ttl?: number | undefined;
-  /** What the value has to be; anything if absent. */
+  /** The syntax that the value must have. If omitted, the value is not validated. */
   readonly syntax?: "JSON" | "YAML" | undefined;
 }
 export type PutAnswer =
   | { readonly kind: "done"; readonly revision: number }
-  /** Somebody else has changed the key, which is now so. */
+  /** Another client changed the key. `theirs` is its current state. */
   | { readonly kind: "conflict"; readonly theirs: KeyView | undefined }
-  /** The value is not what it has to be. */
+  /** The value does not have the required syntax. */
   | { readonly kind: "malformed"; readonly problem: string };
 
 export interface Count {
   readonly keys: number;
   readonly revision: number;
-  /** The first names. */
+  /** The first few key names. */
   readonly first: readonly string[];
 }
 
-/** Guarded by the revision that the user has seen. `force` instead deletes whatever is there now. */
+/** By default, succeeds only if nothing changed after the `revision` that the user has seen. `force` deletes unconditionally. */
 export type Delete = ({ readonly revision: number } | { readonly force: true }) &
   ({ readonly key: string } | { readonly prefix: string } | Chosen);
 export type DeleteAnswer =
   | { readonly kind: "done"; readonly keys: number; readonly steps: readonly Step[] }
-  /** Something was written since that revision. Of more parts than one transaction takes, some may be deleted by then. */
+  /** A key was written after that revision. If the delete needed several transactions, the earlier ones may have been applied. */
   | { readonly kind: "conflict"; readonly keys: number; readonly steps: readonly Step[] };
 
-/** One transaction, and where it has changed keys. */
+/** The revision of one transaction, and the keys and prefixes that it changed. */
 export interface Step extends Chosen {
   readonly revision: number;
 }
@@ -392,34 +392,34 @@ interface Relocate {
   readonly kind: "copy" | "move";
   readonly from: Part;
   readonly to: string;
-  /** Without it, nothing is written if a key is at the destination and differs. */
+  /** If false, nothing is written when a destination key exists and differs from its source. */
   readonly overwrites: boolean;
 }
 
 interface Import {
   readonly prefix: string;
-  /** The file, in base64. */
+  /** The file content, in base64. */
   readonly content: string;
-  /** What becomes of keys that are there and differ; "look" writes nothing, and counts them as conflicts. */
+  /** How to handle existing keys that differ. "look" is a dry run, which writes nothing and counts them as conflicts. */
   readonly existing: "look" | "skip" | "overwrite";
   readonly withLeases: boolean;
 }
 
-/** What has become of keys that travel. */
+/** The result of a copy, rename or import. */
 export interface Arrivals {
   readonly written: number;
   readonly replaced: number;
   readonly unchanged: number;
-  /** Keys that are at the destination, differ, and were left as they are. */
+  /** Number of destination keys that differ from their source and were left unchanged. */
   readonly conflicts: number;
-  /** The first of these, if it is known. */
+  /** The first conflicting key, if known. */
   readonly firstConflict: string | undefined;
 }
 
 export interface Then {
-  /** undefined if it is not known. */
+  /** Undefined if no revision was found. */
   readonly revision: number | undefined;
-  /** Why it is not known, or not for sure; empty if it is. */
+  /** The reason why the revision is unknown or uncertain. Empty otherwise. */
   readonly note: string;
 }
 
@@ -431,14 +431,14 @@ export interface Differences {
 export interface Revert {
   readonly prefix: string;
   readonly revision: number;
-  /** Whether keys go that were created since. */
+  /** Whether to delete keys that were created after the revision. */
   readonly deletesNew: boolean;
 }
 export interface RevertAnswer {
   readonly written: number;
   readonly deleted: number;
-  /** Keys that somebody else has changed meanwhile, and that were left alone. */
+  /** Keys that were left unchanged because another client modified them. */
   readonly conflicts: readonly string[];
-  /** Keys that were not restored or deleted: their lease has ended or changed, or they are keys of a lock or an election. */
+  /** Keys that were not restored or deleted because their lease expired or changed, or because they belong to a lock or an election. */
   readonly skipped: readonly string[];
 }

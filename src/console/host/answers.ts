@@ -1,4 +1,4 @@
-/** Which question about one cluster has which answer. Those that change the store are there only if the page may write. */
+/** Maps each API method to its handler for one cluster. Handlers that modify the store are registered only if the page may write. */
 import type { Interval } from "../../base/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import {
@@ -27,22 +27,22 @@ import { keepTokenAlive } from "./token-refresh.js";
 type Table = { readonly [Q in Question]?: (asking: Asking, asked: Asked<Q>) => Answer<Q> | Promise<Answer<Q>> };
 
 export interface Answers extends AsyncDisposable {
-  /** Resolves with undefined if there is no such question. Rejects with what a call throws. */
+  /** Resolves with undefined for an unknown method. Rejects with the handler's error. */
   answer(question: string, asked: unknown, signal: AbortSignal): Promise<object | undefined>;
 }
 
 export interface Outlook {
   readonly cluster: ReachedCluster;
-  /** What separates the levels in a key. */
+  /** Separator between the levels of a key. */
   readonly separator: string;
-  /** Unless it is empty, there is no way to change anything. */
+  /** The reason why writes are disabled. Empty if they are enabled. */
   readonly whyReadOnly: string;
   readonly downloads: Downloads;
-  /** What is the same in all clusters of a console. */
+  /** Returns the information that all clusters of a console share. */
   readonly surroundings: () => Pick<About, "clusters" | "linkBase">;
 }
 
-/** Rejects if the cluster does not answer. */
+/** Creates the request handlers for one cluster. Rejects if the cluster does not respond. */
 export async function answersOf(outlook: Outlook): Promise<Answers> {
   const { cluster, separator, downloads } = outlook;
   const { client } = cluster;
@@ -51,8 +51,8 @@ export async function answersOf(outlook: Outlook): Promise<Answers> {
   const writable = canWrite ? writableIn(cluster, quorum) : () => Promise.resolve([]);
   const scope: Scope = { cluster, separator, readable: await readableBy(cluster), writable };
   const feed = new Feed(client, scope.readable, quorum);
-  const pulse = new Pulse(cluster, () => void feed[Symbol.asyncDispose]()); // the next question begins anew
-  // So that the page has something to say of the cluster from its start, and misses no change.
+  const pulse = new Pulse(cluster, () => void feed[Symbol.asyncDispose]()); // the next request restarts the feed
+  // Start both immediately, so that the page has the cluster's health when it loads and misses no change.
   pulse.start();
   feed.start();
   const table: Table = {
@@ -124,7 +124,7 @@ async function writingTable(): Promise<Table> {
   return { put, count, delete: remove, revert, undo, relocate, import: importFile };
 }
 
-/** Rights are asked for again after so long; to ask is a write to the log of some servers. */
+/** Cache TTL for write permissions. On some servers, reading permissions appends to the Raft log. */
 const rightsAgeMsMax = 30_000;
 const rightsWaitMsMax = 2_000;
 
@@ -153,17 +153,17 @@ async function aboutOf({ cluster, separator, readable, writable }: Scope, outloo
   return {
     place: placeOf(cluster),
     context: cluster.name,
-    // Many have a certificate with a name where nobody has to log in.
+    // Client certificates often have a common name even if authentication is disabled.
     user: isAll ? cluster.user : userOf(cluster),
     canWrite,
-    whyReadOnly: outlook.whyReadOnly || (canWrite ? "" : "Your roles let you write no key."),
+    whyReadOnly: outlook.whyReadOnly || (canWrite ? "" : "Your roles grant no write permission."),
     separator,
     limits: isAll ? undefined : readable.map(rangeText),
     ...outlook.surroundings(),
   };
 }
 
-/** What the page calls a cluster. */
+/** Returns the display name of a cluster. */
 export function placeOf({ name, endpoints: [first = "", ...others] }: ReachedCluster): string {
   return name ?? first.replace(/^\w+:\/\//, "") + (others.length === 0 ? "" : ` and ${others.length} more`);
 }

@@ -1,4 +1,4 @@
-/** The clusters of a console: the one that it was started for, and those of litectl's contexts, each opened when the page asks for it. */
+/** The clusters that a console can show: the one it was started for, and litectl's other contexts, which are connected on demand. */
 import { InputError } from "../../base/go.js";
 import { type NamedContext, readContexts } from "../../explore/connection/contexts.js";
 import { ownFile } from "../../explore/connection/private-files.js";
@@ -9,11 +9,11 @@ import { type Answers, answersOf, placeOf } from "./answers.js";
 
 export interface ClustersPlan {
   readonly cluster: ReachedCluster;
-  /** What separates the levels in a key. */
+  /** Separator between the levels of a key. */
   readonly separator: string;
-  /** Without it there is no way to change anything. Of protected contexts it holds for that of `cluster` alone. */
+  /** Whether writes are enabled. A protected context is writable only if it is the context of `cluster`. */
   readonly canWrite: boolean;
-  /** Connects without a question at the terminal, which nobody looks at; undefined if the page is to see no other cluster. */
+  /** Connects to another context without prompting, since the terminal is unattended. Undefined limits the page to `cluster`. */
   readonly connect: ((context: NamedContext) => Promise<ReachedCluster & AsyncDisposable>) | undefined;
 }
 
@@ -24,17 +24,17 @@ interface Opened {
 
 export class Clusters implements AsyncDisposable {
   readonly downloads = new Downloads();
-  /** What links for other people begin with. */
+  /** Base URL of shareable links. */
   linkBase: string | undefined;
   private readonly plan: ClustersPlan;
-  /** By the name of the context; the first cluster has the empty one. */
+  /** Keyed by context name. The initial cluster has the empty name. */
   private readonly opened = new Map<string, Promise<Opened>>();
 
   constructor(plan: ClustersPlan) {
     this.plan = plan;
   }
 
-  /** Rejects with InputError if there is no such context, and with Failure if its cluster does not answer; the next call tries again. */
+  /** Rejects with InputError for an unknown context, and with Failure if its cluster does not respond. The next call retries. */
   async answersFor(context: string): Promise<Answers> {
     const name = context === this.plan.cluster.name ? "" : context;
     const opening = this.opened.get(name) ?? this.open(name);
@@ -58,12 +58,12 @@ export class Clusters implements AsyncDisposable {
   private async open(name: string): Promise<Opened> {
     const { cluster, separator, canWrite, connect } = this.plan;
     const outlook = { separator, downloads: this.downloads, surroundings: () => this.surroundings() };
-    const without = canWrite ? "" : "litectl console --write lets the page change keys.";
+    const without = canWrite ? "" : "To edit keys, start litectl console with --write.";
     if (name === "")
       return { answers: await answersOf({ ...outlook, cluster, whyReadOnly: without }), connection: undefined };
     const context = this.others().find((other) => other.name === name);
-    if (context === undefined || connect === undefined) throw new InputError(`this console knows no context ${name}`);
-    const guarded = `${name} is protected: litectl --context ${name} console --write lets the page change it.`;
+    if (context === undefined || connect === undefined) throw new InputError(`unknown context ${name}`);
+    const guarded = `${name} is protected. To edit its keys, run: litectl --context ${name} console --write`;
     const connection = await connect(context);
     try {
       const whyReadOnly = context.protected === true ? guarded : without;
@@ -74,7 +74,7 @@ export class Clusters implements AsyncDisposable {
     }
   }
 
-  /** The file is read each time, so that a context that is added is there after a reload. */
+  /** Returns the other contexts. Reads the file on every call, so that a new context appears after a page reload. */
   private others(): readonly NamedContext[] {
     if (this.plan.connect === undefined || ownFile("config", "") === undefined) return [];
     return Object.entries(readContexts().contexts)

@@ -1,4 +1,4 @@
-/** What every answer of the host needs: the cluster, and which keys the user may read. */
+/** The context that every request handler receives (the cluster and the user's permissions), and error formatting for the page. */
 import { Code } from "../../../proto/status.js";
 import { bytesOf, byteText } from "../../base/go.js";
 import type { Part } from "../../base/key-parts.js";
@@ -20,50 +20,50 @@ import type { ReachedCluster } from "../../explore/reached-cluster.js";
 export interface Scope {
   readonly cluster: ReachedCluster;
   readonly separator: string;
-  /** The intervals that the user may read, in their order. */
+  /** The key ranges that the user may read, in key order. */
   readonly readable: readonly Interval[];
-  /** The same for writing through this console. */
+  /** Returns the key ranges that the user may write through this console. */
   readonly writable: () => Promise<readonly Interval[]>;
 }
 
-/** One question of the page: its call options end with it. */
+/** The context of one request from the page. The signal in `options` aborts when the request ends. */
 export interface Asking {
   readonly scope: Scope;
   readonly client: EtcdClient;
   readonly options: CallOptions & Pick<ReadOptions, "consistency">;
 }
 
-/** What the user may read of the keys below a prefix, from one on. */
+/** Returns the readable key ranges under a prefix, starting at `from`. */
 export function readableBelow({ readable }: Scope, prefix: KeyText, from: KeyText = prefix): readonly Interval[] {
   const wanted = common(intervalBelow(prefix), { start: from, end: undefined });
   return readable.map((interval) => common(interval, wanted)).filter((interval) => !isEmpty(interval));
 }
 
-/** The keys of a part. None is lower than a zero byte, with which rights on all keys begin. */
+/** Returns the key range of a key or prefix. The empty prefix starts at "\0", the lowest key, to match permissions on all keys. */
 export function intervalOfPart({ kind, name }: Part): Interval {
   const start = asKeyText(name);
   if (kind === "key") return { start, end: keyAfter(start) };
   return { ...intervalBelow(start), start: start === "" ? "\0" : start };
 }
 
-/** What a failure is called on the page, whose readers have typed no command. */
+/** Formats an error for the page, without the gRPC and Go wording that litectl prints. */
 export function wordsOf(error: unknown): string {
   if (isEtcdError(error, "CredentialsFailed")) {
     return isOutage(error) ? loginOutageText : `cannot log in: ${wordsOf(error.cause)}`;
   }
   const text = errorText(error).replace(/^rpc error: code = \w+ desc = /, "");
-  return text === deadlineText ? "the cluster did not answer in time" : text;
+  return text === deadlineText ? "the request to the cluster timed out" : text;
 }
 
 const loginOutageText = "cannot log in: a login needs a quorum, and the cluster has none or is unreachable";
 
-/** Whether the cluster was unavailable, so that the same request may succeed later. False for a refusal. */
+/** Whether the cluster was unavailable, so that the same request may succeed later. False if the cluster rejected the request. */
 export function isOutage(error: unknown): boolean {
   if (errorText(error) === deadlineText) return true;
   if (error instanceof Failure || isEtcdError(error, "CredentialsFailed")) return isOutage(error.cause);
   return isEtcdError(error) && error.grpcStatus === Code.UNAVAILABLE;
 }
 
-/** Byte text as the text of a key with a character for each byte, and back. */
+/** Converts byte text to `KeyText`, which has one character per byte. `asByteText` is the inverse. */
 export const asKeyText = (text: string): KeyText => keyText(bytesOf(text));
 export const asByteText = (key: KeyText): string => byteText(keyBytes(key));

@@ -9,7 +9,7 @@ import type { ReachedCluster } from "../../explore/reached-cluster.js";
 import type { Staleness } from "../messages.js";
 import { type Asking, isOutage } from "./question.js";
 
-/** A request that takes longer starts a probe. */
+/** A request that takes longer than this triggers a probe. */
 const slowMs = 500;
 /** Longer than an election with default timeouts. */
 const probeMsMax = 2_000;
@@ -57,7 +57,7 @@ export class Quorum {
     };
   }
 
-  /** For reads that have no serializable form. Without a quorum the error names that cause, at once if it is known. */
+  /** Runs a read that has no serializable form. Without a quorum it throws an error that names the cause, immediately if already known. */
   async readOrExplain<T>(read: () => Promise<T>): Promise<T> {
     if (this.isLost) {
       void this.probe();
@@ -83,7 +83,7 @@ export class Quorum {
     }
   }
 
-  /** A refusal, such as a denied permission, is no sign of a lost quorum. The request that gets the same refusal reports it. */
+  /** A rejection such as "permission denied" does not indicate a lost quorum, so it is ignored here. The actual request reports it. */
   private async sendProbe(): Promise<void> {
     const { client } = this.cluster;
     const timeoutMs = Math.min(probeMsMax, this.cluster.deadline().timeoutMs);
@@ -97,5 +97,5 @@ export class Quorum {
 }
 
 function explained(cause: unknown): Failure {
-  return new Failure(ExitCode.Error, "this cannot be read until the cluster has a quorum again", { cause });
+  return new Failure(ExitCode.Error, "this data is unavailable until the cluster has a quorum again", { cause });
 }

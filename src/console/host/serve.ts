@@ -1,7 +1,7 @@
 /**
- * Serves the console on loopback: the files of the page, and answers to its questions. Every program on this machine and every page in
- * the browser can send requests there, so names and origins have to be those of the console itself, and questions need the secret. There
- * is no cookie: browsers send those to all ports of a host.
+ * The console's HTTP server on loopback: serves the page's static files and its JSON API. Any local program and any web page can send
+ * requests to this port, so the Host and Origin headers must match the console, and API requests must carry the secret. The secret is not a
+ * cookie, because browsers send cookies to all ports of a host.
  */
 import { randomBytes, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
@@ -17,20 +17,20 @@ import type { Clusters } from "./clusters.js";
 import { isOutage, wordsOf } from "./question.js";
 
 export interface Console extends AsyncDisposable {
-  /** Where the page is; it ends with a slash. */
+  /** URL of the page, with a trailing slash. */
   readonly page: string;
-  /** It stands behind the # of the address, which browsers do not send. */
+  /** Passed in the URL fragment, which browsers do not send to servers. */
   readonly secret: string;
 }
 
 export interface Serving {
-  /** 0 is any that is free. */
+  /** 0 selects a free port. */
   readonly port: number;
-  /** Where a proxy shows the page, with a slash at its end; undefined without one. */
+  /** Public URL behind a reverse proxy, with a trailing slash. Undefined without a proxy. */
   readonly url: URL | undefined;
 }
 
-/** Resolves when the page can be opened. Rejects if the port is taken. */
+/** Resolves when the server is listening. Rejects if the port is in use. */
 export async function serveConsole(clusters: Clusters, { port, url }: Serving): Promise<Console> {
   const secret = randomBytes(24).toString("base64url");
   const files = pageFiles();
@@ -62,7 +62,7 @@ const types: Readonly<Record<string, string>> = {
   ".woff2": "font/woff2",
 };
 
-/** The page as the build has made it, by path. */
+/** Loads the built files of the page, keyed by URL path. */
 function pageFiles(): ReadonlyMap<string, File> {
   const folder = join(packageFolder(), "dist/console");
   const names = readdirSync(folder).filter((name) => types[extname(name)] !== undefined);
@@ -78,20 +78,20 @@ const secretHeader = "x-litectl-secret";
 const contextHeader = "x-litectl-context";
 const behindProxy = "Behind a proxy, start litectl console with --url and the address that the browser shows.";
 
-/** Why the request gets nothing; undefined if it may go on. The files of the page need no secret. */
+/** Returns the reason for rejecting a request, or undefined if it is allowed. Static files need no secret. */
 function refusal(request: IncomingMessage, { secret, url }: Site): string | undefined {
   const { host = "", origin, [secretHeader]: given } = request.headers;
-  // Another name may have been made to point here by a page of its owner. Some proxies tell the name without its port.
+  // Checking the Host header prevents DNS rebinding. Some proxies send the host without its port.
   const isOurs =
     /^(?:localhost|127\.0\.0\.1|\[::1\])(?::\d+)?$/.test(host) || host === url?.host || host === url?.hostname;
-  if (!isOurs) return `This host has no console. ${behindProxy}`;
+  if (!isOurs) return `Invalid Host header. ${behindProxy}`;
   const isAtHome = origin === undefined || origin === `http://${host}` || origin === url?.origin;
-  if (!isAtHome) return `Another origin gets nothing. ${behindProxy}`;
+  if (!isAtHome) return `Cross-origin requests are not allowed. ${behindProxy}`;
   const { "sec-fetch-site": site, "sec-fetch-dest": destination } = request.headers;
   const isFollowed = destination === "document" && request.method === "GET";
-  if ((site === "cross-site" || site === "same-site") && !isFollowed) return "another site gets nothing";
+  if ((site === "cross-site" || site === "same-site") && !isFollowed) return "cross-site requests are not allowed";
   if (request.method === "GET" || isSame(String(given), secret)) return undefined;
-  return "the secret is missing or wrong: open the address that litectl console has printed";
+  return "the secret is missing or wrong: open the URL that litectl console printed";
 }
 
 function isSame(given: string, secret: string): boolean {
@@ -99,12 +99,12 @@ function isSame(given: string, secret: string): boolean {
   return one.length === other.length && timingSafeEqual(one, other);
 }
 
-/** Headers of every answer: nothing from elsewhere is loaded or run, nobody may show the page in theirs, and nothing is stored. */
+/** Sets the security headers of every response: no external resources or scripts, no framing, and no caching. */
 function protect(response: ServerResponse, nonce: string): void {
   const policy = [
     "default-src 'none'",
     "script-src 'self'",
-    // The editor makes styles when it runs.
+    // The editor creates style elements at run time.
     `style-src 'self' 'nonce-${nonce}'`,
     "connect-src 'self'",
     "font-src 'self'",
@@ -128,7 +128,7 @@ interface Site {
   readonly url: URL | undefined;
 }
 
-/** Without the query, and without the path of a proxy that has left it there. */
+/** Returns the request path without the query, and without the proxy's path prefix if the proxy did not strip it. */
 function pathOf(request: IncomingMessage, { url }: Site): string {
   const [path = ""] = (request.url ?? "").split("?");
   return url !== undefined && path.startsWith(url.pathname) ? path.slice(url.pathname.length - 1) : path;
@@ -143,12 +143,12 @@ async function answer(request: IncomingMessage, response: ServerResponse, site: 
   if (refused !== undefined) return end(response, 403, refused);
   if (request.method !== "GET") return await reply(request, response, site);
   if (/^\/(?:snapshot|download)\//.test(path)) return await download(response, site.clusters.downloads.take(path));
-  if (file === undefined) return end(response, 404, `There is no such page. ${behindProxy}`);
+  if (file === undefined) return end(response, 404, `Page not found. ${behindProxy}`);
   response.setHeader("content-type", file.type);
   response.end(path === "/" ? String(file.content).replaceAll("NONCE", nonce) : file.content);
 }
 
-/** A person who has opened an address reads the sentence alone. */
+/** Sends an error: as plain text if the user opened the URL in a browser, and as JSON otherwise. */
 function end(response: ServerResponse, status: number, error: string): void {
   const isRead = response.req.headers.accept?.includes("text/html") === true;
   response.statusCode = status;
@@ -156,10 +156,10 @@ function end(response: ServerResponse, status: number, error: string): void {
   response.end(isRead ? error : JSON.stringify({ error }));
 }
 
-/** Seconds after which the page asks again for what a cluster has not answered. */
+/** Value of the Retry-After header when the cluster is unavailable. */
 const retrySeconds = 2;
 
-/** What cannot be answered is told in the words of litectl. */
+/** Handles an API request. Errors are sent with litectl's messages. */
 async function reply(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   const abort = new AbortController();
   response.once("close", () => abort.abort());
@@ -167,7 +167,7 @@ async function reply(request: IncomingMessage, response: ServerResponse, site: S
     const asked = await bodyOf(request);
     const answers = await site.clusters.answersFor(String(request.headers[contextHeader] ?? ""));
     const answered = await answers.answer(pathOf(request, site).slice(1), asked, abort.signal);
-    if (answered === undefined) return end(response, 404, "there is no such question");
+    if (answered === undefined) return end(response, 404, "unknown API route");
     response.setHeader("content-type", "application/json");
     response.end(JSON.stringify(answered));
   } catch (error) {
@@ -177,10 +177,10 @@ async function reply(request: IncomingMessage, response: ServerResponse, site: S
   }
 }
 
-/** A value of etcd's largest size, in which every character is escaped. */
+/** Large enough for a value of etcd's maximum size with every character escaped. */
 const bodyBytesMax = 16 * 1024 * 1024;
 
-/** What is too long is read to its end all the same: a connection that breaks off would take the reason with it. */
+/** Parses the JSON body. An oversized body is still drained, because closing the connection early would lose the error response. */
 async function bodyOf(request: IncomingMessage): Promise<unknown> {
   const parts: Buffer[] = [];
   let bytes = 0;
@@ -188,13 +188,13 @@ async function bodyOf(request: IncomingMessage): Promise<unknown> {
     bytes += part.length;
     if (bytes <= bodyBytesMax) parts.push(part);
   }
-  if (bytes > bodyBytesMax) throw new RangeError("that is more than a key can hold");
+  if (bytes > bodyBytesMax) throw new RangeError("the request exceeds the maximum size of a value");
   return JSON.parse(Buffer.concat(parts).toString());
 }
 
-/** A download that breaks off breaks the connection, so that no browser takes it for a whole one. */
+/** Streams a download. On failure it destroys the connection, so that the browser does not treat a partial file as complete. */
 async function download(response: ServerResponse, file: Download | undefined): Promise<void> {
-  if (file === undefined) return end(response, 404, "this address is good for one download");
+  if (file === undefined) return end(response, 404, "this download URL has expired or was already used");
   response.setHeader("content-type", "application/octet-stream");
   response.setHeader("content-disposition", `attachment; filename="${file.name}"`);
   await pipeline(file.content, response).catch(() => response.destroy());

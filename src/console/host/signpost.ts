@@ -1,17 +1,17 @@
 /**
- * Links that are good on every machine. Each console has a port of its own, so links name one that is the same for all, where the browser
- * is sent on to the console of whoever follows them. The page itself is not served there: a browser trusts a port with what it has kept
- * for it, and anybody on the machine may have had this one before.
+ * The redirect server for shareable links. Each console has its own port, so links use a well-known port, which redirects to the console of
+ * the user who opens the link. The page itself is not served on that port: browser storage is shared per port, and any local user may have
+ * listened on it before.
  */
 import { createServer } from "node:http";
 
-/** So often it is tried whether another console has given the port up. */
+/** Interval between attempts to bind the port while another console holds it. */
 const retryMs = 3_000;
 
-/** Leads from the port to the page until it is disposed of, as soon as no other program has the port. */
+/** Redirects requests on `port` to `page` until disposed. If the port is in use, keeps retrying until it is free. */
 export function putUpSignpost(port: number, page: string): Disposable {
   const server = createServer((request, response) => {
-    // Browsers keep what stands behind the #, which is the key.
+    // Browsers preserve the URL fragment, which holds the key, across a redirect.
     const [, query = ""] = /^[^?]*(\?context=[\w.-]+)$/.exec(request.url ?? "") ?? [];
     response.writeHead(307, { location: page + query, "cache-control": "no-store", connection: "close" }).end();
   });

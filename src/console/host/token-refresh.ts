@@ -1,6 +1,6 @@
 /**
- * Keeps the console's login valid while no page is open. A member forgets a simple token that it has not seen for five minutes, and a
- * new login needs a quorum, so an idle console could otherwise read nothing during an outage.
+ * Keeps the console's login valid while no page is open. A simple token expires after five minutes without use on a member, and a new login
+ * needs a quorum, so an idle console could otherwise read nothing during an outage.
  */
 import { answerOf, timeRead } from "../../explore/members/survey.js";
 import type { ReachedCluster } from "../../explore/reached-cluster.js";
@@ -11,7 +11,7 @@ const intervalMs = 60_000;
 export function keepTokenAlive(cluster: ReachedCluster): Disposable {
   const look = { cluster, timeoutMs: cluster.deadline().timeoutMs };
   const refresh = (): void => {
-    // The cluster view reports an endpoint that fails.
+    // Errors are ignored here, since the cluster view reports failing endpoints.
     for (const endpoint of cluster.endpoints) void answerOf(timeRead(look, endpoint, { serializable: true }));
   };
   const timer = cluster.user === "" ? undefined : setInterval(refresh, intervalMs).unref();

@@ -1,4 +1,4 @@
-/** Values as people read them. */
+/** Formats values for display: JSON, YAML, text, Kubernetes objects and hex dumps. */
 
 import { humanSize } from "../../base/shown-numbers.js";
 import { isText, kindOf, shownValue } from "../../explore/values/decoded.js";
@@ -6,9 +6,9 @@ import { kubernetesObject } from "../../explore/values/kubernetes.js";
 import { syntaxOf, syntaxProblem } from "../../explore/values/syntax.js";
 import type { ShownValue } from "../messages.js";
 
-/** Of bytes that are no text, so many are shown. */
+/** Maximum number of bytes in the hex dump of a binary value. */
 const hexBytesMax = 4_096;
-/** Whether a longer text is YAML is not looked into: it takes seconds, in which nobody gets an answer. */
+/** Larger values are not checked for YAML syntax: parsing takes seconds and blocks all other requests. */
 const yamlBytesMax = 64 * 1024;
 
 export async function shown(value: Uint8Array): Promise<ShownValue> {
@@ -39,7 +39,7 @@ function sizeOf(value: Uint8Array): string {
   return humanSize(BigInt(value.length));
 }
 
-/** Lines of sixteen bytes, with their place and what they are as text. */
+/** Returns a hex dump with 16 bytes per line, each with its offset and its ASCII form. */
 function hexOf(value: Uint8Array): string {
   const lines: string[] = [];
   for (let at = 0; at < Math.min(value.length, hexBytesMax); at += 16) {
@@ -55,10 +55,10 @@ function hexOf(value: Uint8Array): string {
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
 const unreadable = /[\ufffd\u0000-\u0008]/;
 
-/** The beginning of a value, in one line. */
+/** Returns the start of a value as a single line. */
 export function beginningOf(value: Uint8Array): string {
   const beginning = value.subarray(0, 120);
-  // A character may be cut at the end.
+  // Streaming mode drops a multi-byte character that is cut off at the end.
   const text = new TextDecoder().decode(beginning, { stream: true });
   return unreadable.test(text) ? kindOf(value) : text.replaceAll(/\s+/g, " ");
 }

@@ -1,4 +1,4 @@
-/** The frame around the views: which cluster this is, how it does, and where else one can look. */
+/** The root component: loads the cluster information, and renders the header and the view for the current route. */
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { About } from "../messages.js";
@@ -31,16 +31,16 @@ export function App(): JSX.Element {
   );
 }
 
-/** Until the console has said what it is about. */
+/** Shown while the cluster information is loading, or if loading it failed. */
 function Closed({ problem }: { readonly problem: string }): JSX.Element {
   if (problem === "")
     return <main class="alone">{context !== "" && <p class="note">Connecting to {context} …</p>}</main>;
   return (
     <main class="alone">
-      <h1>{context === "" ? "The console cannot be shown" : `${context} cannot be shown`}</h1>
+      <h1>{context === "" ? "Failed to load the console" : `Failed to open ${context}`}</h1>
       <p role="alert">{problem}</p>
       {context !== "" && (
-        <a href={pageOf(undefined) + location.hash}>Open this in the cluster that the console was started for</a>
+        <a href={pageOf(undefined) + location.hash}>Open this page in the cluster that the console was started for</a>
       )}
     </main>
   );
@@ -48,13 +48,13 @@ function Closed({ problem }: { readonly problem: string }): JSX.Element {
 
 interface FrameProps {
   readonly about: About;
-  /** The revision that is looked at; undefined for the present. */
+  /** The past revision being viewed. Undefined for the current revision. */
   readonly past: number | undefined;
 }
 
 function Frame({ about, past }: FrameProps): JSX.Element {
   const place = usePlace();
-  // Whoever looks elsewhere and comes back finds the keys as they were left, with what was searched for and typed.
+  // The keys view stays mounted while another view is shown, so that it retains its selection, search text and input.
   const keys = useRef(keyPlace(""));
   if (place.view === "keys") keys.current = place;
   useEffect(() => {

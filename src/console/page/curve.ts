@@ -1,14 +1,14 @@
-/** Where the line of a small chart runs. Pure. */
+/** Computes the coordinates of a sparkline chart. Pure functions. */
 
 export interface Point {
   readonly timeMs: number;
-  /** undefined if it was not known. */
+  /** Undefined if the value is unknown. */
   readonly value: number | undefined;
 }
 
-/** Measurements come every few seconds. Between two that are further apart, nobody has looked. */
+/** Samples are normally a few seconds apart. A longer interval means that sampling was paused, and is drawn as a gap. */
 const apartMsMax = 10_000;
-/** The least time that a chart spans, so that its first points do not fill it. */
+/** Minimum time span of a chart, so that the first few points do not stretch across its full width. */
 const spanMsMin = 30_000;
 
 export function spanOf(points: readonly Pick<Point, "timeMs">[]): number {
@@ -16,8 +16,8 @@ export function spanOf(points: readonly Pick<Point, "timeMs">[]): number {
 }
 
 /**
- * The runs of points that follow each other, in a square of 100 whose origin is at the top left. The newest point is at the right edge, and
- * `top` is the value at the upper one.
+ * Splits the points into continuous segments, scaled to a 100 × 100 square with its origin at the top left. The newest point is at the
+ * right edge, and `top` is the value at the top edge.
  */
 export function curvesOf(
   points: readonly Point[],

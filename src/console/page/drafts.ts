@@ -1,19 +1,19 @@
-/** What is being typed, by key: whoever looks at another key and comes back finds it again, and whoever leaves the page is asked. */
+/** Unsaved edits, by key. A draft survives navigation to other keys, and leaving the page with a draft asks for confirmation. */
 import { type EditedForm, editedForm } from "../../explore/values/one-line-json.js";
 import type { KeyView, ShownValue } from "../messages.js";
 import { Channel } from "./hooks.js";
 
 export interface Draft {
-  /** The key that is going to be replaced, as the user has seen it; undefined if it was not there. */
+  /** The version of the key that the user is editing. Undefined for a new key. */
   readonly base: KeyView | undefined;
-  /** What the text began as, and how it is stored. */
+  /** The initial text, and the conversion back to the stored form. */
   readonly form: EditedForm;
   readonly text: string;
-  /** Lines of a merge that must be gone before it is saved. */
+  /** Merge conflict markers that must be removed before saving. */
   readonly marks: readonly string[];
 }
 
-/** Of the present value, or of an older one that is to come back. */
+/** Creates a draft from the current value, or from an older value that is being restored. */
 export function draftOf(base: KeyView | undefined, value: ShownValue | undefined = base?.value): Draft {
   const form = editedForm(value?.raw ?? "");
   return { base, form, text: form.text, marks: [] };
@@ -23,16 +23,16 @@ export function isTyped({ form, text }: Draft): boolean {
   return text !== form.text;
 }
 
-/** A draft has begun or ended. */
+/** Fires when a draft is created or removed. */
 export const draftsChanged = new Channel<void>();
 
 const byKey = new Map<string, Draft>();
 
 export const drafts = {
   get: (key: string): Draft | undefined => byKey.get(key),
-  /** The keys for which something was typed. */
+  /** Returns the keys that have unsaved changes. */
   typed: (): readonly string[] => [...byKey].flatMap(([key, draft]) => (isTyped(draft) ? [key] : [])),
-  /** For each letter, so nothing is drawn anew. */
+  /** Called on every keystroke, so it does not trigger a render. */
   keep: (key: string, draft: Draft): void => void byKey.set(key, draft),
   begin(key: string, draft: Draft): void {
     byKey.set(key, draft);
@@ -44,7 +44,7 @@ export const drafts = {
   },
 };
 
-// The browser asks. It could keep the text, too, but would put it on a disk, and values may be secrets.
+// Let the browser ask for confirmation. Drafts are not put in browser storage, which is on disk, because values may be secrets.
 addEventListener("beforeunload", (event) => {
   if (drafts.typed().length > 0) event.preventDefault();
 });

@@ -1,4 +1,4 @@
-/** The editor for values, which also shows what is another in two of them. It is large, and loaded after the first view. */
+/** The CodeMirror value editor and diff view. This module is large, so it is loaded after the first render. */
 import { json } from "@codemirror/lang-json";
 import { yaml } from "@codemirror/lang-yaml";
 import { syntaxHighlighting } from "@codemirror/language";
@@ -10,15 +10,15 @@ import type { ShownValue } from "../messages.js";
 
 export interface Labelled {
   readonly text: string;
-  /** What it is, also for a screen reader. */
+  /** Label of the text, also used by screen readers. */
   readonly label: string;
 }
 
 export interface EditorOptions extends Labelled {
   readonly syntax: ShownValue["syntax"];
-  /** What the clipboard gets if all of the text is copied; the text itself if absent. */
+  /** The text to put on the clipboard when the whole document is copied. Defaults to the displayed text. */
   readonly stored?: string | undefined;
-  /** Called with the text after each change; undefined for one that is only shown. One that is typed in takes the focus. */
+  /** Called with the text after each change. If set, the editor takes the focus. If undefined, the editor is read-only. */
   readonly onText?: ((text: string) => void) | undefined;
 }
 
@@ -28,7 +28,7 @@ export interface DifferenceOptions {
   readonly syntax: ShownValue["syntax"];
 }
 
-/** Line ends stay as they are: those of Windows if all are, and otherwise a return is a character like others. */
+/** Returns CRLF if every line ends with it, and LF otherwise. With LF, a CR is an ordinary character, so line endings are preserved. */
 function lineEndOf(text: string): string {
   return text.includes("\r\n") && !/[^\r]\n|^\n/.test(text) ? "\r\n" : "\n";
 }
@@ -54,22 +54,22 @@ function extensions({ syntax, label, stored, onText }: Omit<EditorOptions, "text
   ];
 }
 
-/** Returns what closes it. */
+/** Opens an editor, and returns a function that closes it. */
 export function open(parent: HTMLElement, { text, ...options }: EditorOptions): () => void {
   const view = new EditorView({ parent, doc: text, extensions: extensions(options, lineEndOf(text)) });
   if (options.onText !== undefined) view.focus();
   return () => view.destroy();
 }
 
-/** Where there is less room, the old lines stand above the new ones. */
+/** Minimum width for a side-by-side diff. Narrower containers get a unified diff. */
 const sideBySidePxMin = 560;
 const comparing = { collapseUnchanged: { margin: 3, minSize: 4 }, diffConfig: { override: wordChanges } };
 
 const patience = { scanLimit: 5_000, timeout: 500 };
-/** Beyond this, characters come in pairs. */
+/** Maximum number of distinct words. Higher character codes are surrogates, which form pairs. */
 const signsMax = 0xd800;
 
-/** What differs, in whole words: of 50 and 20 the editor would mark one digit. Each word is compared as a character of its own. */
+/** Computes a word-level diff by mapping each word to one character. The default diff would mark only one digit of 50 and 20. */
 function wordChanges(before: string, after: string): readonly Change[] {
   const signs = new Map<string, string>();
   const sideOf = (text: string): { readonly signed: string; readonly starts: readonly number[] } => {
@@ -85,9 +85,9 @@ function wordChanges(before: string, after: string): readonly Change[] {
   );
 }
 
-/** Returns what closes it. */
+/** Opens a diff view, and returns a function that closes it. */
 export function openDifference(parent: HTMLElement, { before, after, syntax }: DifferenceOptions): () => void {
-  // Line ends that differ are a difference to be seen.
+  // If the two values have different line endings, the diff must show that.
   const lineEnd =
     lineEndOf(`${before.text}\r\n${after.text}`) === "\r\n" && `${before.text}${after.text}`.includes("\n")
       ? "\r\n"

@@ -1,59 +1,60 @@
-/** The tree of keys as far as it was opened: levels that are read when they are needed, and kept up to date by news. */
+/** The model of the key tree. Levels are loaded on demand and kept up to date by change events. */
 import { type Part, partOf } from "../../base/key-parts.js";
 import type { KeyEvent } from "../messages.js";
 import { wayTo } from "./controls/names.js";
 import { ask, isPassing, problemOf } from "./host.js";
 import { type Entry, Level } from "./level.js";
 
-/** A line of the tree. */
+/** A row of the tree. */
 export interface Row {
   readonly entry: Entry;
-  /** How many levels are above it. */
+  /** Number of ancestor levels. */
   readonly depth: number;
-  /** The name of the branch that it is in. */
+  /** The parent prefix. */
   readonly above: string;
-  /** Its place among the branches there, from 1 on, and how many they are. */
+  /** The row's 1-based position among its siblings. */
   readonly place: number;
+  /** Number of siblings, including this row. */
   readonly among: number;
   readonly isOpen: boolean;
 }
 
-/** A branch on the way to a key, and the level that it is in, if that was read. */
+/** One segment of the path to a key, and the level that contains it, if that level is loaded. */
 interface Step {
   readonly level: Level | undefined;
   readonly part: Part;
 }
 
-/** Branches of a level that are read by themselves. */
+/** Maximum number of branches that are loaded automatically for one level. */
 export const branchesMax = 200_000;
-/** Larger levels are measured only if somebody asks for it: all values are read. */
+/** Levels with more keys are measured only on request, because measuring reads all values. */
 const measuredKeysMax = 100_000;
 const recentMax = 5_000;
-/** Before levels are read again that could not be read, or are out of date. */
+/** Delay before reloading levels that failed to load or are stale. */
 const retryMs = 3_000;
 
 export class Forest {
   problem = "";
-  /** They grow when branches have come or gone, and when sizes have changed. */
+  /** Change counters: `rows` increments when branches are added or removed, and `sizes` when sizes change. */
   readonly versions = { rows: 0, sizes: 0 };
   private readonly separator: string;
   private readonly draw: () => void;
   private readonly levels = new Map<string, Level>();
   private readonly open = new Set<string>();
-  /** The level that is listed beside the tree, and whether it is wanted with its sizes however large it is. */
+  /** The level listed next to the tree, and whether its sizes are needed regardless of its key count. */
   private listed = { prefix: "", needsSizes: false };
-  /** The names on the way to what is chosen, by the levels that they are in. */
+  /** The path to the selected key or prefix: maps each level's prefix to the branch name in that level. */
   private wanted = new Map<string, string>();
-  /** Other reading makes way for them: first for the look at the key itself, then for its neighbours. */
+  /** Priority requests that other reads wait for: first the lookup of the selected key, then the read of its neighbours. */
   private sketching: Promise<unknown> = Promise.resolve();
   private seeking: Promise<unknown> = Promise.resolve();
-  /** Levels that are being read. Sizes wait for them. */
+  /** Levels that are being loaded. Size requests wait for them. */
   private readonly filling = new Set<Promise<void>>();
   private readonly signal: AbortSignal;
   private again: ReturnType<typeof setTimeout> | undefined;
-  /** What a level that is being read may not have seen. */
+  /** Recent events, which are replayed on a level after it has loaded, since the load may have missed them. */
   private readonly recent: KeyEvent[] = [];
-  /** The revision that is shown; undefined for the present, which changes. */
+  /** The past revision being shown. Undefined for live data. */
   private readonly past: number | undefined;
 
   constructor(
@@ -68,7 +69,7 @@ export class Forest {
     void this.read("");
   }
 
-  /** undefined if nobody has asked for it. */
+  /** Returns undefined if the level has not been requested. */
   levelOf(prefix: string): Level | undefined {
     return this.levels.get(prefix);
   }
@@ -87,7 +88,7 @@ export class Forest {
     return rows;
   }
 
-  /** Of keys and values; undefined until they are measured. */
+  /** Returns the total size of an entry's keys and values, or undefined until it is measured. */
   bytesOf(above: string, { kind, name }: Entry): number | undefined {
     return this.levels.get(above)?.bytes.get(kind + name);
   }
@@ -100,7 +101,7 @@ export class Forest {
     this.changed("rows");
   }
 
-  /** Keeps a level read, open or not, until another one is listed. */
+  /** Keeps a level loaded, whether or not it is expanded, until another level is listed. */
   list(prefix: string, needsSizes: boolean): void {
     this.listed = { prefix, needsSizes };
     const level = this.levels.get(prefix);
@@ -108,7 +109,7 @@ export class Forest {
     else if (level.isRead) this.measure(prefix, level).catch((error: unknown) => this.failAndReread(error));
   }
 
-  /** Opens what a part is in, and reads around it before all that precedes it. */
+  /** Expands the ancestors of a key or prefix, and loads its neighbours before the branches that precede it. */
   reveal(part: Part): void {
     const way = wayTo(part, this.separator);
     this.wanted = new Map(way.map(({ name }, at) => [way[at - 1]?.name ?? "", name]));
@@ -122,7 +123,7 @@ export class Forest {
     });
   }
 
-  /** Counts what came and went. */
+  /** Updates key counts and sizes from change events. */
   apply(events: readonly KeyEvent[]): void {
     this.recent.push(...events);
     this.recent.splice(0, this.recent.length - recentMax);
@@ -136,7 +137,7 @@ export class Forest {
     if (events.length > 0) this.changed("sizes");
   }
 
-  /** Reads all levels again, in a while: more has happened than was told, and may go on. */
+  /** Schedules a reload of all levels after events were missed. The reload is delayed because the burst of changes may continue. */
   readAgain(): void {
     this.again ??= setTimeout(() => this.readAll(), retryMs);
   }
@@ -152,7 +153,7 @@ export class Forest {
     this.changed("rows");
   }
 
-  /** For requests that are not retried by themselves: only a successful read clears the error. */
+  /** For requests that have no retry of their own. Schedules a reload, because only a successful read clears the error. */
   private failAndReread(error: unknown): void {
     this.fail(error);
     if (isPassing(error)) this.readAgain();
@@ -167,7 +168,10 @@ export class Forest {
     }
   }
 
-  /** Servers count all keys of a range for each page of it, but find one key at once; and if that is there, so is the way to it. */
+  /**
+   * Shows the path to a key before its levels are loaded. A single-key lookup is fast, whereas servers count all keys of a range for every
+   * page. If the key exists, so do its ancestor prefixes.
+   */
   private async sketch(key: string, way: readonly Part[]): Promise<void> {
     try {
       const { previews } = await ask("previews", { keys: [key], revision: this.past }, this.signal);
@@ -175,7 +179,7 @@ export class Forest {
       for (const [at, part] of way.entries()) this.levels.get(way[at - 1]?.name ?? "")?.sketch(part);
       this.changed("rows");
     } catch {
-      // The panel of the key says why it cannot be read, and the tree does without it.
+      // The key's panel reports the error, and the tree works without this shortcut.
     }
   }
 
@@ -192,7 +196,7 @@ export class Forest {
     }
   }
 
-  /** A level that was there stays until the new one is whole. */
+  /** Loads a level. On a reload, the old level stays visible until the new one is complete. */
   private async read(prefix: string): Promise<void> {
     const before = this.levels.get(prefix);
     const level = new Level(prefix, this.past, before?.bytes);
@@ -210,7 +214,7 @@ export class Forest {
       if (before === undefined && !level.isRead) this.levels.delete(prefix);
       this.fail(error);
       setTimeout(() => {
-        // Somebody may have opened it again meanwhile.
+        // The user may have expanded the level again in the meantime, which starts its own load.
         const isTried = before === undefined && !level.isRead && this.levels.has(prefix);
         if (!this.signal.aborted && !isTried) void this.read(prefix);
       }, retryMs);
@@ -260,7 +264,7 @@ export class Forest {
   }
 }
 
-/** An event tells how large a key is. What the key is in grows by the difference, if it is known how large it was. */
+/** Applies an event to the sizes: sets the key's size and, if its previous size is known, adds the difference to its ancestors. */
 function weigh(steps: readonly Step[], { kind, bytes }: KeyEvent): void {
   const own = steps.at(-1);
   const before = own?.level?.bytes.get(`key${own.part.name}`) ?? (kind === "created" ? 0 : undefined);

@@ -1,4 +1,4 @@
-/** What stands above every view: the cluster's name, whether it can be written, the views, and what is wrong. */
+/** The page header: cluster name, read-only badge, navigation, health status and alert banner. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { About, Health, Trouble } from "../messages.js";
@@ -21,7 +21,7 @@ export const viewNames: Readonly<Record<Place["view"], string>> = {
 interface HeaderProps {
   readonly about: About;
   readonly place: Place;
-  /** Where the view of keys was left. */
+  /** The last route of the keys view. */
   readonly keys: Place;
 }
 
@@ -49,22 +49,22 @@ export function Header({ about, place, keys }: HeaderProps): JSX.Element {
 
 interface Condition {
   readonly health: Health | undefined;
-  /** The worst comes first. */
+  /** Most severe first. */
   readonly troubles: readonly Trouble[];
 }
 
-/** Follows the news, for the whole page. */
+/** Polls for updates, and broadcasts them to the whole page. */
 function useHealth(): Condition {
   const [condition, setCondition] = useState<Condition>({ health: undefined, troubles: [] });
   const wasWell = useRef(true);
   useEffect(() => {
     const abort = new AbortController();
     const tell: Parameters<typeof follow>[1] = (told, problem) => {
-      const unheard = told === undefined ? problem : told.problem && `Changes are not heard: ${told.problem}`;
+      const unheard = told === undefined ? problem : told.problem && `Live updates are unavailable: ${told.problem}`;
       const own = unheard ? [{ level: "warning", what: unheard, remedy: stale, commands: [] } as const] : [];
       const troubles = [...(told?.health?.troubles ?? []), ...(told?.hasQuorum === false ? [noQuorum] : []), ...own];
       setCondition({ health: told?.health, troubles });
-      // Views reload when news is incomplete. That replaces what they read without a quorum.
+      // Marking the update as incomplete makes the views reload, which replaces the data that they read without a quorum.
       const mustReload = told?.hasQuorum === true && takeStaleAnswers();
       if (told !== undefined) news.tell(mustReload ? { ...told, isWhole: false } : told);
       if (troubles.length === 0 && !wasWell.current) recovery.tell();
@@ -76,43 +76,43 @@ function useHealth(): Condition {
   return condition;
 }
 
-const stale = "What you see may be out of date.";
+const stale = "The data shown may be out of date.";
 
 const noQuorum: Trouble = {
   level: "warning",
-  what: "Keys and values may be stale, because the console reaches no quorum",
+  what: "Keys and values may be stale, because the console cannot reach a quorum",
   remedy: "The page reloads them when the quorum returns.",
   commands: [],
 };
 
 function ClusterName({ about }: { readonly about: About }): JSX.Element {
-  const { place, clusters, canWrite, whyReadOnly, user } = about;
-  // The same key in another cluster is what one mostly wants to see there.
+  const { place: clusterName, clusters, canWrite, whyReadOnly, user } = about;
+  // Keep the current route when switching, since users usually want to see the same key in the other cluster.
   const items = clusters.map((other) => ({
     label: plain(other.place),
     isChecked: other.context === about.context,
     act: () => other.context !== about.context && location.assign(pageOf(other.context) + location.hash),
   }));
-  const name = <b class="place">{plain(place)}</b>;
+  const name = <b class="place">{plain(clusterName)}</b>;
   return (
     <div class="identity">
       {clusters.length < 2 ? (
         name
       ) : (
-        <Menu label={`${plain(place)}: change the cluster`} look="switch" items={items}>
+        <Menu label={`${plain(clusterName)}: switch cluster`} look="switch" items={items}>
           {name}
           <Icon name="down" />
         </Menu>
       )}
       <span class={`badge ${canWrite ? "warning" : ""}`} title={whyReadOnly}>
-        {canWrite ? "can write" : "read-only"}
+        {canWrite ? "read-write" : "read-only"}
       </span>
       {user !== "" && <span class="note">as {plain(user)}</span>}
     </div>
   );
 }
 
-/** Whether to worry. */
+/** The health indicator, with the member count, database size and revision. */
 function HealthLine({
   health,
   worst,
@@ -121,7 +121,7 @@ function HealthLine({
   readonly worst: Trouble | undefined;
 }): JSX.Element {
   const state = worst?.level ?? (health === undefined ? "unknown" : "good");
-  const words = { good: "All is well", unknown: "Looking …", warning: "Needs attention", critical: "Out of order" };
+  const words = { good: "Healthy", unknown: "Checking …", warning: "Needs attention", critical: "Unavailable" };
   return (
     <p class={`health ${state}`}>
       {health?.sizeBytes !== undefined && (
@@ -134,7 +134,7 @@ function HealthLine({
   );
 }
 
-function Banner({ troubles: [worst, ...others] }: Pick<Condition, "troubles">): JSX.Element {
+function Banner({ troubles: [worst, ...others] }: { readonly troubles: readonly Trouble[] }): JSX.Element {
   if (worst === undefined) return <></>;
   return (
     <div class={`banner ${worst.level}`}>

@@ -1,11 +1,11 @@
-/** What components share: the place, answers of the host, and news. */
+/** Hooks and contexts that components share: the current route, API requests with retries, and live updates. */
 import { createContext } from "preact";
 import { useContext, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { About, Answer, Asked, News, Question } from "../messages.js";
 import { ask, isPassing, problemOf } from "./host.js";
 import { type Place, placeOf } from "./place.js";
 
-/** What the page is about. */
+/** Information about the cluster, the user and the console. */
 export const AboutContext = createContext<About>({
   place: "",
   user: "",
@@ -19,18 +19,18 @@ export const AboutContext = createContext<About>({
 });
 export const useAbout = (): About => useContext(AboutContext);
 
-/** What is looked at if that is not the present. */
+/** The past revision being viewed. */
 export interface Past {
   readonly revision: number;
-  /** undefined if a revision was chosen, and not a time. */
+  /** Undefined if the user selected a revision instead of a time. */
   readonly timeMs?: number | undefined;
-  /** Whether the user may write, which is only in the present. */
+  /** Whether the user may write to the current revision. The past view itself is always read-only. */
   readonly canRevert: boolean;
 }
 
 interface Looking {
   readonly past: Past | undefined;
-  /** Undefined leads back to the present. */
+  /** Switches to a past revision, or back to the current one if called with undefined. */
   readonly lookAt: (past: Omit<Past, "canRevert"> | undefined) => void;
 }
 export const PastContext = createContext<Looking>({ past: undefined, lookAt: () => undefined });
@@ -50,7 +50,7 @@ export function usePlace(): Place {
   return useMemo(() => placeOf(hash), [hash]);
 }
 
-/** Tells whoever listens. */
+/** A minimal typed event emitter. */
 export class Channel<T> {
   private readonly listeners = new Set<(told: T) => void>();
 
@@ -58,7 +58,7 @@ export class Channel<T> {
     for (const listener of this.listeners) listener(told);
   }
 
-  /** Until the function is called that it returns. */
+  /** Adds a listener, and returns a function that removes it. */
   listen(listener: (told: T) => void): () => void {
     this.listeners.add(listener);
     return () => void this.listeners.delete(listener);
@@ -71,17 +71,17 @@ export function useChannel<T>(channel: Channel<T>, listener: (told: T) => void):
   useLayoutEffect(() => channel.listen((told) => latest.current(told)), [channel]);
 }
 
-/** What changes in the cluster. */
+/** Live updates: key events and cluster health. */
 export const news = new Channel<News>();
-/** The header has turned green. */
+/** Fires when the cluster becomes healthy again. */
 export const recovery = new Channel<void>();
 
-/** Before a question that has met an outage is asked again. */
+/** Delay before retrying a request that failed because of an outage. */
 const retryMs = 2_000;
 
 /**
- * Does the work now, when the result is called, and after a failure when that may have passed. It is never done twice at a time, nor cut
- * short for a newer round: what is asked for more often than it is answered would never be.
+ * Runs `work` immediately, whenever the returned function is called, and after a failure once the cause may have cleared. Runs never
+ * overlap, and a new run never cancels the current one: otherwise work that is triggered faster than it completes would never finish.
  */
 export function keepTrying(
   work: () => Promise<void>,
@@ -116,12 +116,12 @@ export function keepTrying(
 }
 
 interface Asking<Q extends Question> {
-  /** The last answer, also while a new one is on its way or has failed; undefined before the first one. */
+  /** The last response, retained while a new request is in flight or has failed. Undefined before the first response. */
   readonly answer: Answer<Q> | undefined;
   readonly problem: string;
 }
 
-/** Asks when it is first shown, when what it asks has changed, and when `version` has; undefined asks nothing. */
+/** Sends an API request on mount, and again when the request or `version` changes. An undefined request sends nothing. */
 export function useAnswer<Q extends Question>(
   question: Q,
   asked: Asked<Q> | undefined,
@@ -130,7 +130,7 @@ export function useAnswer<Q extends Question>(
   const wanted = JSON.stringify(asked);
   const [state, setState] = useState<Asking<Q> & { readonly wanted: string }>();
   const asking = useRef<{ readonly again: () => void; version: unknown }>(undefined);
-  // Before the next picture, which would only cost time: there is nothing to see yet.
+  // A layout effect sends the request without waiting for a paint, which would have nothing to show yet.
   useLayoutEffect(() => {
     asking.current = undefined;
     if (asked === undefined) return undefined;
@@ -153,13 +153,13 @@ export function useAnswer<Q extends Question>(
 
 interface Still<T> {
   readonly shown: T;
-  /** For the element that shows it. */
+  /** Event handlers for the list's element. */
   readonly pointer: Record<"onPointerMove" | "onPointerLeave", (event: PointerEvent) => void>;
-  /** Shows the latest, also under the pointer. */
+  /** Shows the latest data even while the pointer is over the list. */
   readonly release: () => void;
 }
 
-/** A list as it was when a mouse came over it, so that what is about to be clicked stays where it is. */
+/** Freezes a list while the mouse is over it, so that a row does not move just before it is clicked. */
 export function useStill<T>(latest: T): Still<T> {
   const [held, hold] = useState<{ readonly shown: T }>();
   const release = (): void => hold(undefined);
@@ -173,7 +173,7 @@ export function useStill<T>(latest: T): Still<T> {
   };
 }
 
-/** Grows every so many milliseconds, for answers that are to stay fresh. */
+/** Returns a counter that increments every `ms` milliseconds while the page is visible. Used for polling. */
 export function useBeat(ms: number): number {
   const [beat, setBeat] = useState(0);
   useEffect(() => {

@@ -1,13 +1,13 @@
-/** Asks the host of the page. The secret comes with the address, behind the #, and is kept for links that are opened in a new tab. */
+/** The page's client for the host's API. The secret arrives in the URL fragment, and is stored for links that are opened in a new tab. */
 import type { Answer, Asked, News, Question } from "../messages.js";
 
-/** Behind a proxy, several consoles may share an origin. */
+/** The storage key includes the path, because several consoles may share an origin behind a proxy. */
 const shelf = `litectl-secret:${location.pathname}`;
 
-/** The context that is looked at; empty for the cluster that the console was started for. */
+/** The current context. Empty for the cluster that the console was started for. */
 export const context = new URLSearchParams(location.search).get("context") ?? "";
 
-/** Takes the secret out of the address, where it would be copied and shown around. */
+/** Moves the secret from the URL to local storage, so that it is not shared when the URL is copied or shown. */
 function takeSecret(): string {
   const [, found, place = "/keys/"] = /^#([\w-]{32})(\/.*)?$/.exec(location.hash) ?? [];
   if (found !== undefined) {
@@ -18,21 +18,21 @@ function takeSecret(): string {
 }
 
 const secret = takeSecret();
-// The address of a console that was started later differs from this one by its secret alone.
+// The URL of a restarted console differs only in its fragment, so the browser does not reload the page by itself.
 addEventListener("hashchange", () => {
   if (takeSecret() !== secret) location.reload();
 });
 
-/** What stands in the place of an answer, in words for a person. */
+/** An error with a message for the user, usually from the host. */
 export class Refusal extends Error {
   override readonly name = "Refusal";
-  /** Whether the same question may well be answered a moment later. */
+  /** Whether the same request may succeed if it is retried. */
   isPassing = false;
 }
 
-const goneText = "The console has ended, or does not answer: start litectl console again.";
+const goneText = "The console has stopped or is not responding. Run litectl console again.";
 
-/** Rejects with a Refusal, or with what fetch throws if nobody is there. */
+/** Sends an API request. Rejects with a `Refusal`, or with the error from `fetch` if the host is unreachable. */
 export async function ask<Q extends Question>(question: Q, asked: Asked<Q>, signal?: AbortSignal): Promise<Answer<Q>> {
   const response = await fetch(`./${question}`, {
     method: "POST",
@@ -55,26 +55,26 @@ export function takeStaleAnswers(): boolean {
   return had;
 }
 
-/** What went wrong, for a person. */
+/** Returns the error message to show to the user. */
 export function problemOf(error: unknown): string {
   return error instanceof Refusal ? error.message : goneText;
 }
 
-/** Whether it is an outage, of the cluster or on the way to the console. */
+/** Whether the error is transient: the cluster or the console's host is unavailable. */
 export function isPassing(error: unknown): boolean {
   return !(error instanceof Refusal) || error.isPassing;
 }
 
-/** Lets the browser fetch what the host has made ready. The page stays, with all that is typed in it. */
+/** Starts a download that the host has prepared, without leaving the page or losing unsaved input. */
 export function download({ path }: { readonly path: string }): void {
   Object.assign(document.createElement("a"), { href: `.${path}`, download: "" }).click();
 }
 
 const patienceMs = 1_000;
-/** Where much changes, the page is told of it in one go, so many milliseconds apart. */
+/** Delay after a response with events, so that frequent changes arrive in batches. */
 const gatherMs = 100;
 
-/** Tells of news until the signal ends it; undefined while nobody answers. A page that nobody sees asks for none. */
+/** Polls for updates until the signal aborts, and passes each to the callback (undefined on failure). Pauses while the page is hidden. */
 export async function follow(
   { since, below }: Asked<"news">,
   tell: (news: News | undefined, problem: string) => void,

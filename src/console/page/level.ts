@@ -1,11 +1,11 @@
-/** The branches of one level as far as they are read, in the order of keys, and what changes do to them. Pure. */
+/** The loaded branches of one tree level, in key order, and how change events update them. No I/O. */
 import type { Part } from "../../base/key-parts.js";
 import type { Level as Answered, Branch, KeyEvent } from "../messages.js";
 
-/** Branches that are not read: not yet, or, of a level that is too long, not at all. */
+/** A placeholder for branches that are not loaded, either because loading is in progress or because the level is too large. */
 export interface Gap {
   readonly kind: "gap";
-  /** Tells it from others. */
+  /** Distinguishes this gap from other gaps. */
   readonly name: string;
   readonly isFinal: boolean;
 }
@@ -16,27 +16,27 @@ export function isSameEntry(one: Pick<Entry, "kind" | "name">, other: Pick<Entry
   return one.name === other.name && one.kind === other.kind;
 }
 
-/** Branches that follow each other. */
+/** A contiguous run of branches. */
 interface Stretch {
   readonly from: string;
   branches: Branch[];
-  /** Where to read on; undefined at the end of the level. */
+  /** The continuation key. Undefined at the end of the level. */
   next: string | undefined;
-  /** Later events are not counted in the branches. */
+  /** The revision at which the branches were read. Only later events need to be applied. */
   revision: number | undefined;
 }
 
 export class Level {
-  /** From the beginning on. */
+  /** The run that starts at the beginning of the level. */
   readonly head: Stretch;
-  /** Whether the head is as long as it gets. */
+  /** Whether `head` has finished loading. */
   isRead = false;
-  /** With "done", a branch that `bytes` does not know has none. */
+  /** Once this is "done", a branch that is missing from `bytes` has size 0. */
   measuring: "not" | "begun" | "done" = "not";
-  /** Of keys and values, by kind and name. */
+  /** Total size of keys and values per branch, keyed by kind and name. */
   readonly bytes: Map<string, number>;
   private readonly prefix: string;
-  /** Begins at a name that somebody wants to see before the head has come there. */
+  /** A separate run that starts at a selected name that `head` has not reached yet. */
   private island: Stretch | undefined;
 
   constructor(prefix: string, revision: number | undefined, bytes = new Map<string, number>()) {
@@ -57,12 +57,12 @@ export class Level {
     return entries.concat(this.island.branches, this.island.next === undefined ? [] : [gap(">")]);
   }
 
-  /** Whether it is known if there is a branch of this name. */
+  /** Whether this name is within a loaded run. */
   covers(name: string): boolean {
     return covers(this.head, name) || (this.island !== undefined && covers(this.island, name));
   }
 
-  /** Takes what follows the head. */
+  /** Appends the next page to `head`. */
   extend({ branches, next, revision }: Answered): void {
     this.head.branches.push(...branches);
     this.head.next = next;
@@ -70,13 +70,13 @@ export class Level {
     this.wash();
   }
 
-  /** Takes what follows a name. */
+  /** Sets `island` to a page that was read starting at `from`. */
   land(from: string, { branches, next, revision }: Answered): void {
     this.island = { from, branches: [...branches], next, revision };
     this.wash();
   }
 
-  /** Takes a branch of which it is only known that it is there, until what follows it is read. A prefix has 0 keys meanwhile. */
+  /** Adds a provisional branch that is known to exist, until its page is loaded. A provisional prefix has a key count of 0. */
   sketch({ kind, name }: Part): void {
     if (this.covers(name)) return;
     this.island = {
@@ -87,7 +87,7 @@ export class Level {
     };
   }
 
-  /** A branch comes with its first key and goes with the last one. */
+  /** Applies an event to a branch's key count. A branch is added with its first key and removed with its last. */
   count({ kind, name }: Part, event: KeyEvent): void {
     const stretch = [this.head, this.island].find((one) => one !== undefined && covers(one, name));
     if (stretch === undefined || event.kind === "changed" || event.revision <= (stretch.revision ?? 0)) return;
@@ -97,7 +97,7 @@ export class Level {
     stretch.branches.splice(at, found === undefined ? 0 : 1, ...(keys > 0 ? [{ kind, name, keys }] : []));
   }
 
-  /** The island loses what the head has reached. */
+  /** Removes from `island` the branches that `head` has reached. */
   private wash(): void {
     const { island, head } = this;
     if (island === undefined) return;
@@ -110,7 +110,7 @@ function covers({ from, next }: Stretch, name: string): boolean {
   return !isBefore(name, from) && (next === undefined || isBefore(name, next));
 }
 
-/** Of the first branch that is not before a name. */
+/** Returns the index of the first branch that does not sort before `name`. */
 function placeOf(branches: readonly Branch[], name: string): number {
   let [low, high] = [0, branches.length];
   while (low < high) {
@@ -121,14 +121,14 @@ function placeOf(branches: readonly Branch[], name: string): number {
   return low;
 }
 
-/** By their bytes, as the store has them. Beyond ASCII that is not JavaScript's order. */
+/** Compares by bytes, like the store. JavaScript's string order differs for non-ASCII characters. */
 function isBefore(one: string, other: string): boolean {
   return bytesIn(one) < bytesIn(other);
 }
 
 const encoder = new TextEncoder();
 
-/** Byte text with a character for each byte. */
+/** Converts byte text to a string with one character per byte. */
 function bytesIn(text: string): string {
   return text.replace(/\P{ASCII}/gu, (character) => {
     const code = character.charCodeAt(0);

@@ -1,8 +1,8 @@
-/** Where the page begins. */
+/** Entry point of the console's page. */
 import { render } from "preact";
 import { App } from "./app.js";
 
-// A key that is held would press whatever gets the focus next, and so answer questions that nobody has read.
+// Ignore a repeating Enter key. It would activate whatever gets the focus next, and confirm dialogs that the user has not read.
 addEventListener(
   "keydown",
   (event) => {

@@ -1,24 +1,24 @@
-/** Where the user is: a view, and in it a key, a prefix or a lease. The address has it behind the #. */
+/** Routing. A route is a view and the key, prefix or lease selected in it, and is stored in the URL fragment. */
 import type { Part } from "../../base/key-parts.js";
 
 const views = ["keys", "changes", "cluster", "leases", "access"] as const;
 
 export interface Place {
   readonly view: (typeof views)[number];
-  /** What is chosen in the view of keys. */
+  /** The kind of selection in the keys view. */
   readonly kind: "key" | "prefix";
-  /** Byte text; empty if nothing is chosen. */
+  /** Byte text. Empty if nothing is selected. */
   readonly name: string;
 }
 
-/** JSON's escapes keep bytes that are no text, which an address cannot have. */
+/** Returns the URL fragment of a route. JSON escapes preserve bytes that are not valid UTF-8, which `encodeURIComponent` rejects. */
 export function addressOf({ view, kind, name }: Place): string {
   const word = view === "keys" && kind === "prefix" ? "below" : view;
   const escaped = encodeURIComponent(JSON.stringify(name).slice(1, -1));
   return `#/${word}/${escaped.replaceAll("%2F", "/")}`;
 }
 
-/** The place of an address; the view of all keys for one that makes no sense. */
+/** Parses a URL fragment. An invalid fragment yields the view of all keys. */
 export function placeOf(hash: string): Place {
   const [, word = "", rest = ""] = /^#\/(\w+)\/(.*)$/.exec(hash) ?? [];
   const view = views.find((known) => known === word) ?? "keys";
@@ -45,19 +45,19 @@ export function leasePlace(id: string): Place {
   return { view: "leases", kind: "key", name: id };
 }
 
-/** The page of a context, or of the cluster that the console was started for. */
+/** Returns the page URL for a context, or for the cluster that the console was started for. */
 export function pageOf(context: string | undefined, base = location.origin + location.pathname): string {
   return context === undefined ? base : `${base}?context=${encodeURIComponent(context)}`;
 }
 
-/** What a link to somebody else's console is in this one; undefined for a text that is no such link. */
+/** Converts a link to another user's console into a link to this one. Returns undefined if the text is not a console link. */
 export function ownLink(text: string): string | undefined {
   const [, query = "", hash] =
     /^https?:\/\/[^\s?#]+(\?context=[\w.-]+)?(#\/(?:keys|below|leases)\/\S*)$/.exec(text.trim()) ?? [];
   return hash === undefined ? undefined : location.pathname + (query || location.search) + hash;
 }
 
-/** The address changes, and with it what is shown. `replace` leaves no step for the button that goes back. */
+/** Navigates to a route. "replace" adds no entry to the browser's history. */
 export function go(place: Place, how: "push" | "replace" = "push"): void {
   const address = addressOf(place);
   if (address === location.hash) return;

@@ -1,4 +1,4 @@
-/** How the values of those keys begin that are in sight. */
+/** Loads and caches value previews for the visible keys. */
 import { useRef, useState } from "preact/hooks";
 import type { Preview } from "../messages.js";
 import { news, useAnswer, useChannel, usePast } from "./hooks.js";
@@ -6,14 +6,14 @@ import { news, useAnswer, useChannel, usePast } from "./hooks.js";
 const keptMax = 20_000;
 
 interface Previews {
-  /** undefined until it is known. */
+  /** Returns undefined until the preview is loaded. */
   readonly previewOf: (key: string) => Preview | undefined;
-  /** Takes the keys that are in sight. */
+  /** Sets the visible keys. */
   readonly see: (keys: readonly string[]) => void;
   readonly problem: string;
 }
 
-/** Each is asked for once, and kept up to date by news. */
+/** Requests each preview once, and keeps it up to date from change events. */
 export function usePreviews(): Previews {
   const revision = usePast().past?.revision;
   const known = useRef(new Map<string, Preview>());
@@ -26,7 +26,7 @@ export function usePreviews(): Previews {
     wanted.round,
   );
   const taken = useRef(answer);
-  /** Keys of which news have told since they were asked for, and later than the answer may. */
+  /** Keys that had an event after they were requested. The event may be newer than the response, so it takes precedence. */
   const fresher = useRef(new Set<string>());
   if (taken.current !== answer) {
     taken.current = answer;
@@ -37,7 +37,7 @@ export function usePreviews(): Previews {
     fresher.current.clear();
     setWanted(({ round }) => ({ keys, round: round + 1 }));
   };
-  /** Forgets all but what is in sight. */
+  /** Evicts all previews except those of the visible keys. */
   const shrink = (): void => {
     const kept = seen.current.flatMap((key) => known.current.get(key) ?? []);
     known.current = new Map(kept.map((preview) => [preview.key, preview]));

@@ -1,4 +1,4 @@
-/** A value, to read or to edit, and the difference between two. They have their height at once, so that nothing below them jumps. */
+/** Components that show or edit a value, or the diff of two values. They mount at full height, to avoid layout shifts. */
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { ShownValue } from "../messages.js";
@@ -10,20 +10,20 @@ async function loadEditor(): Promise<void> {
   editor ??= await import("./editor.js");
 }
 
-/** Values are drawn only when it is there. */
+/** Loads the editor module. Values can be rendered only after it has loaded. */
 export function useEditor(): { readonly isThere: boolean; readonly problem: string } {
   const [problem, setProblem] = useState<string>();
   useEffect(() => {
-    // A browser does not fetch a module a second time.
+    // Browsers do not retry a failed module import, so only a page reload helps.
     loadEditor().then(
       () => setProblem(""),
-      () => setProblem("A part of the page has not arrived: reload it."),
+      () => setProblem("Failed to load the editor. Reload the page."),
     );
   }, []);
   return { isThere: editor !== undefined, problem: problem ?? "" };
 }
 
-/** What is typed stays in the editor: another `text` opens a new one. */
+/** The editor holds the typed text itself. Changing the `text` prop creates a new editor. */
 export function Value({ onText, ...options }: EditorOptions): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
   const latest = useRef(onText);
@@ -36,14 +36,14 @@ export function Value({ onText, ...options }: EditorOptions): JSX.Element {
   return <div class="value" ref={place} />;
 }
 
-/** One of two values that are compared. */
+/** One side of a diff. */
 export interface Side {
   readonly label: string;
-  /** undefined if the key is not there. */
+  /** Undefined if the key does not exist. */
   readonly value: Pick<ShownValue, "text" | "raw" | "syntax"> | undefined;
 }
 
-/** Values are compared as they are shown, unless only their blanks differ. */
+/** Compares the formatted values, or the stored values if they differ only in whitespace. */
 export function Difference({ before, after }: Record<"before" | "after", Side>): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
   const form = before.value?.text === after.value?.text ? "raw" : "text";
@@ -66,7 +66,7 @@ export function Difference({ before, after }: Record<"before" | "after", Side>):
       </p>
       <div class="value" ref={place} />
       {old === next && before.value !== undefined && after.value !== undefined && (
-        <p class="note">{isText ? "Both are the same." : "What can be shown of both is the same."}</p>
+        <p class="note">{isText ? "The values are identical." : "The displayed parts of the values are identical."}</p>
       )}
     </div>
   );

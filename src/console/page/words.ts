@@ -1,20 +1,20 @@
-/** Keys, sizes and times as the page shows them. */
+/** Formats keys, sizes, numbers and times for display. */
 
-// Control characters, bytes that are no text, and what turns the direction of the text around it.
+// Control characters, bytes that are not valid UTF-8, and bidirectional text controls.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
 const invisible = /[\u0000-\u001f\u007f-\u00a0\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ud800-\udfff]/gu;
 
-/** A key in which nothing is hidden. */
+/** Escapes the invisible characters in a text. */
 export function plain(text: string): string {
   return text.replace(invisible, (character) => {
     const code = character.charCodeAt(0);
-    // Byte text has a byte that is no UTF-8 as a surrogate.
+    // Byte text encodes a byte that is not valid UTF-8 as a lone surrogate.
     const byte = code >= 0xdc80 && code <= 0xdcff ? code - 0xdc00 : code;
     return byte < 0x100 ? `\\x${byte.toString(16).padStart(2, "0")}` : `\\u${code.toString(16)}`;
   });
 }
 
-/** A name whose blanks can be seen where they would not be: at its ends, and at those of its levels. */
+/** Formats a key name, showing leading and trailing spaces of each level as "␣". */
 export function nameText(name: string, separator: string): string {
   const levels = name
     .split(separator)
@@ -24,7 +24,7 @@ export function nameText(name: string, separator: string): string {
 
 const units = ["B", "kB", "MB", "GB", "TB"];
 
-/** Bytes in units of 1000: "20 kB", "2.1 MB"; "–" if unknown. */
+/** Formats bytes in units of 1000: "20 kB", "2.1 MB". Returns "–" if unknown. */
 export function size(bytes: number | undefined): string {
   if (bytes === undefined) return "–";
   const power = bytes < 1 ? 0 : Math.min(units.length - 1, Math.floor(Math.log10(bytes) / 3));
@@ -34,17 +34,17 @@ export function size(bytes: number | undefined): string {
 
 const numbers = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
-/** With commas; "–" if unknown. */
+/** Formats a number with thousands separators. Returns "–" if unknown. */
 export function number(value: number | undefined): string {
   return value === undefined ? "–" : numbers.format(value);
 }
 
-/** "1 key", "2,000 keys". */
+/** Formats a count with its noun: "1 key", "2,000 keys". */
 export function counted(count: number, noun: string): string {
   return `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-/** The two largest units: "23 h 59 min", "45 s". */
+/** Formats a duration with its two largest units: "23 h 59 min", "45 s". */
 export function duration(seconds: number): string {
   const whole = Math.max(0, Math.floor(seconds));
   const parts = [
@@ -64,7 +64,7 @@ function time(ms: number): string {
 
 const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
-/** `14:02:11` or `14:02`, with the day if that is not today, and the year if that is another one. */
+/** Formats a time as `14:02:11` or `14:02`. Adds the date unless it is today, and the year unless it is the current one. */
 export function whenText(ms: number, exactness: "second" | "minute" = "second"): string {
   const [day, now] = [new Date(ms), new Date()];
   const clock = time(ms).slice(0, exactness === "second" ? 8 : 5);

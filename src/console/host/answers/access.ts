@@ -1,4 +1,4 @@
-/** Users and roles, and in words what they may do. */
+/** Lists users and roles, with a description of their permissions. */
 import type { Permission } from "../../../../proto/gen/etcd/auth.js";
 import { forEach } from "../../../base/concurrently.js";
 import type { Part } from "../../../base/key-parts.js";
@@ -7,7 +7,7 @@ import { rangeText, userOf } from "../../../explore/keys/readable-keys.js";
 import type { Access, Grant, Rights } from "../../messages.js";
 import { type Asking, intervalOfPart, wordsOf } from "../question.js";
 
-/** Who is not root sees itself alone. */
+/** A user without the root role sees only their own account. */
 export async function accessOf(asking: Asking): Promise<Access> {
   const { scope, client, options } = asking;
   const { auth } = client.raw;
@@ -40,9 +40,9 @@ export async function accessOf(asking: Asking): Promise<Access> {
   };
 }
 
-/** A user can have this role also if nobody has added it. */
+/** A user can have this role even if it was never created with `role add`. */
 const root = "root";
-const everything = "do everything";
+const everything = "full access";
 
 const verbs = ["read", "write", "read and write"];
 

@@ -1,4 +1,4 @@
-/** What changes: a watch on all that the user may read, for as long as somebody asks. The latest events are kept. */
+/** The change feed: watches all keys that the user may read while a page is polling, and buffers the latest events. */
 import { setTimeout as delay } from "node:timers/promises";
 import { byteText } from "../../../base/go.js";
 import { contains, type Interval } from "../../../base/keys.js";
@@ -12,17 +12,17 @@ import { beginningOf } from "../values.js";
 import { madeBy } from "./past.js";
 
 const keptMax = 5_000;
-/** Most events of an answer. */
+/** Maximum number of events in one response. */
 const toldMax = 1_000;
-/** Without a question for so long, nobody looks any more. */
+/** The watches pause after this long without a request. */
 const idleMsMax = 60_000;
-/** What was missed in a longer pause is not fetched: a busy cluster would send gigabytes, of which the last events are kept. */
+/** After a longer pause, missed events are not replayed: a busy cluster would send gigabytes, and only the last events are buffered. */
 const pauseMsMax = 15 * 60_000;
-/** How long a question waits for events. */
+/** Maximum wait for events in a long poll. */
 const waitMsMax = 1_000;
-/** What comes within this time is one answer: a busy cluster would be asked about a hundred times a second. */
+/** Events within this interval are batched into one response. Otherwise the page would poll a busy cluster about 100 times a second. */
 const gatherMs = 100;
-/** Before a watch that has failed begins again. */
+/** Delay before restarting a failed watch. */
 const retryMs = 5_000;
 
 export class Feed implements AsyncDisposable {
@@ -30,17 +30,17 @@ export class Feed implements AsyncDisposable {
   private readonly intervals: readonly Interval[];
   private readonly quorum: Pick<Quorum, "isLost">;
   private readonly kept: KeyEvent[] = [];
-  /** Events of which the server was asked when they were made. */
+  /** Events whose timestamps were already requested from the server. */
   private readonly dates = new WeakSet<KeyEvent>();
   private areTimesKept = true;
-  /** The number of the last event. */
+  /** Sequence number of the last event. */
   private last = 0;
-  /** Events after this one are all kept. */
+  /** The buffer contains every event after this sequence number. */
   private whole = 0;
   private problem: string | undefined;
   private isOpen = false;
   private watches: readonly Watch<Uint8Array>[] = [];
-  /** Where the watches go on that were ended because nobody looked, and until when that is done. */
+  /** While the watches are paused for lack of requests: the revisions to resume from, and the deadline for resuming. */
   private paused: { readonly revisions: readonly bigint[]; readonly untilMs: number } | undefined;
   private retryAtMs = 0;
   private idle: NodeJS.Timeout | undefined;
@@ -52,7 +52,7 @@ export class Feed implements AsyncDisposable {
     this.intervals = intervals;
   }
 
-  /** Waits for a moment if there is nothing new. */
+  /** Returns the events after `since`. Waits briefly if there are none. */
   async since({ since, below }: Asked<"news">): Promise<Omit<News, "health" | "hasQuorum">> {
     this.start();
     const from = since ?? this.last;
@@ -63,7 +63,7 @@ export class Feed implements AsyncDisposable {
     return { until, events: await this.dated(events.slice(-toldMax)), isWhole, problem: this.problem };
   }
 
-  /** With the time and the author that the server knows, or else with the time at which they came. */
+  /** Adds the server's timestamp and author to each event. An event without a server timestamp keeps its arrival time. */
   private async dated(events: readonly KeyEvent[]): Promise<readonly KeyEvent[]> {
     const unknown = events.filter((event) => !this.dates.has(event));
     // Reading the times needs a quorum, and waiting for one would delay the report of the outage.
@@ -82,7 +82,7 @@ export class Feed implements AsyncDisposable {
           if (moment?.time !== undefined) Object.assign(event, madeBy(moment));
         }
       } catch (error) {
-        // The events are told all the same, with the time at which they came.
+        // Return the events anyway, with their arrival times.
         if (!isEtcdError(error)) throw error;
         if (error.code === "Unsupported") this.areTimesKept = false;
       }
@@ -114,7 +114,7 @@ export class Feed implements AsyncDisposable {
     for (const wake of this.wake.splice(0)) wake();
   }
 
-  /** Watches until nobody has asked for a minute, and goes on from there when somebody does. */
+  /** Starts or resumes the watches. They pause after a minute without a request. */
   start(): void {
     clearTimeout(this.idle);
     this.idle = setTimeout(() => this.pause(), idleMsMax).unref();
@@ -131,7 +131,7 @@ export class Feed implements AsyncDisposable {
       this.problem = undefined;
       if (revisions === undefined) this.miss();
     };
-    // If one does not start, its reader tells why.
+    // If a watch fails to start, `read` reports the error.
     Promise.all(watches.map(({ started }) => started)).then(hear, () => undefined);
   }
 
@@ -142,13 +142,13 @@ export class Feed implements AsyncDisposable {
     if (areKnown) this.paused = { revisions, untilMs: Date.now() + pauseMsMax };
   }
 
-  /** What happened up to now may not have been heard. */
+  /** Records that events up to this point may have been missed. */
   private miss(): void {
     this.whole = ++this.last;
     this.tell();
   }
 
-  /** A watch that has failed begins again with a later question; at once if only the history that it needs is gone. */
+  /** Buffers the events of a watch. After a failure, a later request restarts the watch: without delay if only its history is gone. */
   private async read(watch: Watch<Uint8Array>): Promise<void> {
     try {
       for await (const { events } of watch) {
@@ -173,7 +173,7 @@ export class Feed implements AsyncDisposable {
       revision: Number(revision),
       number: ++this.last,
       timeMs: Date.now(),
-      doubt: "when the console saw it",
+      doubt: "time observed by the console",
       key: byteText(isPut ? event.kv.keyBytes : event.keyBytes),
       bytes: isPut ? event.kv.keyBytes.length + event.kv.value.length : 0,
       value: isPut ? beginningOf(event.kv.value) : "",

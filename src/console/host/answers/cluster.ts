@@ -1,4 +1,4 @@
-/** How the cluster does: measured every two seconds, for as long as somebody asks. */
+/** Monitors the health and load of the cluster, with a sample every two seconds while a page is polling. */
 
 import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "../../../base/shown-numbers.js";
@@ -11,7 +11,7 @@ import { wordsOf } from "../question.js";
 import { type Alarms, fullShare, lockedOut, shareOf, troublesOf, unreached } from "./troubles.js";
 
 const intervalMs = 2_000;
-/** An hour. */
+/** One hour of samples. */
 const momentsMax = 1_800;
 const idleMsMax = 60_000;
 
@@ -27,7 +27,7 @@ export class Pulse implements Disposable {
   private readonly onReplaced: () => void;
   private revision = 0n;
 
-  /** `onReplaced` is called when the revision has gone back: the cluster has other data, such as those of a backup. */
+  /** `onReplaced` is called when the revision decreases, which means that the data was replaced, for example by a restore. */
   constructor(cluster: ReachedCluster, onReplaced: () => void) {
     this.cluster = cluster;
     this.onReplaced = onReplaced;
@@ -77,7 +77,7 @@ export class Pulse implements Disposable {
     this.stop = undefined;
   }
 
-  /** Measures until nobody has asked for a minute. */
+  /** Starts sampling. Sampling stops after a minute without a request. */
   start(): void {
     this.askedAtMs = performance.now();
     if (this.stop !== undefined) return;
@@ -86,13 +86,13 @@ export class Pulse implements Disposable {
     void this.run(this.stop.signal);
   }
 
-  /** What fails is told as the health of the cluster: the next measurement may succeed. */
+  /** The sampling loop. A failure is reported as the cluster's health and does not end the loop, since the next sample may succeed. */
   private async run(signal: AbortSignal): Promise<void> {
     let measurer: Measurer | undefined;
     while (!signal.aborted) {
       try {
         measurer ??= await Measurer.start(this.cluster, { take: () => [], problem: undefined });
-        // The first one covers a short time, so that a page has something to show at once.
+        // The first sample covers a short interval, so that the page has data to show immediately.
         await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
         const measuring = measurer.measure();
         this.keep(...(await Promise.all([measuring, this.alarms(measuring)])));
@@ -114,7 +114,7 @@ export class Pulse implements Disposable {
     return describeLostQuorum(await Promise.all(reports));
   }
 
-  /** Members without a quorum do not tell, which is told in its place. */
+  /** Listing alarms needs a quorum. If it fails, returns the error message instead of the list. */
   private async alarms(measuring: Promise<Measurement>): Promise<Alarms> {
     const { maintenance } = this.cluster.client;
     const alarms = await maintenance.alarms({ timeoutMs: intervalMs }).catch(wordsOf);
@@ -136,7 +136,7 @@ export class Pulse implements Disposable {
     const { members, time, revisionsPerSecond, revision = this.revision } = measurement;
     if (revision < this.revision) this.onReplaced();
     this.revision = revision;
-    // In a shorter time, the questions of the page itself look like many a second.
+    // Over a shorter interval, the console's own requests would appear as a high request rate.
     if (measurement.seconds < 1) return;
     const calls = known(members.map(({ callsPerSecond }) => callsPerSecond));
     const reads = known(members.map(({ readMs }) => readMs));
@@ -162,8 +162,8 @@ function known<T>(values: readonly (T | undefined)[]): T[] {
 }
 
 function alarmTexts(alarms: Alarms): readonly string[] {
-  if (typeof alarms === "string") return [`Alarms are not known: ${alarms}`];
-  return alarms.map(({ alarm, member }) => `Alarm ${alarm} at ${member}`);
+  if (typeof alarms === "string") return [`Failed to list alarms: ${alarms}`];
+  return alarms.map(({ alarm, member }) => `Alarm ${alarm} on ${member}`);
 }
 
 function loadOf({ callsPerSecond, readMs, fsyncMs }: Load): Load {
@@ -174,8 +174,8 @@ function problemsOf(members: readonly MemberLoad[]): readonly string[] {
   const areKnown = members.some(({ role }) => role !== "silent" && role !== "unknown");
   const isLed = members.some(({ role }) => role === "leader");
   return [
-    ...members.flatMap((member) => (member.role === "silent" ? [`${memberName(member)} does not answer`] : [])),
-    ...(areKnown && !isLed ? ["Nobody leads"] : []),
+    ...members.flatMap((member) => (member.role === "silent" ? [`${memberName(member)} is unreachable`] : [])),
+    ...(areKnown && !isLed ? ["No leader"] : []),
     ...members.flatMap((member) => {
       const share = shareOf(member);
       return share > fullShare ? [`${memberName(member)} uses ${Math.round(share * 100)} % of its quota`] : [];
@@ -201,7 +201,7 @@ function viewOf(member: MemberLoad, furthest: number): MemberView {
   };
 }
 
-/** What was measured last says nothing of a member that nobody reaches now. */
+/** Returns the view of an unreachable member, without its last measurements, which are stale. */
 function silentView({ id, name, clientUrls, peerUrls }: MemberView, problem: string | undefined): MemberView {
   const unknown = { version: undefined, lag: undefined, sizeBytes: undefined };
   const load = { callsPerSecond: undefined, readMs: undefined, fsyncMs: undefined };

@@ -1,6 +1,6 @@
 /**
- * Snapshots, values and exports as downloads. A browser takes a download from an address and cannot send the secret with it, so each has an
- * address that nobody can guess, and that is good for once. What a server has against one is known before the browser is sent there.
+ * Serves snapshots, values and exports as downloads. A browser cannot send the secret header with a download, so each download gets an
+ * unguessable, single-use URL. The first chunk is read in advance, so that a server error is reported before the browser opens the URL.
  */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -18,22 +18,22 @@ import type { Answer, Asked } from "../../messages.js";
 import { type Asking, intervalOfPart } from "../question.js";
 
 export interface Download {
-  /** Of the file; it needs no quotes. */
+  /** File name. It contains no characters that need quoting. */
   readonly name: string;
   readonly content: AsyncIterable<Uint8Array>;
 }
 
-/** A download whose content ends with the signal. */
+/** The source of a download. Aborting the signal ends the content. */
 interface Source {
   readonly folder: "snapshot" | "download";
   readonly name: string;
   readonly open: (signal: AbortSignal) => AsyncIterable<Uint8Array>;
 }
 
-/** A download that nobody has begun by then ends. */
+/** A download that the browser has not started within this time is discarded. */
 const patienceMs = 60_000;
 
-/** Each question rejects with what the server says, or if it says nothing in time; the rest of the content has no deadline. */
+/** Each method rejects if the server returns an error or the first chunk times out. The remaining chunks have no deadline. */
 export class Downloads {
   private readonly waiting = new Map<string, Download>();
 
@@ -44,7 +44,7 @@ export class Downloads {
 
   async value(asking: Asking, { key, revision = 0 }: Asked<"download">): Promise<Answer<"download">> {
     const kv = await asking.client.as(bytes).get(bytesOf(key), { ...asking.options, revision });
-    if (kv === undefined) throw new RangeError("the key is not there");
+    if (kv === undefined) throw new RangeError("key not found");
     const name = fileNameOf(key.split(asking.scope.separator).at(-1) ?? "") || "value";
     return await this.begin(asking, { folder: "download", name, open: () => Readable.from([Buffer.from(kv.value)]) });
   }
@@ -55,7 +55,7 @@ export class Downloads {
     return this.begin(asking, { folder: "download", name, open: (signal) => exported(asking, asked, signal) });
   }
 
-  /** undefined if there is none at this path, or no more. */
+  /** Removes and returns the download at this path. Returns undefined if the path is unknown, used or expired. */
   take(path: string): Download | undefined {
     const found = this.waiting.get(path);
     this.waiting.delete(path);
@@ -106,7 +106,7 @@ function fileNameOf(key: string): string {
     .slice(-100);
 }
 
-/** The lines are written as fast as the browser takes them. */
+/** Streams an export, with backpressure from the browser. */
 async function* exported(
   { scope, client }: Asking,
   { parts, revision = 0 }: Asked<"export">,
@@ -116,7 +116,7 @@ async function* exported(
     .flatMap((part) => scope.readable.map((readable) => common(readable, intervalOfPart(part))))
     .filter((interval) => !isEmpty(interval))
     .toSorted((one, other) => (one.start < other.start ? -1 : 1));
-  if (intervals.length === 0) throw new RangeError("nothing is chosen that you may read");
+  if (intervals.length === 0) throw new RangeError("you have no read permission on the selected keys");
   const prefix = bytesOf(parts.length === 1 && parts[0]?.kind === "prefix" ? parts[0].name : "");
   const [lines, ended] = [new PassThrough({ signal }), new AbortController()];
   const sink = async (text: string): Promise<void> => {

@@ -1,4 +1,4 @@
-/** One key: its value, what became of it, and what changed together with it. */
+/** Handlers for a single key: its value, its history, and the other keys that changed in the same revision. */
 import { setTimeout as delay } from "node:timers/promises";
 import { bytesOf, byteText } from "../../../base/go.js";
 import { contains, type Interval } from "../../../base/keys.js";
@@ -41,7 +41,7 @@ async function leaseView({ client, options }: Asking, id: bigint): Promise<KeyVi
   return lease && { id: leaseId(id), ttl: lease.ttl };
 }
 
-/** Of more changes, the newest are told. */
+/** Maximum number of changes in a history response. The oldest are omitted. */
 const changesMax = 500;
 
 export async function pastOf({ client, options }: Asking, { key }: Asked<"history">): Promise<History> {
@@ -63,10 +63,10 @@ export async function pastOf({ client, options }: Asking, { key }: Asked<"histor
   return { changes: changes.toReversed(), older, compacted };
 }
 
-/** Of a longer difference, the beginning is told. */
+/** A longer diff is truncated to this many lines. */
 const linesMax = 2_000;
 
-/** A key as it was at two revisions, and what else the later one changed. */
+/** Returns the values of a key before and after a revision, and the other keys that the revision changed. */
 export async function changeOf(asking: Asking, { key, revision }: Asked<"change">): Promise<Change> {
   const [after, before, others] = await Promise.all([
     valueAt(asking, key, revision),
@@ -84,7 +84,7 @@ export async function changeOf(asking: Asking, { key, revision }: Asked<"change"
   };
 }
 
-/** undefined if it was not there; also before the first revision, and where compaction has taken the answer. */
+/** Returns undefined if the key did not exist, if `revision` is less than 1, or if the value was compacted. */
 async function valueAt({ client, options }: Asking, key: string, revision: number): Promise<Uint8Array | undefined> {
   if (revision < 1) return undefined;
   const read = (at: number | bigint) => client.as(bytes).get(bytesOf(key), { ...options, revision: at });
@@ -92,13 +92,13 @@ async function valueAt({ client, options }: Asking, key: string, revision: numbe
     return (await read(revision))?.value;
   } catch (error) {
     if (!(error instanceof CompactedError)) throw error;
-    // Compaction leaves what the key was then, which the revision may have made.
+    // Compaction retains the version that was current at the compact revision, which may be the one written at `revision`.
     const oldest = await read(error.compactRevision);
     return oldest?.modRevision === BigInt(revision) ? oldest.value : undefined;
   }
 }
 
-/** Intervals in which nothing has happened since do not answer. */
+/** Maximum wait for events in another range. A watch on a range with no changes since the revision would never return any. */
 const othersMsMax = 1_000;
 
 async function othersAt(asking: Asking, key: string, revision: number): Promise<Change["others"]> {
@@ -106,7 +106,7 @@ async function othersAt(asking: Asking, key: string, revision: number): Promise<
   const found = await Promise.all(
     asking.scope.readable.map((interval) => {
       const events = eventsAt(asking, interval, revision);
-      // The key's own interval has an event at this revision, so its answer is sure to come.
+      // The key's own range has an event at this revision, so that watch needs no timeout.
       return contains(interval, own) ? events : Promise.race([events, delay(othersMsMax, [])]);
     }),
   );

@@ -1,4 +1,4 @@
-/** Levels of the tree, their sizes and values, and searches: each answer takes a moment at most, and says where the next one has to go on. */
+/** Handlers for browsing keys: tree levels, sizes, value previews and search. Each response has a time limit and a continuation key. */
 import { forEach } from "../../../base/concurrently.js";
 import { bytesOf, byteText } from "../../../base/go.js";
 import { partOf } from "../../../base/key-parts.js";
@@ -12,15 +12,15 @@ import type { Answer, Asked, Branch, Findings, Level, Sizes, Span } from "../../
 import { type Asking, asByteText, asKeyText, readableBelow } from "../question.js";
 import { beginningOf } from "../values.js";
 
-/** How long an answer collects, and how much. */
+/** Time and size limits of one response. */
 const limits = { ms: 250, branches: 5_000, found: 200 };
-/** The first answer about a level comes sooner: somebody is waiting for it. */
+/** Shorter time limit for the first page of a level, because the user is waiting for it. */
 const firstMsMax = 50;
 
 export async function levelOf({ scope, client, options }: Asking, span: Asked<"level">): Promise<Level> {
   const [prefix, separator] = [asKeyText(span.prefix), asKeyText(scope.separator)];
   const patienceMs = span.from === undefined || span.isAwaited === true ? firstMsMax : limits.ms;
-  // From the first branch on: those that have come in the same page cost nothing more.
+  // The time limit starts at the first branch, since further branches from the same page cost no extra request.
   let endMs: number | undefined;
   const branches: Branch[] = [];
   let { revision } = span;
@@ -31,13 +31,13 @@ export async function levelOf({ scope, client, options }: Asking, span: Asked<"l
     for await (const branch of tree.branches()) {
       revision = Number(tree.state.revision);
       endMs ??= performance.now() + patienceMs;
-      if (branch.kind === "rest") continue; // which only other orders have
+      if (branch.kind === "rest") continue; // occurs only with other sort orders
       add(branches, { kind: branch.kind, name: asByteText(branch.name), keys: branch.keys });
-      // A key that a link selects comes with a neighbour even if this process was paused.
+      // Return at least two branches, so that a key selected by a link has a neighbour even if this process was paused.
       if (branches.length === 1 || (branches.length < limits.branches && performance.now() < endMs)) continue;
       const next = branch.kind === "key" ? keyAfter(branch.name) : intervalBelow(branch.name).end;
       const following = intervals[at + 1]?.start;
-      if (following !== undefined && (next === undefined || following < next)) continue; // it goes on there
+      if (following !== undefined && (next === undefined || following < next)) continue; // the branch continues in the next range
       return { branches, revision, next: next === undefined ? undefined : asByteText(next) };
     }
   }
@@ -48,7 +48,7 @@ function fromOf({ from }: Pick<Span, "from">): KeyText | undefined {
   return from === undefined ? undefined : asKeyText(from);
 }
 
-/** A branch of which a user may read several intervals is one all the same. */
+/** Appends a branch, merging it with the previous one if the same branch spans several readable ranges. */
 function add(branches: Branch[], branch: Branch): void {
   const last = branches.at(-1);
   if (last?.name !== branch.name || last.kind !== branch.kind) branches.push(branch);
@@ -74,7 +74,7 @@ export async function sizesOf(asking: Asking, span: Asked<"sizes">): Promise<Siz
   return { parts: [...sums.values()], next };
 }
 
-/** A key that is not there has none. */
+/** Returns the size and the start of the value of each key. Keys that do not exist are omitted. */
 export async function previewsOf(
   asking: Asking,
   { keys, revision = 0 }: Asked<"previews">,
@@ -93,7 +93,7 @@ interface Scan {
   readonly revision?: number | undefined;
 }
 
-/** Reads pages for a moment, or until `take` has enough. Resolves with where to go on; undefined at the end. */
+/** Reads pages until the time limit, or until `take` returns "enough". Resolves with the continuation key, or undefined at the end. */
 async function scan(
   { scope, client, options }: Asking,
   { prefix, from, withValues, revision = 0 }: Scan,
@@ -112,10 +112,10 @@ async function scan(
   return undefined;
 }
 
-/** How long a key may take; nobody else gets an answer meanwhile. */
+/** Maximum time for matching one key. Matching blocks all other requests. */
 const matchMsMax = 1_000;
 
-/** A text fits anywhere and in any case. Throws InputError for a pattern that makes no sense. */
+/** Plain text matches as a case-insensitive substring. Throws InputError for an invalid pattern. */
 export async function search(asking: Asking, { text, isInValues, from, revision }: Asked<"search">): Promise<Findings> {
   const expression = new RegExp(literally(text), "iu");
   const anywhere: Glob = { start: "", isKey: false, fits: (key) => isInValues || expression.test(key) };
@@ -133,10 +133,10 @@ export async function search(asking: Asking, { text, isInValues, from, revision 
   return { found, looked: looking.state.done, next };
 }
 
-/** So much of a value stands before a word that was found in it. */
+/** Number of characters shown before a match in a value. */
 const leadIn = 16;
 
-/** Of a value it tells the place of the first word that the name does not have. */
+/** Finds keys that contain all words. The excerpt of a value shows the first word that is not in the key's name. */
 export async function find(asking: Asking, { words, among, from, revision }: Asked<"find">): Promise<Findings> {
   const expressions = words.map((word) => new RegExp(literally(word), "iu"));
   const found: { key: string; value: string }[] = [];
@@ -155,7 +155,7 @@ export async function find(asking: Asking, { words, among, from, revision }: Ask
   return { found, looked, next };
 }
 
-/** undefined unless the value has all of them. */
+/** Returns an excerpt around the first expression's match, or undefined unless the value matches all expressions. */
 function excerptWith([first, ...others]: readonly RegExp[], value: Uint8Array): string | undefined {
   const match = first && matchIn(value, first);
   if (match === undefined || others.some((other) => matchIn(value, other) === undefined)) return undefined;
@@ -163,7 +163,7 @@ function excerptWith([first, ...others]: readonly RegExp[], value: Uint8Array): 
   return `${before.length > leadIn ? "…" : ""}${before.slice(-leadIn).join("")}${match.text}${match.after}`;
 }
 
-/** The text as an expression that means just that. */
+/** Escapes text for use in a regular expression. */
 function literally(text: string): string {
   return text.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&");
 }

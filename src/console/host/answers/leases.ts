@@ -1,4 +1,4 @@
-/** Leases with their keys, and the lines that locks and elections make of keys with leases. */
+/** Lists leases with their keys, and the wait queues of locks and elections, which are derived from leased keys. */
 
 import { forEach } from "../../../base/concurrently.js";
 import { bytesOf, byteText, parseInteger } from "../../../base/go.js";
@@ -30,7 +30,7 @@ export async function leasesOf(asking: Asking): Promise<LeasesAnswer> {
   };
 }
 
-/** Throws InputError for what is no id. */
+/** Throws InputError for an invalid lease id. */
 export async function leaseOf({ client, options }: Asking, { id }: Asked<"lease">): Promise<Answer<"lease">> {
   const info = await client.leases.timeToLive(parseInteger(id, { base: 16, sign: "signed" }), {
     ...options,
@@ -39,19 +39,19 @@ export async function leaseOf({ client, options }: Asking, { id }: Asked<"lease"
   return { lease: info && viewOf(info, info.keys.length) };
 }
 
-/** A server tells the keys in any order, and in another one each time. */
+/** Sorts the keys, because servers return them in a different order each time. */
 function viewOf({ id, ttl, grantedTtl, keys }: LeaseInfo, toldMax: number): LeaseView {
   const told = keys.toSorted((one, other) => Buffer.compare(one, other)).slice(0, toldMax);
   return { id: leaseId(id), ttl, grantedTtl, keys: told.map(byteText), keyCount: keys.length };
 }
 
-/** Who wants a lock or to be elected puts a key: the name, and behind a slash its lease in hex. */
+/** Returns the names of the locks and elections that use this lease. Their keys have the form `<name>/<lease id in hex>`. */
 function namesOf({ id, keys }: LeaseInfo): readonly string[] {
   const end = `/${id.toString(16)}`;
   return keys.map(byteText).flatMap((key) => (key.endsWith(end) ? [key.slice(0, -end.length)] : []));
 }
 
-/** The key that was created first has what all wait for. */
+/** Returns the wait queue of a lock or election, by create revision. The first entry is the holder or leader. */
 async function lineOf({ scope, client, options }: Asking, name: string): Promise<Line> {
   const { start, end } = intervalBelow(asKeyText(`${name}/`));
   const isReadable = readableBelow(scope, start).some((part) => part.start === start && part.end === end);

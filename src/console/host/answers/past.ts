@@ -1,4 +1,4 @@
-/** The keys as they were: which revision a time has, and what is another one since. */
+/** Handlers for historical reads: finding the revision at a given time, and comparing a past revision with the current one. */
 import { byteText } from "../../../base/go.js";
 import { findRevision } from "../../../base/revision-at.js";
 import { leaseId } from "../../../base/shown-numbers.js";
@@ -16,7 +16,7 @@ function format(time: Date): string {
 
 export async function revisionThen({ client, options }: Asking, { timeMs }: Asked<"at">): Promise<Then> {
   try {
-    // The page's field has no fractions.
+    // The page's time input has a resolution of one second.
     const past = { time: new Date(timeMs), isWholeSecond: timeMs % 1000 === 0 };
     const found = await findRevision((request) => client.raw.times.revisionAt(request, options), past, format);
     const { revision, earliest, missing, unordered } = found;
@@ -24,17 +24,18 @@ export async function revisionThen({ client, options }: Asking, { timeMs }: Aske
       const warnings = [missing, unordered].flatMap((text) => (text === undefined ? [] : [`Warning: ${text}.`]));
       return { revision: Number(revision), note: warnings.join(" ") };
     }
-    const known = earliest === undefined ? "No revision has a time yet." : `The earliest is ${format(earliest)}.`;
-    return { revision: undefined, note: `What there was then is not known. ${known}` };
+    const known =
+      earliest === undefined ? "No revision has a timestamp yet." : `The earliest timestamp is ${format(earliest)}.`;
+    return { revision: undefined, note: `No revision found for that time. ${known}` };
   } catch (error) {
     if (!isEtcdError(error, "Unsupported")) throw error;
-    return { revision: undefined, note: "This server does not keep the times of its revisions." };
+    return { revision: undefined, note: "This server does not record revision timestamps." };
   }
 }
 
-/** How long an answer collects, and how much. */
+/** Time and size limits of one response. */
 const limits = { ms: 250, found: 200 };
-/** Of longer values it is only said that they have changed. */
+/** Maximum combined size of two values for a change summary. Larger values are only reported as changed. */
 const summarizedMax = 16 * 1024;
 
 export async function differencesOf(
@@ -65,7 +66,7 @@ const kinds: Readonly<Record<Difference, KeyEvent["kind"]>> = {
   changed: "changed",
 };
 
-/** Undefined if a few words do not tell what was changed. */
+/** Returns a short summary of a change, or undefined if there is no short way to describe it. */
 export async function summaryOf(
   before: Uint8Array | undefined,
   after: Uint8Array | undefined,
@@ -77,7 +78,7 @@ export async function summaryOf(
 export function madeBy({ time, uncertain, user, expired }: Moment): Made {
   return {
     timeMs: time?.getTime(),
-    doubt: uncertain === true ? "a clock of the cluster was wrong then" : undefined,
-    author: user ?? (expired === undefined ? undefined : `the end of lease ${leaseId(expired)}`),
+    doubt: uncertain === true ? "a clock in the cluster was wrong at that time" : undefined,
+    author: user ?? (expired === undefined ? undefined : `expiry of lease ${leaseId(expired)}`),
   };
 }

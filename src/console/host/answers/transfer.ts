@@ -1,4 +1,4 @@
-/** Keys that travel: to another name, or out of a file. It is loaded for --write alone. */
+/** Handlers that copy, rename and import keys. Loaded only with --write. */
 import { Readable } from "node:stream";
 import { bytesOf, byteText } from "../../../base/go.js";
 import { checkRecords, Import, type ImportPlan, refuseSecondValues } from "../../../explore/transfer/import.js";
@@ -7,7 +7,7 @@ import { mayFail, type Relocation, RelocationRun } from "../../../explore/transf
 import type { Answer, Arrivals, Asked } from "../../messages.js";
 import { type Asking, wordsOf } from "../question.js";
 
-/** It goes on to its end also if the page is closed: half of a move is of no use to anybody. */
+/** Runs to completion even if the page is closed, to avoid leaving a move half done. */
 export async function relocate({ scope }: Asking, asked: Asked<"relocate">): Promise<Arrivals> {
   const plan = relocationOf(asked);
   const ends = { cluster: scope.cluster, destination: scope.cluster };
@@ -30,12 +30,14 @@ export async function relocate({ scope }: Asking, asked: Asked<"relocate">): Pro
   return await run("write");
 }
 
-/** Throws RangeError for names that make no sense together. */
+/** Throws RangeError for an invalid combination of source and destination. */
 function relocationOf({ kind, from, to, overwrites }: Asked<"relocate">): Relocation {
-  if (to === from.name) throw new RangeError("That is the name that it has: type another one.");
-  if (from.kind === "key" && to === "") throw new RangeError("A key has at least one character.");
+  if (to === from.name) throw new RangeError("The destination is the same as the source. Enter a different name.");
+  if (from.kind === "key" && to === "") throw new RangeError("The key name must not be empty.");
   if (from.kind === "prefix" && to.startsWith(from.name)) {
-    throw new RangeError("The new prefix is below the old one, so that keys would be taken again: choose another one.");
+    throw new RangeError(
+      "The new prefix is inside the old one, so keys would be processed repeatedly. Choose a different prefix.",
+    );
   }
   return {
     kind,
@@ -49,15 +51,15 @@ function relocationOf({ kind, from, to, overwrites }: Asked<"relocate">): Reloca
 
 function unfinished(error: unknown, arrived: number): unknown {
   if (arrived === 0) return error;
-  return new Error(`${wordsOf(error)}. ${arrived} of the keys had arrived by then: repeat it to go on.`, {
+  return new Error(`${wordsOf(error)}. Keys written before the failure: ${arrived}. Retry to continue.`, {
     cause: error,
   });
 }
 
-/** What servers take in one transaction unless they are told otherwise; of others, less is asked. */
+/** The default limit of servers on operations per transaction. The import uses smaller transactions if a server has a lower limit. */
 const opsMax = 128;
 
-/** Throws Failure for a file that cannot be imported. Returns the warnings about it. */
+/** Validates an import file and returns its warnings. Throws Failure if the file cannot be imported. */
 async function checkFile(plan: ImportPlan, content: Buffer): Promise<string> {
   let findings: Findings | undefined;
   const onEnd = (found: Findings): void => {
@@ -71,7 +73,7 @@ async function checkFile(plan: ImportPlan, content: Buffer): Promise<string> {
   return remarks.filter((remark) => remark !== undefined).join(". ");
 }
 
-/** The whole file is checked before anything is written. */
+/** Validates the whole file before writing anything. */
 export async function importFile({ scope }: Asking, asked: Asked<"import">): Promise<Answer<"import">> {
   const { existing, withLeases } = asked;
   const prefix = bytesOf(asked.prefix);
@@ -95,7 +97,7 @@ export async function importFile({ scope }: Asking, asked: Asked<"import">): Pro
     }
     await work.finish();
   } catch (error) {
-    await work.drained().catch(() => undefined); // what is under way still counts, and the first failure is told
+    await work.drained().catch(() => undefined); // wait for in-flight writes so that they are counted; report the first error
     throw unfinished(error, plan.mode === "write" ? work.counts.written + work.counts.replaced : 0);
   }
   const { written, replaced, unchanged, conflict, kept, expired } = work.counts;

@@ -1,4 +1,4 @@
-/** What is wrong with a cluster, what follows from that, and which commands help. Pure. */
+/** Builds the cluster alerts: each has a problem, its impact, and the commands that help. Pure functions. */
 import { hexId } from "../../../base/shown-numbers.js";
 import { listed, word } from "../../../explore/health/judging.js";
 import type { Measurement, MemberLoad } from "../../../explore/members/load.js";
@@ -6,15 +6,15 @@ import { memberName } from "../../../explore/members/member-name.js";
 import type { ReachedCluster } from "../../../explore/reached-cluster.js";
 import type { Trouble } from "../../messages.js";
 
-/** Those that are raised, or why they are not known. */
+/** The active alarms, or the error message if they could not be listed. */
 export type Alarms = readonly { readonly alarm: string; readonly member: string }[] | string;
 
-/** Of the quota: from here on there is reason to worry. */
+/** Fraction of the quota above which a warning is shown. */
 export const fullShare = 0.8;
 
 type Place = Pick<ReachedCluster, "name" | "endpoints">;
 
-/** The words as commands for this cluster, in any shell. */
+/** Turns subcommands into litectl command lines for this cluster that work in any shell. */
 function commandsFor({ name, endpoints }: Place, ...lines: readonly string[]): readonly string[] {
   const aim = name === undefined ? `--endpoints ${word(endpoints.join(","))}` : `--context ${word(name)}`;
   return lines.map((line) => `litectl ${line} ${aim}`);
@@ -23,9 +23,8 @@ function commandsFor({ name, endpoints }: Place, ...lines: readonly string[]): r
 export function unreached(place: Place): Trouble {
   return {
     level: "critical",
-    what: "No member answers: nothing can be read or written",
-    remedy:
-      "Start the members, or mend the way to them. What you see is what was there last; the page goes on by itself.",
+    what: "No member is reachable: reads and writes are unavailable",
+    remedy: "Start the members or check the network. Showing the last known state; reconnecting automatically.",
     commands: commandsFor(place, "endpoint health"),
   };
 }
@@ -42,7 +41,7 @@ export function lockedOut(what: string, place: Place): Trouble {
   };
 }
 
-/** The worst comes first. Without a quorum nothing else can be mended, and nothing else is told. */
+/** Returns the alerts, most severe first. A lost quorum is reported alone, because nothing else can be fixed without a quorum. */
 export function troublesOf(
   { members, revision }: Pick<Measurement, "members" | "revision">,
   alarms: Alarms,
@@ -62,7 +61,7 @@ export function troublesOf(
 }
 
 function standstillOf(members: readonly MemberLoad[], place: Place): Trouble | undefined {
-  // A read that needs a quorum proves one, also of members that cannot be reached from here, as through a tunnel.
+  // A successful linearizable read proves a quorum, even if the other members are unreachable from here, for example through a tunnel.
   if (members.some(({ readMs }) => readMs !== undefined)) return undefined;
   const voters = members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(({ role }) => role === "silent");
@@ -71,13 +70,13 @@ function standstillOf(members: readonly MemberLoad[], place: Place): Trouble | u
   if (there === 0) return unreached(place);
   if (there >= needed) {
     const remedy =
-      "An election takes seconds. If it lasts, look at the network between the members, and at their logs.";
-    return { level: "critical", what: "The members agree on no leader: nothing can be written", remedy, commands };
+      "An election normally takes a few seconds. If this persists, check the members' logs and the network between them.";
+    return { level: "critical", what: "The cluster has no leader: writes are unavailable", remedy, commands };
   }
   return {
     level: "critical",
-    what: `${there} of ${voters.length} members ${there === 1 ? "answers" : "answer"}, ${needed} are needed: nothing can be written`,
-    remedy: `Start ${listed(missing.map(memberName))} again. If they are gone for good, start one that is left with --force-new-cluster, once.`,
+    what: `${there} of ${voters.length} members ${there === 1 ? "is" : "are"} reachable, a quorum needs ${needed}: writes are unavailable`,
+    remedy: `Restart ${listed(missing.map(memberName))}. If they are permanently lost, start one surviving member once with --force-new-cluster.`,
     commands,
   };
 }
@@ -88,15 +87,15 @@ function alarmTroubles(alarms: Exclude<Alarms, string>, making: readonly string[
     if (kind === "NOSPACE") {
       return {
         level: "critical",
-        what: `The space of ${who} has run out: keys can be read and deleted, but not written`,
-        remedy: "See what takes it, give up the history, give the space back, and then disarm the alarm.",
+        what: `Storage quota exceeded on ${who}: keys can be read and deleted, but not written`,
+        remedy: "Find what uses the space, compact the history, defragment, and then disarm the alarm.",
         commands: commandsFor(place, ...making, "alarm disarm"),
       };
     }
     return {
       level: "critical",
-      what: `Alarm ${kind} at ${who}: the cluster refuses work until it is disarmed`,
-      remedy: "Find out whose data is wrong, and replace that member before you disarm it.",
+      what: `Alarm ${kind} on ${who}: the cluster rejects requests until the alarm is disarmed`,
+      remedy: "Find the member with corrupt data, and replace it before you disarm the alarm.",
       commands: commandsFor(place, "doctor", "endpoint hashkv --cluster"),
     };
   });
@@ -108,13 +107,14 @@ function silence(members: readonly MemberLoad[], place: Place): readonly Trouble
   if (first === undefined) return [];
   const voters = members.filter(({ isLearner }) => !isLearner);
   const spare = voters.filter(({ role }) => role !== "silent").length - (Math.floor(voters.length / 2) + 1);
-  const who = `${listed(silent.map(memberName))} ${silent.length === 1 ? "does" : "do"} not answer`;
+  const who = `${listed(silent.map(memberName))} ${silent.length === 1 ? "is" : "are"} unreachable`;
   if (spare < 0) {
-    const remedy = "They cannot be reached at the URLs that they advertise, as through a tunnel.";
+    const remedy =
+      "Their advertised URLs cannot be reached from here, for example because the console connects through a tunnel.";
     return [
       {
         level: "warning",
-        what: `${who} here, but the cluster works`,
+        what: `${who} from the console, but the cluster is available`,
         remedy,
         commands: commandsFor(place, "member list"),
       },
@@ -123,14 +123,14 @@ function silence(members: readonly MemberLoad[], place: Place): readonly Trouble
   return [
     {
       level: "warning",
-      what: `${who}: ${spare === 0 ? "if one more member fails, nothing can be written" : "the others carry on"}`,
-      remedy: "Start it again, and look at its log. Only if its data is lost, remove it and add it anew.",
+      what: `${who}: ${spare === 0 ? "if one more member fails, writes become unavailable" : "the other members still have a quorum"}`,
+      remedy: "Restart the member and check its log. Remove it and add it again only if its data is lost.",
       commands: commandsFor(place, "doctor", `member remove ${hexId(first.id)}`),
     },
   ];
 }
 
-/** How much of its quota a member uses; 0 if that is not known. */
+/** Returns the fraction of its quota that a member uses, or 0 if unknown. */
 export function shareOf({ sizeBytes, quotaBytes }: MemberLoad): number {
   return Number(sizeBytes ?? 0n) / Number(quotaBytes ?? Infinity);
 }
@@ -138,18 +138,18 @@ export function shareOf({ sizeBytes, quotaBytes }: MemberLoad): number {
 function shortage(members: readonly MemberLoad[], commands: readonly string[]): readonly Trouble[] {
   const [fullest] = members.toSorted((one, other) => shareOf(other) - shareOf(one));
   if (fullest === undefined || shareOf(fullest) <= fullShare) return [];
-  const what = `${memberName(fullest)} uses ${Math.round(shareOf(fullest) * 100)} % of its quota: at 100 % nothing can be written`;
+  const what = `${memberName(fullest)} uses ${Math.round(shareOf(fullest) * 100)} % of its quota: writes fail at 100 %`;
   return [
     {
       level: "warning",
       what,
-      remedy: "See what takes the space, give up the history, and give the space back.",
+      remedy: "Find what uses the space, compact the history, and defragment.",
       commands,
     },
   ];
 }
 
 function unknownAlarms(why: string, place: Place): Trouble {
-  const what = `Alarms are not known: ${why}`;
-  return { level: "warning", what, remedy: "One may be raised.", commands: commandsFor(place, "alarm list") };
+  const what = `Failed to list alarms: ${why}`;
+  return { level: "warning", what, remedy: "An alarm may be active.", commands: commandsFor(place, "alarm list") };
 }

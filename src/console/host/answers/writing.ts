@@ -1,4 +1,4 @@
-/** What changes the store. It is loaded for --write alone. */
+/** Handlers that modify the store: put, delete, revert and undo. Loaded only with --write. */
 
 import { forEach } from "../../../base/concurrently.js";
 import { bytesOf, byteText, InputError } from "../../../base/go.js";
@@ -16,7 +16,7 @@ import { viewOf } from "./key.js";
 
 export async function put(asking: Asking, { key, value, ifRevision, ttl, syntax }: Asked<"put">): Promise<PutAnswer> {
   const problem = syntax === undefined ? undefined : await syntaxProblem(syntax, value);
-  if (problem !== undefined) return { kind: "malformed", problem: `This is no ${syntax}: ${problem}` };
+  if (problem !== undefined) return { kind: "malformed", problem: `Invalid ${syntax}: ${problem}` };
   const { client, options } = asking;
   const lease = ttl === undefined ? undefined : await client.leases.grant(ttl, { ...options, keepAlive: false });
   const bound: PutOptions = lease === undefined ? (ifRevision === 0 ? {} : { lease: "keep" }) : { lease };
@@ -25,19 +25,19 @@ export async function put(asking: Asking, { key, value, ifRevision, ttl, syntax 
     const { header } = await client.as(bytes).put(bytesOf(key), bytesOf(value), guarded);
     return { kind: "done", revision: Number(header.revision) };
   } catch (error) {
-    // A put whose answer was lost may have been applied, and then needs its lease.
+    // A put whose response was lost may have been applied, in which case the key needs its lease.
     if (isEtcdError(error) && error.outcome === "not-applied") await lease?.revoke(options);
     if (!(error instanceof ConflictError)) throw error;
     return { kind: "conflict", theirs: error.current && (await viewOf(asking, error.current)) };
   }
 }
 
-/** So many names stand in the question before a delete. */
+/** Number of key names shown in the delete confirmation. */
 const firstMax = 8;
 
 export async function count({ client, options }: Asking, asked: Asked<"count">): Promise<Count> {
   const [head, ...others] = partsOf(asked);
-  if (head === undefined) throw new RangeError("nothing is chosen");
+  if (head === undefined) throw new RangeError("no keys selected");
   const list = (part: Part, revision: bigint) => {
     return client.as(bytes).list(rangeOf(part), { ...options, revision, limit: firstMax, keysOnly: true });
   };
@@ -51,7 +51,7 @@ export async function count({ client, options }: Asking, asked: Asked<"count">):
   };
 }
 
-/** Deletes what was there at the revision, and nothing if any of it has changed or come since. With `force` there is no such guard. */
+/** Deletes the keys, unless any was modified or created after the given revision. `force` skips that check. */
 export async function remove({ client, options }: Asking, asked: Asked<"delete">): Promise<DeleteAnswer> {
   const seen = guardRevision(asked);
   const steps: Step[] = [];
@@ -64,14 +64,14 @@ export async function remove({ client, options }: Asking, asked: Asked<"delete">
     const deleted = done.succeeded ? done.results.reduce((sum, result) => sum + result.deleted, 0) : 0;
     isRefused = !done.succeeded;
     keys += deleted;
-    // A transaction that has deleted nothing tells the revision of somebody else.
+    // A transaction that deleted nothing returns the revision of another client's write, which must not be undone.
     if (deleted > 0) steps.push({ parts, revision: Number(done.header.revision) });
     return [];
   });
   return { kind: isRefused ? "conflict" : "done", keys, steps };
 }
 
-/** undefined for a forced delete. Throws InputError unless the request has exactly one of `revision` and `force: true`. */
+/** Returns undefined for a forced delete. Throws InputError unless the request has exactly one of `revision` and `force: true`. */
 function guardRevision({
   revision,
   force,
@@ -93,7 +93,7 @@ function rangeOf({ kind, name }: Part): KeyRange {
   return kind === "key" ? bytesOf(name) : scanRange(bytesOf(name));
 }
 
-/** Rejects with a Failure if somebody has changed one of the keys, and nothing was written for that. */
+/** Restores the keys under a prefix to their values at a revision. Rejects with a Failure if a concurrent change prevented the write. */
 export function revert(asking: Asking, { prefix, revision, deletesNew }: Asked<"revert">): Promise<RevertAnswer> {
   const ranges = readableBelow(asking.scope, asKeyText(prefix)).map(intervalRange);
   return reverted(
@@ -129,7 +129,7 @@ async function reverted(
   } catch (error) {
     const progress = progressBefore(error, written + deleted);
     if (progress === undefined) throw error;
-    throw new Failure(ExitCode.Error, `${progress} Repeat it to finish. The cause: ${errorText(error)}`, {
+    throw new Failure(ExitCode.Error, `${progress} Retry to finish. Cause: ${errorText(error)}`, {
       cause: error,
     });
   }

@@ -1,4 +1,4 @@
-/** Small pictures, as lines on a grid of 16. They say nothing that the text beside them does not. */
+/** Line icons on a 16 × 16 grid. They are decorative, and hidden from screen readers. */
 import type { JSX } from "preact";
 
 const paths = {

@@ -1,30 +1,30 @@
-/** A list of any length: only the lines are there that can be seen. What comes or goes above does not move what is looked at. */
+/** A virtualized list, which renders only the visible rows. Adding or removing rows above the viewport does not shift the visible ones. */
 import type { JSX, RefObject } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 
-/** Lines beyond both edges, so that scrolling shows no gap. */
+/** Extra rows rendered beyond each edge, so that scrolling shows no gap. */
 const spare = 12;
-/** Lines that rush by are not looked at. */
+/** Debounce delay for `onSeen`, so that rows that scroll past quickly are not reported. */
 const restMs = 40;
 
 interface ListProps<T> {
   readonly items: readonly T[];
-  /** Whether two are the same thing, of which one may be older. */
+  /** Whether two items have the same identity, even if one is an older version. */
   readonly isSame: (one: T, other: T) => boolean;
-  /** Of a line, and of the head. */
+  /** Height of each row and of the header. */
   readonly heightPx: number;
-  /** The line that is brought into sight; -1 for none. */
+  /** Index of the selected row, which is scrolled into view. -1 for none. */
   readonly chosen: number;
   readonly role: "tree" | "listbox" | "grid";
   readonly label: string;
-  /** Stays above the lines of a grid. */
+  /** Sticky header row of a grid. */
   readonly head?: JSX.Element;
-  /** When it is another one, the list is seen from its beginning. */
+  /** When this value changes, the list scrolls to the top. */
   readonly order?: string;
   readonly line: (item: T, at: number, id: string) => JSX.Element;
-  /** Up and down, a page of them, and both ends lead to another line. */
+  /** Called with the new row index for the Up, Down, Page Up, Page Down, Home and End keys. */
   readonly onStep: (at: number) => void;
-  /** All other keys. */
+  /** Called for all other keys. */
   readonly onKeyDown?: (event: KeyboardEvent) => void;
   readonly onSeen?: (items: readonly T[]) => void;
 }
@@ -83,7 +83,7 @@ function steer<T>(
 
 type Box = RefObject<HTMLDivElement | null>;
 
-/** What is in sight, in pixels. */
+/** The visible area, in pixels. */
 interface Seen {
   readonly top: number;
   readonly height: number;
@@ -103,7 +103,7 @@ function useSeen(box: Box): { readonly seen: Seen; readonly look: () => void } {
   return { seen, look };
 }
 
-/** Scrolls so that a line stays where it is when others come or go, and to a line that is newly chosen. */
+/** Scrolls to keep rows stationary when others are added or removed, and to bring a newly selected row into view. */
 function useSteadiness<T>(
   box: Box,
   now: ListProps<T>,
@@ -111,12 +111,12 @@ function useSteadiness<T>(
 ): Record<"onPointerMove" | "onPointerLeave", (event: PointerEvent) => void> {
   const before = useRef({ ...now, chosen: -1 });
   const pointerY = useRef<number>(undefined);
-  /** A short list cannot be scrolled, so it is given room below its last line. */
+  /** Adds space below the last row, since a short list could not be scrolled otherwise. */
   const makeRoom = (px: number): void =>
     box.current?.querySelector<HTMLElement>(".whole")?.style.setProperty("min-height", `${px}px`);
   useLayoutEffect(() => {
     const { current: element } = box;
-    // What is hidden cannot be scrolled, and catches up when it is seen again.
+    // A hidden element cannot be scrolled. It is updated when it becomes visible again.
     if (element === null || element.clientHeight === 0) return;
     const headPx = now.head === undefined ? 0 : now.heightPx;
     const seen = { top: element.scrollTop, height: element.clientHeight - headPx };
@@ -154,7 +154,7 @@ function nextTop<T>(
   const pointed = pointerY === undefined ? Infinity : Math.floor((seen.top + pointerY) / heightPx);
   const isPointed = pointed < before.items.length;
   const keepsChosen = was !== undefined && isInSight(before.chosen);
-  // At its beginning a list shows what comes, unless that pushes the chosen line out of sight.
+  // A list that is scrolled to the top stays there to show new rows, unless that pushes the selected row out of view.
   if (!isPointed && seen.top === 0 && (!keepsChosen || isInSight(chosen))) return 0;
   const anchor = isPointed ? pointed : keepsChosen ? before.chosen : Math.floor(seen.top / heightPx);
   const old = before.items[anchor];
@@ -162,13 +162,13 @@ function nextTop<T>(
   return found === -1 ? seen.top : Math.max(0, seen.top + (found - anchor) * heightPx);
 }
 
-/** A line next to those in sight joins them; one that is far off comes to stand among its neighbours. */
+/** Returns the scroll position that shows a row: at the nearest edge if the row is close, and a third of the way down otherwise. */
 function topFor(linePx: number, heightPx: number, { top, height }: Seen): number {
   if (linePx < top - height || linePx > top + 2 * height) return Math.max(0, Math.round(linePx - height / 3));
   return linePx < top ? linePx : linePx + heightPx - height;
 }
 
-/** Where a key leads, perhaps beyond an end; undefined for one that is not for lists. */
+/** Returns the row index that a navigation key moves to, possibly out of bounds. Returns undefined for other keys. */
 function target(key: string, { chosen, count, page }: Record<"chosen" | "count" | "page", number>): number | undefined {
   switch (key) {
     case "ArrowDown":

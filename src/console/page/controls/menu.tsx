@@ -1,4 +1,4 @@
-/** A button that opens a list of what else can be done. */
+/** A button with a dropdown menu. */
 import type { ComponentChildren, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Icon } from "./icon.js";
@@ -7,7 +7,7 @@ export interface Item {
   readonly label: string;
   readonly act: () => void;
   readonly isDangerous?: boolean;
-  /** For one of several choices. */
+  /** Set for items that act as radio buttons. */
   readonly isChecked?: boolean;
 }
 
@@ -29,7 +29,7 @@ export function Menu({ label, look, items, children }: MenuProps): JSX.Element {
     if (!(currentTarget as Element).contains(relatedTarget as Node | null)) setOpen(false);
   };
   return (
-    // Some browsers give buttons no focus when they are clicked, so that the list would close before the click has ended.
+    // Some browsers do not focus a clicked button, which would close the menu before the click completes.
     <div class={`menu ${look}`} onFocusOut={leave} onMouseDown={(event) => isOpen && event.preventDefault()}>
       <button
         type="button"

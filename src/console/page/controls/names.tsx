@@ -1,4 +1,4 @@
-/** Names of keys: as text in which nothing hides, as links, and as a heading whose levels lead up. */
+/** Renders key names: as text with invisible characters escaped, as links, and as a breadcrumb heading. */
 import type { JSX } from "preact";
 import { type Part, partOf } from "../../../base/key-parts.js";
 import { useAbout } from "../hooks.js";
@@ -10,7 +10,7 @@ export function useNameText(): (name: string) => string {
   return (name) => nameText(name, separator);
 }
 
-/** What a key is called in a level whose name is all of its own. */
+/** Placeholder for a key whose name equals the prefix of its level. */
 export const emptyName = "(empty name)";
 
 export function Name({ text }: { readonly text: string }): JSX.Element {
@@ -32,7 +32,7 @@ export function KeyLink({ name }: { readonly name: string }): JSX.Element {
   );
 }
 
-/** The prefixes that a part is below, from the top, and the part itself. */
+/** Returns the ancestor prefixes of a key or prefix, from the top down, followed by the key or prefix itself. */
 export function wayTo({ kind, name }: Part, separator: string): readonly Part[] {
   if (name === "") return [];
   const way: Part[] = [];

@@ -1,4 +1,4 @@
-/** Says at the foot of the page what was done, and offers the way back. */
+/** Notifications (toasts) at the bottom of the page, with an optional Undo button, and copying to the clipboard. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { RevertAnswer, Step } from "../../messages.js";
@@ -11,7 +11,7 @@ import { AnswerButton } from "./question.js";
 interface Notice {
   readonly text: string;
   readonly undo?: (() => void) | undefined;
-  /** Whether it stays until it is closed or another such one comes, as it does with a way back. */
+  /** Whether the notice stays until it is closed or replaced by another persistent notice. A notice with `undo` always stays. */
   readonly stays?: boolean;
 }
 
@@ -23,10 +23,10 @@ export function notifyFailure(error: unknown): void {
   notify({ text: problemOf(error), stays: true });
 }
 
-/** For a change of the store. */
+/** Shows a notice with an Undo button for a completed write. */
 export function notifyDone(text: string, steps: readonly Step[]): void {
   const undo = (): void => {
-    notify({ text: "Taking it back …", stays: true });
+    notify({ text: "Undoing …", stays: true });
     ask("undo", { steps }).then((answer) => notify({ text: revertText(answer), stays: true }), notifyFailure);
   };
   notify({ text, undo: steps.length === 0 ? undefined : undo });
@@ -36,12 +36,12 @@ const namesMax = 5;
 
 export function revertText({ written, deleted, conflicts, skipped }: RevertAnswer): string {
   const left =
-    namesSentence("Changed again by somebody, and left alone", conflicts) +
+    namesSentence("Skipped, because another client has changed them", conflicts) +
     namesSentence(
-      "Skipped, because their lease has ended or changed, or they are keys of a lock or an election",
+      "Skipped, because their lease has expired or changed, or they belong to a lock or an election",
       skipped,
     );
-  return `${counted(written, "key")} brought back${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${left}`;
+  return `${counted(written, "key")} restored${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${left}`;
 }
 
 function namesSentence(lead: string, keys: readonly string[]): string {
@@ -49,11 +49,11 @@ function namesSentence(lead: string, keys: readonly string[]): string {
   return keys.length === 0 ? "" : ` ${lead}: ${keys.slice(0, namesMax).map(plain).join(", ")}${others}.`;
 }
 
-/** Puts a text into the clipboard, and says so of `what`. */
+/** Copies text to the clipboard and shows a notice. `what` names the text in the notice. */
 export function copy(text: string, what: string): void {
   const tell = (isDone: boolean): void =>
-    notify({ text: isDone ? `${what} is copied.` : "The browser lets this page copy nothing." });
-  // A page that a proxy shows without TLS has no clipboard but that of old.
+    notify({ text: isDone ? `${what} was copied.` : "The browser denied access to the clipboard." });
+  // Behind a proxy without TLS, the Clipboard API is unavailable, so use `execCommand`.
   if (!isSecureContext) tell(copiedAsOfOld(text));
   else
     navigator.clipboard.writeText(text).then(
@@ -76,7 +76,7 @@ function copiedAsOfOld(text: string): boolean {
 
 const briefMs = 3_000;
 
-/** A brief notice takes the place of no lasting one. */
+/** Shows up to one transient and one persistent notice, so that a transient one never replaces a persistent one. */
 export function Notices(): JSX.Element {
   const [brief, setBrief] = useState<Notice>();
   const [lasting, setLasting] = useState<Notice & { readonly id: number }>();

@@ -1,15 +1,15 @@
-/** Questions before something is written, and the buttons that answer them, which nobody presses by accident. */
+/** Confirmation dialogs for writes, with their form fields and with buttons that resist accidental activation. */
 import type { ComponentChildren, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { problemOf } from "../host.js";
 
-/** Nobody has read a question sooner. */
+/** Minimum time that a user needs to read a confirmation. */
 const readingMs = 450;
 
 interface AnswerProps {
   readonly look?: "main" | "danger";
   readonly isDisabled?: boolean;
-  /** Whether Enter in a field of its form presses it. */
+  /** Whether pressing Enter in a field of the form activates the button. */
   readonly submits?: boolean;
   readonly takesFocus?: boolean;
   readonly onPress: () => void;
@@ -17,8 +17,8 @@ interface AnswerProps {
 }
 
 /**
- * It takes no second click, and nothing until it has been there for a moment in which nobody has pressed it: some keyboards, such as those
- * of remote desktops, do not say that a key is held. Give it another `key` when the question is another one.
+ * A button that ignores double clicks, and stays disabled until it has been shown for `readingMs` without being pressed. The delay is
+ * needed because some keyboards, such as those of remote desktops, do not mark key repeats. Change its `key` prop to restart the delay.
  */
 export function AnswerButton({ look, isDisabled, submits, takesFocus, onPress, children }: AnswerProps): JSX.Element {
   const button = useRef<HTMLButtonElement>(null);
@@ -54,11 +54,11 @@ export function AnswerButton({ look, isDisabled, submits, takesFocus, onPress, c
 interface Work {
   readonly isBusy: boolean;
   readonly problem: string;
-  /** Does it, unless something is under way. */
+  /** Runs `work`, unless another operation is in progress. */
   readonly begin: (work: () => Promise<unknown>) => void;
 }
 
-/** What somebody has asked for, and what has gone wrong with it. */
+/** Tracks the busy state and the error of an operation that the user started. */
 export function useWork(): Work {
   const [state, setState] = useState({ isBusy: false, problem: "" });
   const isBusy = useRef(false);
@@ -78,36 +78,36 @@ export function useWork(): Work {
   return { ...state, begin };
 }
 
-/** The button that goes on. */
+/** The primary button of a dialog. */
 interface Deed {
   readonly words: string;
   readonly look: "main" | "danger";
-  /** undefined as long as it cannot be done. */
+  /** Undefined disables the button. */
   readonly act: (() => Promise<unknown>) | undefined;
-  /** When this is another one, so is the question. */
+  /** Changing this value restarts the button's delay, since the user is then confirming something different. */
   readonly about?: unknown;
 }
 
 interface QuestionProps {
   readonly title: string;
   readonly deed: Deed;
-  /** While it is busy, the question stays: what was begun goes on in any case. */
+  /** The dialog cannot be closed while the operation is in progress, because closing would not cancel the operation. */
   readonly work: Work;
-  /** What else stands against the deed. */
+  /** An additional error message to show in the dialog. */
   readonly objection?: string;
-  /** A riskier second choice, shown below the buttons with a warning. Enter in a field never chooses it. */
+  /** A riskier second choice, shown below the buttons with a warning. Pressing Enter in a field never activates it. */
   readonly override?: (Pick<Deed, "words" | "act"> & { readonly warning: string }) | undefined;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
 }
 
-/** It is open for as long as it is there. The first focus is on a field, or else on the way out. */
+/** A modal dialog that is open while it is mounted. The initial focus is on the first field, or on Cancel if there is no field. */
 export function Question({ title, deed, work, objection, override, onClose, children }: QuestionProps): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const { current } = dialog;
     current?.showModal();
-    return () => current?.close(); // which gives the focus back
+    return () => current?.close(); // restores the previous focus
   }, []);
   const { isBusy, problem, begin } = work;
   const { words, look, act, about } = deed;
@@ -176,7 +176,7 @@ interface FieldProps {
   readonly children: ComponentChildren;
 }
 
-/** For the name of a key. It takes the focus, also if it comes later than its question. */
+/** An input for a key name. It takes the focus even if it is mounted after its dialog. */
 export function NameField({ text, onText, children }: FieldProps): JSX.Element {
   const field = useRef<HTMLInputElement>(null);
   useLayoutEffect(() => {

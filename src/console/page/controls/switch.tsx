@@ -1,4 +1,4 @@
-/** One of a few ways to look at the same thing. */
+/** A segmented control that switches between a few display modes. */
 import type { JSX } from "preact";
 
 interface SwitchProps<T extends string> {

@@ -1,4 +1,4 @@
-/** Who may do what. */
+/** The Access view: users, roles and their permissions. */
 import type { JSX } from "preact";
 import type { Grant } from "../../messages.js";
 import { Problem } from "../controls/question.js";
@@ -12,7 +12,7 @@ export function AccessView(): JSX.Element {
       <div class="title">
         <h1>Access</h1>
       </div>
-      {answer?.isEnabled === false && <p class="caution">Authentication is off: everybody may do everything.</p>}
+      {answer?.isEnabled === false && <p class="caution">Authentication is disabled: all clients have full access.</p>}
       <Problem text={problem || answer?.problem} />
       {answer !== undefined && <GrantTable heading="User" grants={answer.users} />}
       {answer !== undefined && <GrantTable heading="Role" grants={answer.roles} />}
@@ -39,7 +39,7 @@ function GrantTable({ heading, grants }: TableProps): JSX.Element {
             <tr>
               <th>{heading}</th>
               {heading === "User" && <th>Roles</th>}
-              <th>May</th>
+              <th>Permissions</th>
             </tr>
           </thead>
           <tbody>
@@ -58,7 +58,7 @@ function GrantTable({ heading, grants }: TableProps): JSX.Element {
                   </td>
                 )}
                 <td class="long rights">
-                  {rights.length === 0 ? "do nothing" : rights.map((right) => <div key={right}>{plain(right)}</div>)}
+                  {rights.length === 0 ? "none" : rights.map((right) => <div key={right}>{plain(right)}</div>)}
                 </td>
               </tr>
             ))}

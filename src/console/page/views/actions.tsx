@@ -1,4 +1,4 @@
-/** The menus of a key, of a prefix, and of several that are selected. */
+/** The action menus for a key, a prefix and a multiple selection. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Part } from "../../../base/key-parts.js";
@@ -14,11 +14,11 @@ import { DeleteQuestion } from "./delete.js";
 import { ImportQuestion } from "./import.js";
 import { RelocateQuestion } from "./relocate.js";
 
-/** One to a line. */
+/** Copies the names to the clipboard, one per line. */
 export function copyNames(names: readonly string[]): void {
   const text = names.join("\n");
   if (/\p{Surrogate}/u.test(text))
-    notify({ text: "A name with bytes that are no text cannot be copied: an export has it." });
+    notify({ text: "A name that is not valid UTF-8 cannot be copied. Use Export instead." });
   else copy(text, names.length === 1 ? "The name" : "The list of names");
 }
 
@@ -30,7 +30,7 @@ function useExport(parts: readonly Part[]): Item {
 interface PartProps extends Rights {
   readonly part: Part;
   readonly isThere: boolean;
-  /** Of a key, as it is shown. */
+  /** The mod revision of the displayed key. */
   readonly revision?: number | undefined;
 }
 

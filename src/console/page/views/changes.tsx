@@ -1,4 +1,4 @@
-/** The latest changes below any prefix, as they come. */
+/** The Changes view: a live list of the latest changes under a prefix. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { KeyEvent, News } from "../../messages.js";
@@ -22,13 +22,13 @@ export function ChangesView(): JSX.Element {
           <input
             type="search"
             value={below}
-            placeholder="Below which prefix"
-            aria-label="Below which prefix"
+            placeholder="Filter by prefix"
+            aria-label="Filter by prefix"
             spellcheck={false}
             onInput={(event) => setBelow(event.currentTarget.value)}
           />
           <button type="button" onClick={() => setPaused(!isPaused)}>
-            {isPaused ? "Go on" : "Pause"}
+            {isPaused ? "Resume" : "Pause"}
           </button>
         </p>
       </div>
@@ -42,10 +42,10 @@ interface ListProps {
   readonly isPaused: boolean;
 }
 
-/** A change, or the place of some that are not known. */
+/** A change, or a marker for missed changes. */
 type Line = KeyEvent | { readonly kind: "gap"; readonly number: number };
 
-/** Newest first. */
+/** Prepends the new events to the rows, newest first. */
 function withNews(lines: readonly Line[], { events, isWhole, until }: News, isFirst: boolean): readonly Line[] {
   const isMissing = !isWhole && !isFirst && lines[0]?.kind !== "gap";
   if (events.length === 0 && !isMissing) return lines;
@@ -55,7 +55,7 @@ function withNews(lines: readonly Line[], { events, isWhole, until }: News, isFi
   );
 }
 
-/** While it is paused, the host keeps what comes. */
+/** Polls for changes. While polling is paused, the host buffers the events. */
 function useChanges({ below, isPaused }: ListProps): { readonly lines: readonly Line[]; readonly problem: string } {
   const [lines, setLines] = useState<readonly Line[]>([]);
   const [problem, setProblem] = useState("");
@@ -86,11 +86,11 @@ export function ChangeList(props: ListProps): JSX.Element {
   return (
     <>
       <p class="facts">
-        {props.isPaused ? "Paused" : waiting > 0 ? waitingText(waiting) : `As they come, the last ${shownMax}`}
+        {props.isPaused ? "Paused" : waiting > 0 ? waitingText(waiting) : `Live, showing the last ${shownMax} changes`}
       </p>
       <Problem text={problem} />
       {shown.length === 0 ? (
-        <p class="empty">Nothing has changed since the console began to look.</p>
+        <p class="empty">No changes since the console started watching.</p>
       ) : (
         <table class="card changes" {...pointer}>
           <thead>
@@ -111,7 +111,9 @@ export function ChangeList(props: ListProps): JSX.Element {
         </table>
       )}
       {events.some(({ doubt }) => doubt !== undefined) && (
-        <p class="note">* This server does not tell when a change was made: it is when the console saw it.</p>
+        <p class="note">
+          * This server does not record revision timestamps. The time shown is when the console observed the change.
+        </p>
       )}
     </>
   );
@@ -122,8 +124,8 @@ function ChangeLine({ line, hasAuthors }: { readonly line: Line; readonly hasAut
     return (
       <tr class="gap">
         <td colSpan={hasAuthors ? 6 : 5}>
-          Changes may be missing here: nobody was looking, or they were too many. The history of a key has all of its
-          own.
+          Changes may be missing here, because the console was idle or there were too many. A key's history lists all of
+          its changes.
         </td>
       </tr>
     );

@@ -1,4 +1,4 @@
-/** What the cluster and each member have to do and how long that takes, now and since the console was opened. */
+/** The Cluster view: current load and latency of the cluster and of each member, with charts since the console was opened. */
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
 import type { ClusterAnswer, Load, MemberView, Moment } from "../../messages.js";
@@ -13,7 +13,7 @@ import { counted, duration, number, plain, size } from "../words.js";
 const beatMs = 2_000;
 const momentsMax = 1_800;
 
-/** With all moments, of which each is sent once. */
+/** Polls the cluster's state and accumulates the samples, since each request fetches only the new ones. */
 function useCluster(): Pick<ClusterAnswer, "members" | "moments"> & { readonly problem: string } {
   const beat = useBeat(beatMs);
   const kept = useRef<Pick<ClusterAnswer, "members" | "moments"> & { beat: number; since: number }>({
@@ -64,7 +64,7 @@ export function ClusterView(): JSX.Element {
           </button>
         </p>
       </div>
-      <p class="facts">Charts span {duration(spanOf(moments) / 1000)}, and are empty where nobody looked.</p>
+      <p class="facts">Charts span {duration(spanOf(moments) / 1000)}. Gaps are periods when the console was idle.</p>
       <Problem text={problem} />
       <div class="tiles">
         {whole("Calls", "callsPerSecond", perSecond)}
@@ -93,7 +93,7 @@ function Member({
   readonly moments: readonly Moment[];
 }): JSX.Element {
   const { id, name, role, problem, version, lag } = member;
-  // All members have the same scale, so that the one that differs is seen.
+  // All members share one scale, so that an outlier is easy to spot.
   const chart = (title: string, of: keyof Load, words: ChartProps["words"]): JSX.Element => {
     const most = Math.max(
       0,
@@ -106,8 +106,7 @@ function Member({
     <li aria-label={plain(name)}>
       <div class="who">
         <h3>
-          {plain(name)}{" "}
-          <span class={`badge ${roleLooks[role] ?? ""}`}>{role === "silent" ? "does not answer" : role}</span>
+          {plain(name)} <span class={`badge ${roleLooks[role] ?? ""}`}>{role === "silent" ? "unreachable" : role}</span>
         </h3>
         <p class="note">
           <code>{id}</code>
@@ -119,8 +118,8 @@ function Member({
         {problem !== undefined && <p class="note deleted">{plain(problem)}</p>}
       </div>
       {chart("Calls", "callsPerSecond", perSecond)}
-      {chart("A read takes", "readMs", inMs)}
-      {chart("The disk takes", "fsyncMs", inMs)}
+      {chart("Read latency", "readMs", inMs)}
+      {chart("Fsync latency", "fsyncMs", inMs)}
       <Space member={member} />
     </li>
   );
@@ -161,7 +160,7 @@ interface ChartProps {
   readonly title: string;
   readonly now: number | undefined;
   readonly points: readonly Point[];
-  /** The largest value that its scale has room for; that of the points if absent. */
+  /** The maximum of the scale. Defaults to the largest value in `points`. */
   readonly most?: number;
   readonly words: (value: number) => string;
 }
@@ -175,7 +174,7 @@ function Chart({ title, now, points, most, words }: ChartProps): JSX.Element {
     <div class="chart">
       <p>
         <span>{title}</span> <b>{now === undefined ? "–" : words(now)}</b>
-        {own > (now ?? 0) && <span class="peak">up to {words(own)}</span>}
+        {own > (now ?? 0) && <span class="peak">peak {words(own)}</span>}
       </p>
       <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
         <path class="area" d={areas.join("")} />

@@ -1,4 +1,4 @@
-/** Deletes keys and prefixes, after saying which keys these are. */
+/** The delete dialog, which lists the affected keys and asks for confirmation. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Chosen, Count } from "../../messages.js";
@@ -9,20 +9,20 @@ import { useAbout, useAnswer } from "../hooks.js";
 import { ask } from "../host.js";
 import { counted, number, plain } from "../words.js";
 
-/** For more keys, a click is not enough. */
+/** To delete more keys than this, the user must type the prefix or the cluster name. */
 const unaskedMax = 100;
 
 interface DeleteProps extends Chosen {
-  /** The prefix that they are in, or that they are. */
+  /** The prefix that contains the selection, or the selected key or prefix itself. */
   readonly within: string;
-  /** Of a single key, as it is shown. */
+  /** For a single key, the mod revision that is displayed. */
   readonly revision?: number | undefined;
   readonly onClose: () => void;
   readonly onDone?: () => void;
 }
 
 export function DeleteQuestion({ parts, within, revision, onClose, onDone }: DeleteProps): JSX.Element {
-  // What somebody writes while the question is open was not seen, until the question has said so.
+  // A write that happens while the dialog is open makes the delete fail. The dialog then shows the new state for another attempt.
   const [{ round, seen, refusal }, setTry] = useState({ round: 0, seen: revision, refusal: "" });
   const { answer: count, problem } = useAnswer("count", { parts }, round);
   const [typed, setTyped] = useState("");
@@ -36,13 +36,13 @@ export function DeleteQuestion({ parts, within, revision, onClose, onDone }: Del
       onClose();
       return onDone?.();
     }
-    const outcome = `Something was written there meanwhile, so ${done.keys === 0 ? "nothing" : "not all"} was deleted.`;
-    setTry({ round: round + 1, seen: undefined, refusal: `${outcome} This is what is there now.` });
+    const outcome = `The keys were modified in the meantime, so ${done.keys === 0 ? "nothing" : "not everything"} was deleted.`;
+    setTry({ round: round + 1, seen: undefined, refusal: `${outcome} The dialog now shows the current keys.` });
   };
   const isReady = keys > 0 && (keys <= unaskedMax || typed === word);
   const about = `${round} ${count?.revision}`;
   const act = (): Promise<void> => remove({ revision: seen ?? count?.revision ?? 0 });
-  // A key that is rewritten all the time, such as a heartbeat, fails every guarded delete.
+  // A key that is rewritten constantly, such as a heartbeat, makes every conditional delete fail.
   const anyway = {
     words: "Delete anyway",
     warning:
@@ -62,7 +62,7 @@ export function DeleteQuestion({ parts, within, revision, onClose, onDone }: Del
       {count !== undefined && keys > 0 && <FirstNames count={count} />}
       {keys > unaskedMax && (
         <NameField text={typed} onText={setTyped}>
-          Type <code>{word}</code> to go on
+          Type <code>{word}</code> to confirm
         </NameField>
       )}
     </Question>
@@ -76,7 +76,7 @@ function titleOf(count: Count | undefined): string {
 
 function deletedText([first, second]: Chosen["parts"], within: string, keys: number): string {
   if (first?.kind === "key" && second === undefined) return plain(first.name);
-  return within === "" ? counted(keys, "key") : `${counted(keys, "key")} below ${plain(within)}`;
+  return within === "" ? counted(keys, "key") : `${counted(keys, "key")} under ${plain(within)}`;
 }
 
 function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.Element {
@@ -90,7 +90,7 @@ function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.
         {keys > first.length && <li class="note">and {number(keys - first.length)} more</li>}
       </ul>
       <p class="note">
-        Until the history is compacted, Undo brings keys back, except locks and keys whose lease has ended.
+        Undo can restore the keys until the history is compacted, except for locks and keys whose lease has expired.
       </p>
     </>
   );

@@ -1,6 +1,6 @@
 /**
- * Writes a value in two steps: typing, and a look at the difference. What is replaced is always what that look has shown: if somebody else
- * has changed the key meanwhile, their value stands beside one's own.
+ * Edits a value in two steps: typing, then reviewing the diff. A save replaces only the value that the diff showed. If another client has
+ * changed the key in the meantime, the diff shows that client's value next to the user's.
  */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
@@ -17,19 +17,19 @@ import { plain } from "../words.js";
 
 interface EditProps {
   readonly name: string;
-  /** The key as it is stored; undefined if it is not there. */
+  /** The stored key. Undefined if it does not exist. */
   readonly current: KeyView | undefined;
-  /** Called when `current` is known to be out of date. */
+  /** Called when `current` is known to be stale. */
   readonly onOutdated: () => void;
 }
 
 interface Step {
-  readonly kind: "typing" | "looking";
-  /** As it was when the step began. */
+  readonly kind: "typing" | "reviewing";
+  /** The draft at the start of this step. */
   readonly draft: Draft;
-  /** What the user has to know before going on. */
+  /** A warning to show before the user continues. */
   readonly notice: string;
-  /** Whether the user has seen that the value is not what it was, such as JSON. */
+  /** Whether the user has been warned that the value no longer has its previous syntax, such as JSON. */
   readonly isForced?: boolean;
 }
 
@@ -39,7 +39,7 @@ function useEditing({ name, current, onOutdated }: EditProps) {
   const latest = (): Draft => drafts.get(name) ?? draftOf(current);
   const [step, setStep] = useState<Step>(() => ({ kind: "typing", draft: latest(), notice: "" }));
   const work = useWork();
-  // One's own write is no conflict, though news of it may come before its answer.
+  // The event for the user's own write can arrive before the response, and must not be shown as a conflict.
   const shown = useRef(current);
   if (!work.isBusy) shown.current = current;
   const stored = shown.current;
@@ -50,7 +50,7 @@ function useEditing({ name, current, onOutdated }: EditProps) {
   const compare = (): void => {
     const { text, marks } = latest();
     if (marks.some((mark) => text.includes(mark))) setStep({ ...step, notice: notices.marked });
-    else begin("looking");
+    else begin("reviewing");
   };
   const save = async (ttl: number | undefined): Promise<void> => {
     const objection = await put({ name, step, stored, ttl });
@@ -60,7 +60,7 @@ function useEditing({ name, current, onOutdated }: EditProps) {
   };
   const merge = (): void => {
     const { draft, conflicts } = mergedWith(step.draft, stored);
-    if (conflicts === 0) begin("looking", draft);
+    if (conflicts === 0) begin("reviewing", draft);
     else begin("typing", draft, notices.unmerged);
   };
   const onText = (text: string): void => drafts.keep(name, { ...latest(), text });
@@ -70,30 +70,29 @@ function useEditing({ name, current, onOutdated }: EditProps) {
 }
 
 const notices = {
-  unmerged: "Both have changed the same lines. Keep what is right between the marks.",
-  marked: "Both versions are still there: keep what is right, and take away the lines that mark them.",
-  overtaken: "The key was changed at that moment, so nothing was written.",
+  unmerged: "Both versions changed the same lines. Resolve the conflicts between the markers.",
+  marked: "The value still contains conflict markers. Resolve the conflicts and remove the markers.",
+  overtaken: "The key changed just before the save, so nothing was written.",
 };
 
 interface Saving {
   readonly name: string;
   readonly step: Step;
-  /** What is replaced. */
+  /** The version to be replaced. */
   readonly stored: KeyView | undefined;
   readonly ttl: number | undefined;
 }
 
-/** Resolves with why nothing was written; undefined if it was. */
+/** Saves the draft. Resolves with undefined on success, and otherwise with the reason why nothing was written. */
 async function put({ name, step, stored, ttl }: Saving): Promise<Pick<Step, "notice" | "isForced"> | undefined> {
   const value = step.draft.form.stored(step.draft.text);
   const syntax = step.isForced === true ? undefined : syntaxOf(stored);
   const answer = await ask("put", { key: name, value, ifRevision: revisionOf(stored), syntax, ttl });
   if (answer.kind === "conflict") return { notice: notices.overtaken };
-  if (answer.kind === "malformed")
-    return { notice: `${answer.problem}. Mend it, or save it all the same.`, isForced: true };
+  if (answer.kind === "malformed") return { notice: `${answer.problem}. Fix it, or save anyway.`, isForced: true };
   const steps = [{ parts: [{ kind: "key", name } as const], revision: answer.revision }];
-  // The way back would leave the old value with the new lease.
-  notifyDone(`${plain(name)} is saved.`, ttl === undefined ? steps : []);
+  // No undo if a TTL was set, since the old value would be restored with the new lease.
+  notifyDone(`Saved ${plain(name)}.`, ttl === undefined ? steps : []);
   return undefined;
 }
 
@@ -111,7 +110,7 @@ export function EditPanel(props: EditProps): JSX.Element {
       {step.kind === "typing" ? (
         <Typing editing={editing}>{stay}</Typing>
       ) : (
-        // Each value that is stored makes another question.
+        // Remount when the stored value changes, so that the user must confirm again.
         <Looking key={`${revisionOf(stored)} ${isConflict} ${step.isForced}`} editing={editing} onSave={onSave}>
           {stay}
         </Looking>
@@ -149,7 +148,7 @@ function Typing({ editing, children }: StepProps): JSX.Element {
       </p>
       {isConflict && (
         <p role="alert" class="caution">
-          {conflictText(stored)} Your text is safe; Compare shows both.
+          {conflictText(stored)} Your edits are preserved. Compare shows both versions.
         </p>
       )}
     </>
@@ -170,7 +169,7 @@ function Looking({ editing, onSave, children }: StepProps & { readonly onSave: (
     <>
       {isConflict && (
         <p role="alert" class="caution">
-          {conflictText(stored)} Nothing of yours is written.
+          {conflictText(stored)} Your changes have not been saved.
         </p>
       )}
       <Difference {...sides} />
@@ -191,10 +190,10 @@ function Looking({ editing, onSave, children }: StepProps & { readonly onSave: (
           {...{ isDisabled }}
           onPress={onSave}
         >
-          {`${isConflict ? "Overwrite" : "Save"}${step.isForced === true ? " all the same" : ""}`}
+          {`${isConflict ? "Overwrite" : "Save"}${step.isForced === true ? " anyway" : ""}`}
         </AnswerButton>
         <button type="button" ref={back} aria-disabled={isDisabled} onClick={goBack}>
-          Back to typing
+          Back to editing
         </button>
         {children}
       </p>
@@ -211,12 +210,12 @@ interface StayProps {
 function Stay({ seconds, onSeconds, hasLease }: StayProps): JSX.Element {
   return (
     <label class="stay">
-      Goes after
+      Expires after
       <input
         type="number"
         min="1"
         value={seconds}
-        placeholder={hasLease ? "its lease" : "never"}
+        placeholder={hasLease ? "keep lease" : "never"}
         onInput={(event) => onSeconds(event.currentTarget.value)}
       />
       seconds
@@ -224,29 +223,29 @@ function Stay({ seconds, onSeconds, hasLease }: StayProps): JSX.Element {
   );
 }
 
-/** Ends a draft. What was typed can be had back. */
+/** Discards a draft, and offers to undo that if it had changes. */
 function drop(name: string, draft: Draft): void {
   const undo = (): void => {
     const other = drafts.get(name);
-    if (other !== undefined) return notify({ text: "The key is being edited: save that or cancel it first.", undo });
+    if (other !== undefined) return notify({ text: "The key is being edited. Save or cancel that edit first.", undo });
     drafts.begin(name, draft);
     go(keyPlace(name));
   };
   drafts.end(name);
-  if (isTyped(draft)) notify({ text: `Your text for ${plain(name)} was dropped.`, undo });
+  if (isTyped(draft)) notify({ text: `Discarded your edits to ${plain(name)}.`, undo });
 }
 
 function sidesOf(stored: KeyView | undefined, { form, text, base }: Draft): Record<"before" | "after", Side> {
   const yours = { raw: form.stored(text), text, syntax: base?.value.syntax ?? "text" };
-  return { before: sideOf("Stored now", stored?.value), after: sideOf("Yours", yours) };
+  return { before: sideOf("Current value", stored?.value), after: sideOf("Yours", yours) };
 }
 
-/** Both sides of a comparison are shown as they are edited. */
+/** Returns one side of the diff, formatted as in the editor. */
 function sideOf(label: string, value: Pick<ShownValue, "text" | "raw" | "syntax"> | undefined): Side {
   return { label, value: value?.raw === undefined ? value : { ...value, text: editedForm(value.raw).text } };
 }
 
-/** One's own changes on top of theirs. */
+/** Merges the user's changes into the other client's value (a three-way merge). */
 function mergedWith(draft: Draft, theirs: KeyView | undefined): { readonly draft: Draft; readonly conflicts: number } {
   const [base = "", ours = "", others = ""] = [
     draft.base?.value.raw,
@@ -260,7 +259,7 @@ function mergedWith(draft: Draft, theirs: KeyView | undefined): { readonly draft
   return { draft: { ...draftOf(theirs), text, marks }, conflicts };
 }
 
-/** What a value has to be because it was that. */
+/** Returns the syntax of the stored value, which the new value must also have. */
 function syntaxOf(kv: KeyView | undefined): "JSON" | "YAML" | undefined {
   const syntax = kv?.value.syntax;
   return syntax === "JSON" || syntax === "YAML" ? syntax : undefined;
@@ -268,6 +267,6 @@ function syntaxOf(kv: KeyView | undefined): "JSON" | "YAML" | undefined {
 
 function conflictText(theirs: KeyView | undefined): string {
   return theirs === undefined
-    ? "Somebody else has deleted the key meanwhile."
-    : `Somebody else has changed the key meanwhile, at r${theirs.modRevision}.`;
+    ? "Another client has deleted the key."
+    : `Another client has changed the key, at r${theirs.modRevision}.`;
 }

@@ -1,4 +1,4 @@
-/** Keys and prefixes that the user has marked with a star. */
+/** The user's favourite keys and prefixes: the star button and the list of shortcuts. */
 import { createContext, type JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
 import type { Part } from "../../../base/key-parts.js";

@@ -1,4 +1,4 @@
-/** What became of a key, newest first: what a revision changed, here and elsewhere, and what is another in any two. */
+/** The history of a key, newest first, with the diff of each revision, the other keys it changed, and a diff between any two revisions. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Change, History, ShownValue } from "../../messages.js";
@@ -12,14 +12,14 @@ import { counted, number, plain, size, whenText } from "../words.js";
 interface HistoryProps {
   readonly name: string;
   readonly version: number;
-  /** Takes an older value to edit; undefined if nothing can be edited. */
+  /** Opens an older value in the editor. Undefined if editing is not possible. */
   readonly onTake: ((value: ShownValue) => void) | undefined;
 }
 
 export function HistoryPanel({ name, version, onTake }: HistoryProps): JSX.Element {
   const { answer, problem } = useAnswer("history", { key: name }, version);
   const { shown = answer, pointer, release } = useStill(answer);
-  // An edit moves all of it anyway.
+  // Unfreeze the list when editing starts or ends, since the layout shifts anyway.
   useEffect(release, [onTake === undefined, answer === undefined]);
   const { changes = [], older = 0, compacted } = shown ?? {};
   const waiting = answer?.changes.filter(({ revision }) => revision > (changes[0]?.revision ?? 0)).length ?? 0;
@@ -29,7 +29,7 @@ export function HistoryPanel({ name, version, onTake }: HistoryProps): JSX.Eleme
       <div class="toolbar">
         <h2>History</h2>
         <span class="note">
-          {waiting > 0 ? waitingText(waiting) : changes.length > 1 && "Tick two to compare them"}
+          {waiting > 0 ? waitingText(waiting) : changes.length > 1 && "Select two revisions to compare them"}
         </span>
       </div>
       <Problem text={problem} />
@@ -37,7 +37,7 @@ export function HistoryPanel({ name, version, onTake }: HistoryProps): JSX.Eleme
         <Entries name={name} changes={changes} newest={answer?.changes[0]?.revision} onTake={onTake} />
       </ol>
       {older > 0 && <p class="note">and {counted(older, "older change")}</p>}
-      {compacted !== undefined && <p class="note">Compaction has taken what was before r{compacted}.</p>}
+      {compacted !== undefined && <p class="note">History was compacted at r{compacted}.</p>}
     </section>
   );
 }
@@ -47,7 +47,7 @@ type EntriesProps = Pick<HistoryProps, "name" | "onTake"> &
 
 function Entries({ name, changes, newest, onTake }: EntriesProps): JSX.Element {
   const [opened, setOpened] = useState<number>();
-  /** The last two that were ticked, in that order. */
+  /** The last two revisions that the user selected, in the order of selection. */
   const [ticked, setTicked] = useState<readonly number[]>([]);
   const tick = (revision: number): void => {
     setTicked(ticked.includes(revision) ? ticked.filter((one) => one !== revision) : [...ticked.slice(-1), revision]);
@@ -75,7 +75,7 @@ function Entries({ name, changes, newest, onTake }: EntriesProps): JSX.Element {
   );
 }
 
-/** For a list that stands still under the pointer. */
+/** Returns the hint for a list that is frozen while the pointer is over it. */
 export function waitingText(count: number): string {
   return `${number(count)} newer, shown when the pointer leaves the list`;
 }
@@ -142,7 +142,7 @@ function ChangePanel({ name, change: { revision }, onTake }: ChangeProps): JSX.E
   const { answer, problem } = useAnswer("change", { key: name, revision });
   const { lookAt } = usePast();
   if (answer === undefined)
-    return <div class="change">{problem === "" ? <p class="note">Looking …</p> : <Problem text={problem} />}</div>;
+    return <div class="change">{problem === "" ? <p class="note">Loading …</p> : <Problem text={problem} />}</div>;
   const { before, value, others } = answer;
   return (
     <div class="change">
@@ -158,11 +158,11 @@ function ChangePanel({ name, change: { revision }, onTake }: ChangeProps): JSX.E
       <p class="tools">
         {onTake !== undefined && value?.raw !== undefined && (
           <button type="button" onClick={() => onTake(value)}>
-            Bring this value back …
+            Restore this value …
           </button>
         )}
         <button type="button" onClick={() => lookAt({ revision: revision - 1 })}>
-          Look at all keys just before
+          View all keys before this change
         </button>
       </p>
     </div>
@@ -172,10 +172,10 @@ function ChangePanel({ name, change: { revision }, onTake }: ChangeProps): JSX.E
 const othersMax = 50;
 
 function Others({ others }: Pick<Change, "others">): JSX.Element {
-  if (others.length === 0) return <p class="note">Nothing else changed with it.</p>;
+  if (others.length === 0) return <p class="note">No other keys changed in this revision.</p>;
   return (
     <p class="note others">
-      With it:
+      Also in this revision:
       {others.slice(0, othersMax).map(({ key, kind }) => (
         <span key={key}>
           <KeyLink name={key} /> {kind}

@@ -1,4 +1,4 @@
-/** Writes the keys of a file, after saying what would become of them. */
+/** The import dialog, which previews the result of importing a file and then writes its keys. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Answer } from "../../messages.js";
@@ -8,16 +8,16 @@ import { Question, Tick, useWork } from "../controls/question.js";
 import { ask, Refusal } from "../host.js";
 import { counted, number, plain, size } from "../words.js";
 
-/** What the console takes in one question. */
+/** Maximum file size that fits in one API request. */
 const fileBytesMax = 12_000_000;
 
 interface ImportProps {
-  /** Other keys of the file are left out. */
+  /** Keys in the file that do not have this prefix are skipped. */
   readonly prefix: string;
   readonly onClose: () => void;
 }
 
-/** A file, and what would become of its keys. */
+/** A file's content and the result of its dry run. */
 interface Trial {
   readonly content: string;
   readonly outcome: Answer<"import">;
@@ -33,7 +33,7 @@ function useImport({ prefix, onClose }: ImportProps) {
   const [trial, setTrial] = useState<Trial>();
   const [overwrites, setOverwrites] = useState(false);
   const work = useWork();
-  const look = async ({ file, withLeases }: Wish): Promise<void> => {
+  const preview = async ({ file, withLeases }: Wish): Promise<void> => {
     setWish({ file, withLeases });
     setTrial(undefined);
     setOverwrites(false);
@@ -44,11 +44,11 @@ function useImport({ prefix, onClose }: ImportProps) {
   const act = async (): Promise<void> => {
     const asked = { prefix, content: trial?.content ?? "", withLeases: wish.withLeases };
     const done = await ask("import", { ...asked, existing: overwrites ? "overwrite" : "skip" });
-    const left = done.conflicts === 0 ? "" : `, ${number(done.conflicts)} left alone`;
+    const left = done.conflicts === 0 ? "" : `, ${number(done.conflicts)} skipped`;
     notify({ text: `${counted(done.written + done.replaced, "key")} imported${left}.`, stays: true });
     onClose();
   };
-  const change = (changed: Partial<Wish>): void => work.begin(() => look({ ...wish, ...changed }));
+  const change = (changed: Partial<Wish>): void => work.begin(() => preview({ ...wish, ...changed }));
   return { wish, change, outcome: trial?.outcome, overwrites, setOverwrites, work, act };
 }
 
@@ -60,10 +60,10 @@ export function ImportQuestion({ prefix, onClose }: ImportProps): JSX.Element {
   const deed = { words, look: "main", act: keys === 0 ? undefined : act, about: keys } as const;
   const where = useNameText()(prefix);
   return (
-    <Question title={prefix === "" ? "Import keys" : `Import keys below ${where}`} {...{ deed, work, onClose }}>
+    <Question title={prefix === "" ? "Import keys" : `Import keys under ${where}`} {...{ deed, work, onClose }}>
       <label class="field">
         <span>
-          An export, or what <code>etcdctl get -w json</code> has printed
+          An export file or <code>etcdctl get -w json</code> output
         </span>
         <input
           type="file"
@@ -72,26 +72,28 @@ export function ImportQuestion({ prefix, onClose }: ImportProps): JSX.Element {
         />
       </label>
       <Tick isOn={wish.withLeases} onTick={(withLeases) => change({ withLeases })}>
-        With their leases
+        Include leases
       </Tick>
       {outcome !== undefined && <Outcome outcome={outcome} />}
       {conflicts > 0 && (
         <Tick isOn={overwrites} onTick={setOverwrites}>
-          Overwrite those that differ
+          Overwrite keys that differ
         </Tick>
       )}
     </Question>
   );
 }
 
-/** In base64. */
+/** Reads a file as base64. */
 function contentOf(file: File): Promise<string> {
   return new Promise((resolve, reject) => {
     if (file.size > fileBytesMax)
-      throw new Refusal(`The page takes files of up to ${size(fileBytesMax)}; litectl import takes any.`);
+      throw new Refusal(
+        `The console can import files of up to ${size(fileBytesMax)}. Use litectl import for larger files.`,
+      );
     const reader = new FileReader();
     reader.addEventListener("load", () => resolve((reader.result as string).replace(/^data:(?:[^,]*,)?/, "")));
-    reader.addEventListener("error", () => reject(new Refusal(`${file.name} cannot be read: choose it again.`)));
+    reader.addEventListener("error", () => reject(new Refusal(`Failed to read ${file.name}. Select the file again.`)));
     reader.readAsDataURL(file);
   });
 }
@@ -104,16 +106,16 @@ function Outcome({ outcome }: Pick<Trial, "outcome">): JSX.Element {
         <b>{number(written)}</b> new
       </li>
       <li>
-        <b>{number(unchanged)}</b> there already
+        <b>{number(unchanged)}</b> unchanged
       </li>
       {conflicts > 0 && (
         <li>
-          <b>{number(conflicts)}</b> there with another value or lease, such as {plain(firstConflict)}
+          <b>{number(conflicts)}</b> existing with a different value or lease, such as {plain(firstConflict)}
         </li>
       )}
       {leftOut > 0 && (
         <li>
-          <b>{number(leftOut)}</b> left out: not below this prefix, or their leases had ended
+          <b>{number(leftOut)}</b> skipped: outside this prefix, or with an expired lease
         </li>
       )}
       {remark !== "" && <li>{plain(remark)}</li>}

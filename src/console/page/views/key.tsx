@@ -1,4 +1,4 @@
-/** One key: its value, lease and revisions, and what became of it. It follows what others do to it. */
+/** The panel for one key: its value, lease, revisions and history. It updates live when the key changes. */
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { KeyAnswer, KeyView, ShownValue } from "../../messages.js";
@@ -20,11 +20,11 @@ import { HistoryPanel } from "./history.js";
 
 interface PanelProps {
   readonly name: string;
-  /** Whether it is going to be created. */
+  /** Whether the user is about to create the key. */
   readonly isNew: boolean;
 }
 
-/** The key as it is, or as it was at the time that is looked at. */
+/** Loads the key at the current revision, or at the past revision being viewed. */
 function useKey(name: string) {
   const [version, setVersion] = useState(0);
   const renew = (): void => setVersion((count) => count + 1);
@@ -76,7 +76,7 @@ export function KeyPanel({ name, isNew }: PanelProps): JSX.Element {
       {draft !== undefined && <EditPanel name={name} current={kv} onOutdated={renew} />}
       {draft === undefined && kv !== undefined && <ValueCard kv={kv} />}
       {draft === undefined && answer !== undefined && kv === undefined && (
-        <p class="empty">This key {isPast ? "was" : "is"} not there.</p>
+        <p class="empty">This key {isPast ? "did" : "does"} not exist.</p>
       )}
       {answer !== undefined && (
         <HistoryPanel name={name} version={version} onTake={canWrite && draft === undefined ? edit : undefined} />
@@ -95,7 +95,7 @@ interface ToolsProps {
 function Tools({ name, answer: { kv, canWrite }, isEditing, onEdit }: ToolsProps): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
   const wasEditing = useRef(isEditing);
-  // The focus was in the form, which has gone.
+  // Restore the focus, which was in the edit form that has just closed.
   useLayoutEffect(() => {
     if (wasEditing.current && !isEditing) place.current?.querySelector("button")?.focus();
     wasEditing.current = isEditing;
@@ -104,7 +104,7 @@ function Tools({ name, answer: { kv, canWrite }, isEditing, onEdit }: ToolsProps
     <div class="tools" ref={place}>
       {canWrite && !isEditing && (kv === undefined || kv.value.raw !== undefined) && (
         <button type="button" class="main" onClick={() => onEdit()}>
-          {kv === undefined ? "Create it" : "Edit"}
+          {kv === undefined ? "Create" : "Edit"}
         </button>
       )}
       <PartActions
@@ -126,7 +126,7 @@ function ValueCard({ kv: { key, value } }: { readonly kv: KeyView }): JSX.Elemen
       <div class="caption">
         <span>{plain(about)}</span>
         {raw !== undefined && raw !== text && (
-          <Switch label="How the value is shown" ways={["formatted", "as stored"]} way={way} onWay={setWay} />
+          <Switch label="Display format" ways={["formatted", "as stored"]} way={way} onWay={setWay} />
         )}
         <span class="tools">
           {raw !== undefined && (
@@ -171,11 +171,11 @@ const restMs = 2_000;
 
 interface RestProps {
   readonly name: string;
-  /** As it was when the key was read. */
+  /** The lease at the time the key was read. */
   readonly lease: NonNullable<KeyView["lease"]>;
 }
 
-/** It is asked for again and again: whoever keeps the lease alive prolongs it without a change of the key. */
+/** Shows the remaining TTL. It polls, because renewing a lease causes no event on the key. */
 function Rest({ name, lease }: RestProps): JSX.Element {
   const { answer } = useAnswer("key", { key: name }, useBeat(restMs));
   const { ttl, id } = answer?.kv?.lease ?? lease;
@@ -183,7 +183,7 @@ function Rest({ name, lease }: RestProps): JSX.Element {
     <span>
       {ttl !== undefined && (
         <>
-          goes in <b>{duration(ttl)}</b>,{" "}
+          expires in <b>{duration(ttl)}</b>,{" "}
         </>
       )}
       with <a href={addressOf(leasePlace(id))}>lease {id}</a>

@@ -1,4 +1,4 @@
-/** The view of keys: the tree or what a search finds, and beside it what is chosen. A small screen shows one of the two. */
+/** The Keys view: the tree or search results on one side, and the selected key or prefix on the other. Small screens show one pane. */
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Part } from "../../../base/key-parts.js";
@@ -23,12 +23,12 @@ interface ViewProps {
 
 export function KeysView({ place, isHidden }: ViewProps): JSX.Element {
   const [text, setText] = useState("");
-  /** The key that somebody has asked to create. */
+  /** The key that the user is about to create. */
   const [fresh, setFresh] = useState("");
   const forest = useForest();
   const { pane, detail, browse, enter, back } = usePanes(place);
   const isKey = place.name !== "" && place.kind === "key";
-  const choosing = { place, onBrowse: browse, onEnter: enter };
+  const choosing: Choosing = { place, onBrowse: browse, onEnter: enter };
   return (
     <main class={`keys shows-${pane}`} hidden={isHidden}>
       <FavouritesContext.Provider value={useFavourites()}>
@@ -45,7 +45,7 @@ export function KeysView({ place, isHidden }: ViewProps): JSX.Element {
           </div>
           <Unsaved except={isKey ? place.name : ""} onEnter={enter} />
         </div>
-        <section ref={detail} tabIndex={-1} aria-label={isKey ? "The key" : "What is below"}>
+        <section ref={detail} tabIndex={-1} aria-label={isKey ? "Key details" : "Prefix details"}>
           <button type="button" class="back quiet" onClick={back}>
             <Icon name="back" /> Back to the tree
           </button>
@@ -61,7 +61,7 @@ export function KeysView({ place, isHidden }: ViewProps): JSX.Element {
   );
 }
 
-/** Leads back to what was typed for other keys. */
+/** Links to other keys that have unsaved edits. */
 function Unsaved({ except, onEnter }: Pick<Choosing, "onEnter"> & { readonly except: string }): JSX.Element {
   const keys = drafts.typed().filter((key) => key !== except);
   if (keys.length === 0) return <></>;
@@ -76,35 +76,35 @@ function Unsaved({ except, onEnter }: Pick<Choosing, "onEnter"> & { readonly exc
   );
 }
 
-/** Fetches the editor while somebody looks at the first view. */
+/** Preloads the editor after the first render. */
 function Preload(): JSX.Element {
   useEditor();
   return <></>;
 }
 
-/** Which of its two sides a small screen shows, and where the focus is. */
+/** Tracks which pane a small screen shows, and manages the focus. */
 function usePanes(place: Place) {
-  /** The address at which somebody is in the tree. */
+  /** The URL fragment for which the tree pane is shown. */
   const [treeAt, setTreeAt] = useState(addressOf(keyPlace("")));
   const detail = useRef<HTMLElement>(null);
   const [wish, setWish] = useState<{ readonly focus: "tree" | "detail" }>();
   const pane = treeAt === addressOf(place) ? "tree" : "detail";
-  // After it was drawn: what is hidden takes no focus.
+  // Focus after rendering, since a hidden element cannot take the focus.
   useLayoutEffect(() => {
     if (wish?.focus === "detail") detail.current?.focus();
     if (wish?.focus === "tree") document.querySelector<HTMLElement>(".side .list")?.focus();
   }, [wish]);
-  // A link that has led here is gone, and the keyboard would have to begin at the top of the page.
+  // If the link that led here was unmounted, move the focus. Keyboard navigation would otherwise restart at the top of the page.
   const first = useRef(place);
   useEffect(() => {
     if (place !== first.current && document.activeElement === document.body) detail.current?.focus();
   }, [place]);
-  /** Chooses a part, and stays in the tree. */
+  /** Selects a key or prefix, and stays in the tree pane. */
   const browse = (part: Part, how?: "push" | "replace"): void => {
     setTreeAt(addressOf(partPlace(part)));
     go(partPlace(part), how);
   };
-  /** Chooses a part and goes there. After a click the arrows still go through the tree. */
+  /** Selects a key or prefix, and opens the detail pane. After a click the focus stays in the tree, so the arrow keys still work. */
   const enter = (part: Part, by: "keyboard" | "pointer"): void => {
     if (treeAt === addressOf(partPlace(part))) setTreeAt("");
     go(partPlace(part));

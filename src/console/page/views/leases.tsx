@@ -1,4 +1,4 @@
-/** Locks and elections with who has them and who waits, all leases, and one lease with all of its keys. */
+/** The Leases view: locks and elections with their holders and waiters, the list of leases, and the details of one lease. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { LeaseView as Lease, LeasesAnswer, Line } from "../../messages.js";
@@ -11,7 +11,7 @@ import { addressOf, go, keyPlace, leasePlace } from "../place.js";
 import { counted, duration, number, plain } from "../words.js";
 
 const beatMs = 3_000;
-/** So many keys of a lease stand in its line. */
+/** Number of keys shown in a lease's table row. */
 const keysMax = 2;
 
 export function LeasesView(): JSX.Element {
@@ -28,7 +28,7 @@ export function LeasesView(): JSX.Element {
       <div class="toolbar">
         <h2>Locks and elections</h2>
       </div>
-      {shown?.lines.length === 0 && <p class="empty">Nobody holds a lock or was elected.</p>}
+      {shown?.lines.length === 0 && <p class="empty">No locks or elections are active.</p>}
       <div class="tiles" {...pointer}>
         {shown?.lines.map((line) => (
           <LinePanel key={line.name} line={line} />
@@ -53,7 +53,7 @@ function LinePanel({ line: { name, claims } }: { readonly line: Line }): JSX.Ele
         {claims.map(({ key, lease, value }, at) => (
           <li key={key}>
             <a href={addressOf(keyPlace(key))}>{value === "" ? `lease ${lease}` : plain(value)}</a>{" "}
-            <span class={at === 0 ? "badge good" : "badge"}>{at === 0 ? "has it" : "waits"}</span>
+            <span class={at === 0 ? "badge good" : "badge"}>{at === 0 ? "holder" : "waiting"}</span>
           </li>
         ))}
       </ol>
@@ -62,9 +62,9 @@ function LinePanel({ line: { name, claims } }: { readonly line: Line }): JSX.Ele
 }
 
 interface TableProps {
-  /** Says which leases stand where. */
+  /** Determines which rows are shown, and their order. */
   readonly shown: LeasesAnswer;
-  /** Says how long they last. */
+  /** Provides the current TTLs. */
   readonly latest: LeasesAnswer;
   readonly pointer: ReturnType<typeof useStill>["pointer"];
 }
@@ -78,7 +78,7 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
         <thead>
           <tr>
             <th>Lease</th>
-            <th class="figure">Ends in</th>
+            <th class="figure">Expires in</th>
             <th class="figure wide">Granted for</th>
             <th class="figure">Keys</th>
             <th class="wide">First keys</th>
@@ -92,7 +92,7 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
                   {id}
                 </a>
               </td>
-              <td class="figure">{left.get(id) ?? "ended"}</td>
+              <td class="figure">{left.get(id) ?? "expired"}</td>
               <td class="figure faint wide">{duration(grantedTtl)}</td>
               <td class="figure">{number(keyCount)}</td>
               <td class="rest spaced wide">
@@ -106,7 +106,7 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
         </tbody>
       </table>
       {count > leases.length && (
-        <p class="note">and {counted(count - leases.length, "lease")} more; a key leads to its own</p>
+        <p class="note">and {counted(count - leases.length, "lease")} more; open a key to see its lease</p>
       )}
     </>
   );
@@ -125,14 +125,16 @@ export function LeaseView({ id }: { readonly id: string }): JSX.Element {
       {lease !== undefined && (
         <p class="facts">
           <span>
-            ends in <b>{duration(lease.ttl)}</b>
+            expires in <b>{duration(lease.ttl)}</b>
           </span>
           <span>granted for {duration(lease.grantedTtl)}</span>
           <span>{counted(lease.keyCount, "key")}</span>
         </p>
       )}
       <Problem text={problem} />
-      {answer !== undefined && lease === undefined && <p class="empty">This lease has ended, or never was.</p>}
+      {answer !== undefined && lease === undefined && (
+        <p class="empty">Lease not found. It may have expired or been revoked.</p>
+      )}
       {lease !== undefined && <LeaseKeys lease={lease} />}
     </main>
   );
@@ -141,7 +143,7 @@ export function LeaseView({ id }: { readonly id: string }): JSX.Element {
 function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element {
   const [cursor, setCursor] = useState<string>();
   const chosen = cursor === undefined ? -1 : keys.indexOf(cursor);
-  if (keys.length === 0) return <p class="empty">No key goes with this lease.</p>;
+  if (keys.length === 0) return <p class="empty">No keys are attached to this lease.</p>;
   const line = (key: string, at: number, id: string): JSX.Element => (
     <div
       key={at}

@@ -1,4 +1,4 @@
-/** What is right below a prefix, with sizes and the beginnings of values, to be sorted and selected. */
+/** A sortable table of the direct children of a prefix, with sizes, value previews and multiple selection. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import type { Part } from "../../../base/key-parts.js";
@@ -15,10 +15,10 @@ import { usePreviews } from "../previews.js";
 import { counted, number, plain, size } from "../words.js";
 import { gapText } from "./tree.js";
 
-/** Of more, the prefix is the better way to say which. */
+/** Maximum number of selected rows. For more, the user should act on the whole prefix. */
 const selectedMax = 1_000;
 
-/** Parts of one level, by their names. */
+/** The selected keys and prefixes of one level, by name. */
 export type Selection = ReadonlyMap<string, Part>;
 
 interface ListingProps {
@@ -41,14 +41,14 @@ function useEntries({ prefix, forest }: ListingProps, order: Order): readonly En
   }, [forest, prefix, order, rows, order === "Size" && sizes]);
 }
 
-/** With some entries selected, or not. */
+/** Returns a copy of the selection with `entries` added or removed. */
 function marked(selection: Selection, entries: readonly Entry[], isOn: boolean): Selection {
   const next = new Map(selection);
   for (const { kind, name } of entries) {
     if (!isOn) next.delete(name);
     else if (next.size === selectedMax && !next.has(name)) {
       notify({
-        text: `At most ${number(selectedMax)} can be selected: the menu of the prefix is for all that is below it.`,
+        text: `You can select at most ${number(selectedMax)} items. Use the prefix's menu to act on all of its keys.`,
       });
       break;
     } else if (kind !== "gap") next.set(name, { kind, name });
@@ -56,7 +56,7 @@ function marked(selection: Selection, entries: readonly Entry[], isOn: boolean):
   return next;
 }
 
-/** The line that the keyboard is at, and what is done with it. */
+/** Tracks the row that has the keyboard cursor, and handles the keys that select or open it. */
 function useCursor(entries: readonly Entry[], { selection, onSelect }: ListingProps) {
   const [cursor, setCursor] = useState<Entry>();
   const chosen = useMemo(
@@ -64,7 +64,7 @@ function useCursor(entries: readonly Entry[], { selection, onSelect }: ListingPr
     [entries, cursor],
   );
   const step = (at: number): void => setCursor(entries[at]);
-  /** With Shift, all from the line before on. */
+  /** Toggles a row. With Shift, toggles all rows from the cursor to that row. */
   const toggle = (at: number, { shiftKey }: MouseEvent | KeyboardEvent): void => {
     const from = shiftKey && chosen !== -1 ? chosen : at;
     const span = entries.slice(Math.min(from, at), Math.max(from, at) + 1);
@@ -90,7 +90,7 @@ export function Listing(props: ListingProps): JSX.Element {
   const { previewOf, see, problem } = usePreviews();
   const level = forest.levelOf(prefix);
   if (level?.isRead === true && entries.length === 0)
-    return <p class="empty">There are no keys{prefix === "" ? "" : " below this prefix"}.</p>;
+    return <p class="empty">There are no keys{prefix === "" ? "" : " under this prefix"}.</p>;
   const line = (entry: Entry, at: number, id: string): JSX.Element => (
     <Line
       key={at}

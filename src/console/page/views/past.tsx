@@ -1,4 +1,4 @@
-/** The keys as they were: choosing a time, what is another one since, and the way back. */
+/** Viewing keys at a past revision: the time picker, the list of changes since then, and reverting to that revision. */
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Differences } from "../../messages.js";
@@ -10,7 +10,7 @@ import { keepTrying, type Past, usePast } from "../hooks.js";
 import { ask, Refusal } from "../host.js";
 import { number, plain, whenText } from "../words.js";
 
-/** What is looked at, if that is not the present, and the way to that. */
+/** The banner that is shown while a past revision is being viewed, with a button that returns to the current one. */
 export function PastBar(): JSX.Element {
   const { past, lookAt } = usePast();
   if (past === undefined) return <></>;
@@ -18,24 +18,24 @@ export function PastBar(): JSX.Element {
     <p class="past">
       <Icon name="clock" />
       <b role="status">
-        The keys as at {past.timeMs === undefined ? "" : `${whenText(past.timeMs)}, `}revision {past.revision}
+        Viewing keys as of {past.timeMs === undefined ? "" : `${whenText(past.timeMs)}, `}revision {past.revision}
       </b>
       <button type="button" onClick={() => lookAt(undefined)}>
-        Back to now
+        Back to current
       </button>
     </p>
   );
 }
 
-/** Beside its children, the button that opens a field for a time. */
+/** Renders its children next to a button that opens the time picker. */
 export function LookBack({ children }: { readonly children: ComponentChildren }): JSX.Element {
   const { lookAt } = usePast();
   const [isOpen, setOpen] = useState(false);
   const field = useRef<HTMLInputElement>(null);
   const { problem, begin } = useWork();
-  const look = async (): Promise<void> => {
+  const showPast = async (): Promise<void> => {
     const timeMs = new Date(field.current?.value ?? "").getTime();
-    if (Number.isNaN(timeMs)) throw new Refusal("Choose a day and a time.");
+    if (Number.isNaN(timeMs)) throw new Refusal("Select a date and time.");
     const { revision, note } = await ask("at", { timeMs });
     if (revision === undefined) throw new Refusal(note);
     if (note !== "") notify({ text: note, stays: true });
@@ -43,7 +43,7 @@ export function LookBack({ children }: { readonly children: ComponentChildren })
   };
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
-    begin(look);
+    begin(showPast);
   };
   return (
     <>
@@ -52,8 +52,8 @@ export function LookBack({ children }: { readonly children: ComponentChildren })
         <button
           type="button"
           class="sign"
-          aria-label="The keys as they were"
-          title="The keys as they were"
+          aria-label="View keys at an earlier time"
+          title="View keys at an earlier time"
           aria-expanded={isOpen}
           onClick={() => setOpen(!isOpen)}
         >
@@ -62,8 +62,8 @@ export function LookBack({ children }: { readonly children: ComponentChildren })
       </div>
       {isOpen && (
         <form class="finding" onSubmit={submit}>
-          <input ref={field} type="datetime-local" step="1" aria-label="A time in the past" />
-          <button type="submit">Look back</button>
+          <input ref={field} type="datetime-local" step="1" aria-label="Date and time" />
+          <button type="submit">View</button>
         </form>
       )}
       {isOpen && <Problem text={problem} />}
@@ -100,11 +100,11 @@ async function compare(
 interface PanelProps {
   readonly prefix: string;
   readonly past: Past;
-  /** Whether the user may write anything below the prefix. */
+  /** Whether the user may write any key under the prefix. */
   readonly mayWrite: boolean;
 }
 
-/** What is another one now than it was then, and the button that brings it back. */
+/** Lists the differences between the past revision and the current one, with a button that reverts them. */
 export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrite }: PanelProps): JSX.Element {
   const [{ differences, state, problem }, tell] = useState(nothing);
   const [round, setRound] = useState(0);
@@ -118,7 +118,7 @@ export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrit
     <section aria-label="Changed since">
       <Problem text={problem} />
       {state === "done" && problem === "" && differences.length === 0 && (
-        <p class="empty">Everything here is as it was.</p>
+        <p class="empty">No changes since this revision.</p>
       )}
       {state === "comparing" && <p class="note">Comparing …</p>}
       {canRevert && mayWrite && differences.length > 0 && (
@@ -130,7 +130,7 @@ export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrit
             <tr>
               <th>Change</th>
               <th>Key</th>
-              <th>What</th>
+              <th>Details</th>
             </tr>
           </thead>
           <tbody>
@@ -146,7 +146,7 @@ export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrit
           </tbody>
         </table>
       )}
-      {state === "enough" && <p class="note">These are the first {number(differences.length)}.</p>}
+      {state === "enough" && <p class="note">Showing the first {number(differences.length)}.</p>}
     </section>
   );
 }
@@ -167,17 +167,17 @@ function RevertButton({ prefix, revision, onDone }: RevertProps): JSX.Element {
     onDone();
   };
   const name = useNameText()(prefix);
-  const title = `Bring back ${prefix === "" ? "all keys" : `everything below ${name}`} as it was?`;
-  const deed = { words: "Bring it back", look: "danger", act } as const;
+  const title = `Revert ${prefix === "" ? "all keys" : `all keys under ${name}`} to this revision?`;
+  const deed = { words: "Revert", look: "danger", act } as const;
   return (
     <div class="toolbar">
       <button type="button" onClick={() => setAsked(true)}>
-        Bring it back …
+        Revert …
       </button>
       {isAsked && (
         <Question title={title} deed={deed} work={work} onClose={() => setAsked(false)}>
           <Tick isOn={deletesNew} onTick={setDeletesNew}>
-            Also delete what was created since
+            Also delete keys created after this revision
           </Tick>
         </Question>
       )}

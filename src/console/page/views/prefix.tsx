@@ -1,4 +1,4 @@
-/** A prefix, or all keys if nothing is chosen: what is below, what changes there, and what can be done with it. */
+/** The panel for a prefix, or for all keys if nothing is selected: its contents, its changes and its actions. */
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { Icon } from "../controls/icon.js";
@@ -18,7 +18,7 @@ import { ComparisonPanel } from "./past.js";
 interface PanelProps {
   readonly prefix: string;
   readonly forest: Forest;
-  /** Hears of a key that somebody wants to create, before the page goes there. */
+  /** Called with the name of a key to create, before the page navigates to that key. */
   readonly onNew: (name: string) => void;
 }
 
@@ -43,7 +43,7 @@ export function PrefixPanel({ prefix, forest, onNew }: PanelProps): JSX.Element 
       </div>
       <Facts prefix={prefix} forest={forest} />
       <div class="toolbar">
-        <Switch label="What is shown" ways={["Contents", changes]} way={way} onWay={setWay} />
+        <Switch label="View mode" ways={["Contents", changes]} way={way} onWay={setWay} />
         {way === "Contents" && (
           <SelectionActions
             prefix={prefix}
@@ -86,8 +86,8 @@ function Facts({ prefix, forest }: Omit<PanelProps, "onNew">): JSX.Element {
   );
 }
 
-/** Leads to a key that is not there yet, where it can be created. */
-function NewKey({ prefix, onNew }: Omit<PanelProps, "forest">): JSX.Element {
+/** Asks for a name and navigates to that key, where the user can create it. */
+function NewKey({ prefix, onNew }: Pick<PanelProps, "prefix" | "onNew">): JSX.Element {
   const [name, setName] = useState<string>();
   const work = useWork();
   const goOn = async (): Promise<void> => {
@@ -95,16 +95,16 @@ function NewKey({ prefix, onNew }: Omit<PanelProps, "forest">): JSX.Element {
     onNew(name ?? "");
     go(keyPlace(name ?? ""));
   };
-  const deed = { words: "Go on", look: "main", act: name ? goOn : undefined } as const;
+  const deed = { words: "Continue", look: "main", act: name ? goOn : undefined } as const;
   return (
     <>
       <button type="button" onClick={() => setName(prefix)}>
         <Icon name="plus" /> New key
       </button>
       {name !== undefined && (
-        <Question title="A new key" deed={deed} work={work} onClose={() => setName(undefined)}>
+        <Question title="New key" deed={deed} work={work} onClose={() => setName(undefined)}>
           <NameField text={name} onText={setName}>
-            Its name
+            Key name
           </NameField>
         </Question>
       )}

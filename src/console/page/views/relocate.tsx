@@ -1,4 +1,4 @@
-/** Gives a key, or all keys below a prefix, another name or a second one. */
+/** The dialog for copying or renaming a key, or all keys under a prefix. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Part } from "../../../base/key-parts.js";
@@ -19,13 +19,13 @@ interface RelocateProps {
 
 const words = { copy: { deed: "Copy", done: "copied" }, move: { deed: "Rename", done: "renamed" } } as const;
 
-/** Who types "new" for "old/" means a level, too. */
+/** Returns the destination name. If the source prefix ends with the separator, so does the destination: "new" for "old/" means "new/". */
 function destinationOf({ kind, name }: Part, typed: string, separator: string): string {
   const isLevel = kind === "prefix" && typed !== "" && name.endsWith(separator);
   return isLevel && !typed.endsWith(separator) ? typed + separator : typed;
 }
 
-/** What is refused and agreed to is of one destination. */
+/** The form state. A conflict and the consent to overwrite apply only to the destination that is currently typed. */
 interface Wish {
   readonly typed: string;
   readonly refused?: Arrivals;
@@ -46,19 +46,19 @@ export function RelocateQuestion({ kind, from, onClose }: RelocateProps): JSX.El
     go(partPlace({ kind: from.kind, name: to }));
   };
   const deed = { words: words[kind].deed, look: "main", act: to === from.name ? undefined : act } as const;
-  const title = `${deed.words} ${from.kind === "key" ? "" : "all below "}${nameText(from.name)}`;
+  const title = `${deed.words} ${from.kind === "key" ? "" : "all keys under "}${nameText(from.name)}`;
   return (
     <Question title={title} deed={deed} work={useWork()} objection={refusalText(refused)} onClose={onClose}>
       <NameField text={typed} onText={(text) => setWish({ typed: text })}>
         {from.kind === "key" ? "New name" : "New prefix"}
       </NameField>
       <p class="note">
-        Leases come along, the history does not.
+        Leases are preserved, but history is not.
         {from.kind === "prefix" && ` ${nameText(`${from.name}x`)} becomes ${nameText(`${to}x`)}.`}
       </p>
       {refused !== undefined && (
         <Tick isOn={overwrites} onTick={(isOn) => setWish({ ...wish, overwrites: isOn })}>
-          Overwrite what is there
+          Overwrite existing keys
         </Tick>
       )}
     </Question>
@@ -68,8 +68,10 @@ export function RelocateQuestion({ kind, from, onClose }: RelocateProps): JSX.El
 function refusalText(refused: Arrivals | undefined): string {
   if (refused === undefined) return "";
   const { conflicts, firstConflict = "", written, replaced } = refused;
-  const others = conflicts > 1 ? `, and so do ${number(conflicts - 1)} more` : "";
+  const others = conflicts > 1 ? `, as do ${number(conflicts - 1)} more` : "";
   const arrived =
-    written + replaced === 0 ? "Nothing was written." : `${counted(written + replaced, "key")} had arrived by then.`;
-  return `${plain(firstConflict)} is there already and differs${others}. ${arrived}`;
+    written + replaced === 0
+      ? "Nothing was written."
+      : `${counted(written + replaced, "key")} had already been written.`;
+  return `${plain(firstConflict)} already exists and differs${others}. ${arrived}`;
 }

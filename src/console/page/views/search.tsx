@@ -1,4 +1,4 @@
-/** Searches names and values for words, or names for a pattern, and shows what is found while the search goes on. */
+/** Searches key names and values for words, or key names for a pattern, and shows the results incrementally. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Findings } from "../../messages.js";
@@ -15,7 +15,7 @@ import type { Choosing } from "./tree.js";
 interface BoxProps {
   readonly text: string;
   readonly onText: (text: string) => void;
-  /** Brings it in sight. */
+  /** Called to make the search box visible when the user presses "/". */
   readonly onCall: () => void;
 }
 
@@ -30,7 +30,7 @@ export function SearchBox({ text, onText, onCall }: BoxProps): JSX.Element {
       if (event.key !== "/" || isTyping) return;
       event.preventDefault();
       call.current();
-      // After it was drawn: what is hidden takes no focus.
+      // Focus after rendering, since a hidden element cannot take the focus.
       void Promise.resolve().then(() => box.current?.select());
     };
     addEventListener("keydown", listen);
@@ -66,7 +66,7 @@ function leadToList(event: KeyboardEvent): void {
   event.preventDefault();
   const list = document.querySelector<HTMLElement>(".side .list");
   list?.focus();
-  // As if it was pressed there: it leads to a line.
+  // Simulate the Home key in the list, to select the first row.
   list?.dispatchEvent(new KeyboardEvent("keydown", { key: "Home" }));
 }
 
@@ -79,13 +79,13 @@ interface Found {
 const nothing: Found = { keys: [], looked: 0, state: "names", problem: "" };
 
 const foundMax = 1_000;
-/** A person types on for so long. */
+/** Debounce delay while the user is typing. */
 const pauseMs = 150;
 
 const isPattern = (text: string): boolean => /^\S*\*\S*$/.test(text);
 const wordsIn = (text: string): readonly string[] => [...new Set(text.split(/\s+/))];
 
-/** Names come first: they are quick to read, and mostly what is meant. */
+/** Searches names first, since they are fast to read and usually what the user wants. */
 async function run(
   { text, revision }: { readonly text: string; readonly revision: number | undefined },
   tell: (found: Found) => void,
@@ -155,7 +155,7 @@ export function SearchResults({ text, place, onBrowse, onEnter }: Choosing & { r
         isSame={(one, other) => one.key === other.key}
         heightPx={46}
         role="listbox"
-        label="Found keys"
+        label="Search results"
         order={text}
         {...{ chosen, line }}
         onStep={(at) => onBrowse(keyPlace(keys[at]?.key ?? ""), "replace")}
@@ -196,9 +196,9 @@ function Marked({ text, words }: { readonly text: string; readonly words: readon
 
 function outcome({ keys, looked, state, problem }: Found): string {
   if (problem !== "") return problem;
-  if (state === "enough") return `The first ${counted(keys.length, "key")}; more words find less.`;
-  if (state !== "done") return `${counted(keys.length, "key")} so far, reading ${state} …`;
+  if (state === "enough") return `Showing the first ${counted(keys.length, "key")}. Add words to narrow the search.`;
+  if (state !== "done") return `${counted(keys.length, "key")} so far, searching ${state} …`;
   return keys.length === 0
-    ? `None of ${counted(looked, "key")} fits.`
+    ? `No matches in ${counted(looked, "key")}.`
     : `${counted(keys.length, "key")} of ${number(looked)}`;
 }

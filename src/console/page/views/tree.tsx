@@ -1,4 +1,4 @@
-/** The keys by their levels. */
+/** The key tree component, with keyboard navigation. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo } from "preact/hooks";
 import type { Part } from "../../../base/key-parts.js";
@@ -11,12 +11,12 @@ import { type Gap, isSameEntry } from "../level.js";
 import type { Place } from "../place.js";
 import { counted, number, size } from "../words.js";
 
-/** What is chosen, and the two ways to choose something else. */
+/** The current selection, and the two callbacks that change it. */
 export interface Choosing {
   readonly place: Place;
-  /** One stays in the list. */
+  /** Selects a key or prefix, and stays in the list. */
   readonly onBrowse: (part: Part, how?: "push" | "replace") => void;
-  /** One goes to what is chosen. */
+  /** Selects a key or prefix, and opens its detail pane. */
   readonly onEnter: (part: Part, by: "keyboard" | "pointer") => void;
 }
 
@@ -25,7 +25,7 @@ interface TreeProps extends Choosing {
   readonly isHidden: boolean;
 }
 
-/** While it is hidden it follows what changes, but not what is chosen. */
+/** While hidden, the tree applies change events but does not follow the selection. */
 export function TreePanel(props: TreeProps): JSX.Element {
   const { forest, place, isHidden, onBrowse, onEnter } = props;
   const rows = useMemo(() => forest.rows(), [forest, forest.versions.rows]);
@@ -49,7 +49,7 @@ export function TreePanel(props: TreeProps): JSX.Element {
         heightPx={28}
         chosen={chosen}
         role="tree"
-        label="Keys by level"
+        label="Key tree"
         line={(row, at, id) => <TreeLine key={at} {...props} id={id} row={row} isChosen={at === chosen} />}
         onStep={step}
         onKeyDown={(event) => steer(event, { ...props, rows, chosen })}
@@ -76,7 +76,7 @@ function Top({ forest, place, onEnter }: TreeProps): JSX.Element {
   );
 }
 
-/** What is not read cannot be chosen, and is stepped over. */
+/** Returns the nearest selectable row, skipping the placeholders of unloaded branches. */
 function branchNear(rows: readonly Row[], at: number, way: "up" | "down"): BranchRow | undefined {
   const [above, below] = [rows.slice(0, at + 1).findLast(isBranch), rows.slice(at).find(isBranch)];
   return way === "down" ? (below ?? above) : (above ?? below);
@@ -89,7 +89,7 @@ function isBranch(row: Row): row is BranchRow {
 }
 
 export function gapText({ isFinal }: Gap): string {
-  return isFinal ? `More than ${number(branchesMax)}: search for the others` : "Reading …";
+  return isFinal ? `More than ${number(branchesMax)} entries: use search to find the rest` : "Reading …";
 }
 
 interface LineProps extends TreeProps {
@@ -99,7 +99,7 @@ interface LineProps extends TreeProps {
 }
 
 function TreeLine({ id, row, isChosen, forest, onBrowse, onEnter }: LineProps): JSX.Element {
-  const { entry, depth, above, place, among, isOpen } = row;
+  const { entry, depth, above, place: posInSet, among, isOpen } = row;
   const common = { id, class: "line", role: "treeitem", "aria-level": depth + 1, style: { "--depth": depth } } as const;
   if (entry.kind === "gap")
     return (
@@ -122,7 +122,7 @@ function TreeLine({ id, row, isChosen, forest, onBrowse, onEnter }: LineProps): 
   return (
     <div
       {...common}
-      aria-posinset={place}
+      aria-posinset={posInSet}
       aria-setsize={among}
       aria-selected={isChosen}
       {...(isPrefix ? { "aria-expanded": isOpen } : {})}
@@ -152,7 +152,7 @@ interface Steering extends TreeProps {
   readonly chosen: number;
 }
 
-/** What trees have beyond lists: right opens, left closes or goes to what is above, and Enter goes to what is chosen. */
+/** Handles the tree-specific keys: Right expands, Left collapses or moves to the parent, and Enter opens the selection. */
 function steer(event: KeyboardEvent, { forest, rows, chosen, onBrowse, onEnter }: Steering): void {
   const row = rows[chosen];
   if (row === undefined || !isBranch(row) || !["ArrowRight", "ArrowLeft", "Enter"].includes(event.key)) return;
