@@ -1,4 +1,4 @@
-/** Where a proxy listens, and where its members are: from flags or from SRV records. */
+/** Parses a proxy's listen address, and resolves the member endpoints from flags or DNS SRV records. */
 import { readFileSync } from "node:fs";
 import { checkServerIdentity, connect } from "node:tls";
 import { goQuote } from "../base/go.js";
@@ -19,7 +19,7 @@ export interface Address {
   readonly port: number;
 }
 
-/** `host:port`, where the host may be empty; undefined for anything else. */
+/** Parses `host:port`, where the host may be empty. Returns undefined for any other text. */
 export function addressOf(text: string): Address | undefined {
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:/[\]]*)):(\d{1,5})$/.exec(text) ?? [];
   return port === undefined || Number(port) > 65_535
@@ -31,7 +31,7 @@ export function addressText({ host, port }: Address): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
-/** Go's words for a port that cannot be had; other errors stay what they are. */
+/** Converts a system error from `listen` to Go's wording. Returns other errors unchanged. */
 export function listenFailure(address: string, error: unknown): unknown {
   if (!isSystemError(error)) return error;
   const texts: Readonly<Record<string, string>> = {
@@ -42,22 +42,22 @@ export function listenFailure(address: string, error: unknown): unknown {
   return new StartRefused(`listen tcp ${address}: ${texts[error.code ?? ""] ?? systemText(error)}`, { cause: error });
 }
 
-/** A member, and its place among the others. */
+/** A member endpoint, with its SRV priority and weight. */
 export interface Target {
   readonly endpoint: string;
-  /** Lower ones are used first. */
+  /** Lower values are preferred. */
   readonly priority: number;
   readonly weight: number;
 }
 
-/** Those of the SRV records, if a domain is given. Throws StartRefused if there is none. */
+/** Returns the endpoints from SRV records if a domain is given, and from --endpoints otherwise. Throws StartRefused if there are none. */
 export async function targetsOf(values: CommonValues, logger: Logger): Promise<readonly Target[]> {
   const { "discovery-srv": domain, "discovery-srv-name": service } = values;
   if (domain === "") {
-    // Without the credentials that a URL may have: endpoints appear in the log, in errors and on pages.
+    // Strip credentials from URLs, because endpoints appear in the log, in errors and in HTTP responses.
     const given = endpointsIn(values.endpoints);
     refuseSplitPasswords(values.endpoints);
-    if (given.length === 0) throw new StartRefused("no endpoints found: name the members with --endpoints");
+    if (given.length === 0) throw new StartRefused("no endpoints found: specify the members with --endpoints");
     return given.map((endpoint) => ({ endpoint: readable(endpoint), priority: 0, weight: 0 }));
   }
   if (withoutSecrets(domain) !== domain)
@@ -70,7 +70,7 @@ export async function targetsOf(values: CommonValues, logger: Logger): Promise<r
   };
   const accept = values["insecure-discovery"] ? "all" : "tls";
   const endpoints = await discover(domain, { service, accept, resolveSrv }).catch((cause: Error) => {
-    const hint = accept === "tls" ? "; members without TLS are taken with --insecure-discovery" : "";
+    const hint = accept === "tls" ? "; use --insecure-discovery to accept members without TLS" : "";
     throw new StartRefused(`${cause.message}${hint}`, { cause });
   });
   logger.info("discovered cluster from SRV", { "srv-server": domain, endpoints });
@@ -80,7 +80,7 @@ export async function targetsOf(values: CommonValues, logger: Logger): Promise<r
   });
 }
 
-/** Commas in a password split it into parts that would be logged as endpoints. */
+/** Rejects a password that contains a comma, because its parts would be logged as endpoints. */
 function refuseSplitPasswords(endpoints: readonly string[]): void {
   const parts = endpoints.join(",").split(",");
   const before = endpointsIn(parts.slice(0, parts.findLastIndex((part) => part.includes("@")) + 1)).slice(0, -1);
@@ -113,7 +113,9 @@ export function readNamedFile(file: string): Buffer {
 
 const handshakeMsMax = 5_000;
 
-/** Why a member's certificate is not one for the domain that named it; undefined if it is. DNS alone proves nothing. */
+/**
+ * Verifies that a member's certificate is valid for the discovery domain, since DNS is not authenticated. Resolves with the error, if any.
+ */
 export function distrust({ host, port }: Address, domain: string, ca: Buffer | undefined): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connect({
@@ -127,7 +129,7 @@ export function distrust({ host, port }: Address, domain: string, ca: Buffer | u
       socket.destroy();
       resolve(problem);
     };
-    socket.setTimeout(handshakeMsMax, () => settle("no answer"));
+    socket.setTimeout(handshakeMsMax, () => settle("timed out"));
     socket.on("error", ({ message }: Error) => settle(message));
     socket.once("secureConnect", () => settle());
   });

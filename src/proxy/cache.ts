@@ -1,6 +1,6 @@
 /**
- * Answers to serializable reads, kept for the user who got them. A watch of its range puts an answer out, and so does a write
- * through this proxy before it is answered, so that clients read what they wrote.
+ * Per-user cache of serializable range responses. An entry is invalidated by a watch event in its range, or by a write through this proxy
+ * before that write returns, so that clients read their own writes.
  */
 import type { RangeRequest, TxnRequest } from "../../proto/gen/etcd/rpc.js";
 import { common, type Interval, intervalOf, isEmpty } from "../base/keys.js";
@@ -9,16 +9,16 @@ import type { Caller } from "./callers.js";
 import { shapeOf } from "./feed.js";
 import { type Feeds, Subscription } from "./feeds.js";
 
-/** No watch tells of a right that was taken away at a member, or of a token that has expired: so long they may outlive that. */
+/** Cache TTL. Revoked permissions and expired tokens cause no watch event, so an entry can outlive them by this long. */
 const ageMsMax = 5_000;
 const entriesMax = 2_048;
 const bytesMax = 64 << 20;
 const requestBytesMax = 4 << 10;
-/** Reads in a row, each within the TTL of the one before, that get a response cached. Every entry costs the member a watch. */
+/** Consecutive reads, each within the TTL of the previous one, needed to cache a response. Every entry costs the member a watch. */
 const readsNeeded = { min: 2, max: 64 };
 
 export interface Answer {
-  /** As it goes to the client. */
+  /** The encoded response, as sent to the client. */
   readonly bytes: Uint8Array;
   readonly revision: number;
 }
@@ -35,16 +35,16 @@ interface Entry {
   readonly interval: Interval;
   readonly demand: Demand;
   hasHit: boolean;
-  /** Undefined while it is being read. */
+  /** Undefined while the read is in flight. */
   kept?: { readonly answer: Answer; readonly subscription: Subscription; readonly timer: Timer };
 }
 
 export interface Read {
   readonly request: RangeRequest;
-  /** The request as it goes to a member. */
+  /** The encoded request, as sent to a member. */
   readonly bytes: Uint8Array;
   readonly caller: Caller;
-  /** No answer from before this revision will do. */
+  /** Minimum revision of an acceptable response. */
   readonly revisionMin: number;
 }
 
@@ -53,7 +53,7 @@ export class Cache {
   misses = 0;
   private readonly feeds: Feeds;
   private readonly entries = new Map<string, Entry>();
-  /** The least recently read first. */
+  /** In least recently read order. */
   private readonly demands = new Map<string, Demand>();
   private bytes = 0;
 
@@ -80,7 +80,7 @@ export class Cache {
     if (known?.kept !== undefined) this.drop(key);
     // A full cache evicts nothing: in a scan over more keys than fit, every entry would be evicted before its first hit.
     if (this.entries.has(key) || demand.reads < demand.readsNeeded || this.entries.size >= entriesMax) return ask();
-    // It is entered before it is read, so that a write meanwhile puts it out.
+    // Add the entry before the read, so that a concurrent write invalidates it.
     const entry: Entry = { interval: intervalOf(request.key, request.rangeEnd), demand, hasHit: false };
     this.entries.set(key, entry);
     try {
@@ -94,14 +94,14 @@ export class Cache {
     }
   }
 
-  /** Puts out what these keys are part of, or everything. */
+  /** Invalidates the entries that overlap the written ranges, or all entries. */
   written(intervals: readonly Interval[] | "anything"): void {
     for (const [key, { interval }] of this.entries) {
       if (intervals === "anything" || intervals.some((other) => !isEmpty(common(interval, other)))) this.drop(key);
     }
   }
 
-  /** Before the feeds are closed, or its subscriptions would open new ones. */
+  /** Must be called before the feeds are closed. Otherwise the cache's subscriptions would open new feeds. */
   close(): void {
     this.written("anything");
   }
@@ -120,7 +120,7 @@ export class Cache {
     return demand;
   }
 
-  /** Who may read a range may watch it. */
+  /** Caches a response and watches its range with the caller's token. Read permission on a range also allows watching it. */
   private keep(key: string, entry: Entry, { request, caller }: Read, answer: Answer): void {
     const onNews = (): void => {
       const subscription = entry.kept?.subscription;
@@ -147,7 +147,7 @@ export class Cache {
   }
 }
 
-/** The keys that a transaction may write, whichever way it goes. */
+/** Returns the key ranges that either branch of a transaction may write. */
 export function writtenBy({ success, failure }: TxnRequest): Interval[] {
   return [...success, ...failure].flatMap(({ request }) => {
     if (request?.$case === "requestPut") return [intervalOf(request.value.key, new Uint8Array())];

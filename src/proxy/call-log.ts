@@ -8,7 +8,7 @@ type Handler<Input, Output> = (input: Input, context: CallContext) => Output;
 
 const codeNames = new Map<number, string>(Object.entries(Code).map(([name, code]) => [code, name]));
 
-/** The same methods, logging the end of every call and the start of every stream. */
+/** Wraps the methods to log the end of every call and the start of every stream. */
 export function withCallLog(methods: ReadonlyMap<string, Method>, logger: Logger): ReadonlyMap<string, Method> {
   return new Map([...methods].map(([path, method]) => [path, logged(method, new CallLog(path, logger))]));
 }

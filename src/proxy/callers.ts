@@ -1,14 +1,14 @@
-/** Who calls: what of a client's metadata goes on to a member, and what a member's failure becomes for the client. */
+/** Identifies the caller of a request, selects the metadata to forward to a member, and maps a member's errors to client errors. */
 import { Code, status, WireError } from "../../proto/status.js";
 import { TransportError } from "../client/transport/transport.js";
 import type { CallContext } from "../server/api/types.js";
 
 export type Metadata = Readonly<Record<string, string>>;
 
-/** A user, as far as the proxy knows one. Whatever is shared or kept has the `id` in its key, or was allowed to each user. */
+/** A user, identified by token. Any shared or cached data either has `id` in its key, or was authorized separately for each user. */
 export interface Caller {
   readonly id: string;
-  /** The token, and nothing else. */
+  /** Contains only the token. */
   readonly metadata: Metadata;
 }
 
@@ -20,7 +20,7 @@ export function callerOf(context: CallContext): Caller {
   return { id: JSON.stringify(metadata), metadata };
 }
 
-/** For a call that is passed on by itself. */
+/** Returns the metadata to forward with a call that is not coalesced. */
 export function metadataOf(context: CallContext): Metadata {
   return picked(context, passedKeys);
 }
@@ -28,7 +28,7 @@ export function metadataOf(context: CallContext): Metadata {
 /** One object for all calls without metadata, whose headers are then compressed once. */
 const noMetadata: Metadata = {};
 
-/** What no header can carry becomes a question mark, which no token has: it is refused as it would have been. */
+/** Replaces characters that are invalid in a header with "?". No valid token contains "?", so the member still rejects the token. */
 function picked({ metadata }: CallContext, keys: readonly string[]): Metadata {
   const entries = keys.flatMap((key) => {
     const value = metadata.get(key)?.[0];
@@ -37,25 +37,25 @@ function picked({ metadata }: CallContext, keys: readonly string[]): Metadata {
   return entries.length === 0 ? noMetadata : Object.fromEntries(entries);
 }
 
-/** A member's status goes to the client as it is. */
+/** Converts a member's error to a WireError with the same status, for the client. */
 export function passedOn(error: unknown): unknown {
   if (!(error instanceof TransportError)) return error;
   return new WireError({ code: error.grpcStatus as Code, message: error.message }, { cause: error });
 }
 
-/** Whether the same call may well succeed on a new connection, or at another member. */
+/** Whether the same call may succeed on a new connection or on another member. */
 export function isPassing(error: unknown): boolean {
   const failure = passedOn(error);
   if (!(failure instanceof WireError)) return false;
   return failure.code === Code.UNAVAILABLE || failure.code === Code.CANCELLED || isFromLearner(failure);
 }
 
-/** The code of this refusal differs between versions of etcd. */
+/** Matches the message, because the status code of this error differs between versions of etcd. */
 export function isFromLearner({ message }: Error): boolean {
   return message === status.NotSupportedForLearner.message;
 }
 
-/** Ends a stream so that its client opens another. */
+/** Returns an UNAVAILABLE error, which makes a client reopen its stream. */
 export function unavailable(why: string): WireError {
   return new WireError({ code: Code.UNAVAILABLE, message: `litecd grpc-proxy: ${why}` });
 }

@@ -1,6 +1,6 @@
 /**
- * A feed: one watch at a member, on a stream of its own, and its latest events. Readers take from it at their own pace; it never
- * waits for one. Who is too slow for what it keeps goes on at another feed.
+ * A feed is one upstream watch on its own stream to a member, with a buffer of its latest events. Readers consume the buffer at their own
+ * pace, and the feed never waits for them. A reader that falls behind the buffer continues on another feed.
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import {
@@ -18,70 +18,70 @@ import { Lineage } from "./lineage.js";
 import type { Members } from "./members.js";
 import { Rounds } from "./rounds.js";
 
-/** What watches must have in common to share a feed. */
+/** The watch parameters that must be equal for watches to share a feed. */
 export interface Shape extends Pick<WatchCreateRequest, "key" | "rangeEnd" | "filters" | "prevKv" | "fragment"> {
   readonly id: string;
 }
 
-/** Whole revisions, as a member has sent them: in one message, or in its fragments. */
+/** The events of one or more complete revisions, as a member sent them: in one message or in fragments. */
 export interface Batch {
   readonly header: ResponseHeader | undefined;
   readonly parts: readonly (readonly Event[])[];
   readonly first: number;
   readonly last: number;
-  /** About what it takes in memory. */
+  /** Estimated memory use. */
   readonly bytes: number;
 }
 
 export interface Reader {
-  /** The lowest revision that it has not taken. */
+  /** The lowest revision that the reader has not consumed. */
   readonly next: number;
-  /** There is something to take, or the feed has ended. */
+  /** Called when there is new data or the feed has ended. */
   wake(news?: "progress"): void;
 }
 
 export type Ending =
-  /** Another feed can go on from here. */
+  /** Readers can resume on another feed. */
   | { readonly kind: "stopped" }
   | { readonly kind: "compacted"; readonly response: WatchResponse }
-  /** For the readers with this token, or for all. */
+  /** Applies only to the readers with the token of `caller`, or to all readers if `caller` is absent. */
   | { readonly kind: "failed"; readonly error: unknown; readonly caller?: Caller };
 
 export interface FeedHost {
   readonly members: Members;
-  /** The feed keeps so many bytes more, or fewer. */
+  /** Reports a change, positive or negative, in the size of the feed's buffer. */
   keeps(feed: Feed, bytes: number): void;
-  /** Readers are on their way to another feed until this settles. */
+  /** Reports that readers are switching to another feed until `work` settles. */
   resumes(work: Promise<unknown>): void;
-  /** Makes a member's events those of the clients. */
+  /** Removes the namespace from the keys of a member's events. */
   leave(response: WatchResponse): void;
 }
 
 export const feedBytesMax = 4 << 20;
-/** A member does not answer a request for progress while the watch is behind. */
+/** Timeout of a progress request. A member does not respond to one while the watch is behind. */
 const progressMsMax = 1_000;
 const createdMsMax = 10_000;
 const pauseAfterBreakMs = 100;
-/** Live heap of the objects around the bytes, measured on Node 20. */
+/** Heap overhead per object, excluding keys and values, measured on Node 20. */
 const objectBytes = { batch: 600, event: 500 };
 
 export class Feed {
   readonly shape: Shape;
   readonly readers = new Set<Reader>();
-  /** Every event from this revision on is here, or still to come. */
+  /** Every event from this revision on is either buffered or has yet to arrive. */
   from: number;
-  /** Every event up to this revision has come. */
+  /** Every event up to this revision has arrived. */
   through: number;
-  /** Whether it is known to have caught up with the member. */
+  /** Whether the feed is known to have caught up with the member. */
   isLive = false;
   header: ResponseHeader | undefined;
   ending: Ending | undefined;
-  /** True once its stream has broken. It ends after a pause, and takes no new readers meanwhile. */
+  /** True once the stream has broken. The feed ends after a pause, and accepts no new readers meanwhile. */
   isBroken = false;
-  /** True if a member had the request, but the connection failed. */
+  /** True if the connection failed after the request was sent to a member. */
   wasInterrupted = false;
   readonly lineage = new Lineage();
-  /** When it last had a reader. */
+  /** The last time that the feed had a reader. */
   readMs = performance.now();
   private readonly host: FeedHost;
   private readonly caller: Caller;
@@ -92,10 +92,10 @@ export class Feed {
   private fragments: Event[][] = [];
   private bytes = 0;
   private onProgress: ((isAnswered: boolean) => void) | undefined;
-  /** Resolves with the member's first answer, or with undefined if there was none. */
+  /** Resolves with the member's first response, or with undefined if there was none. */
   readonly created: Promise<WatchResponse | undefined>;
 
-  /** From a revision on, or with 0 from what comes next. */
+  /** Watches from revision `start`, or from the next revision if `start` is 0. */
   constructor(host: FeedHost, shape: Shape, { caller, start }: { readonly caller: Caller; readonly start: bigint }) {
     this.host = host;
     this.shape = shape;
@@ -105,11 +105,11 @@ export class Feed {
     this.created = new Promise((resolve) => void this.run(start, resolve));
   }
 
-  /** The batches with events from a revision on, at most so many. */
+  /** Returns up to `countMax` batches that have events at or after `revision`. */
   since(revision: number, countMax: number): readonly Batch[] {
     const { batches } = this;
     let [low, high] = [0, batches.length];
-    // Nearly all readers want the last one, or none.
+    // Fast path: nearly all readers need only the last batch, or none.
     if ((batches[high - 2]?.last ?? Infinity) < revision) low = high - 1;
     while (low < high) {
       const middle = (low + high) >>> 1;
@@ -119,7 +119,9 @@ export class Feed {
     return batches.slice(low, low + countMax);
   }
 
-  /** Brings {@link through} to the member's revision at the time of the call or later; false if the member did not say. */
+  /**
+   * Advances {@link through} to at least the member's revision at the time of the call. Resolves with false if the member did not respond.
+   */
   progress(): Promise<boolean> {
     return this.progresses.run("", async () => {
       await this.created;
@@ -134,7 +136,7 @@ export class Feed {
     });
   }
 
-  /** Forgets all that it keeps. */
+  /** Empties the buffer. */
   shed(): void {
     this.drop(this.batches.length);
   }
@@ -190,22 +192,26 @@ export class Feed {
     this.header = header;
     this.lineage.take(response);
     if (canceled) {
-      // The token has expired since its watch was allowed. Only its client can get another.
-      this.end({ kind: "failed", error: unavailable(`the watch cannot go on: ${cancelReason}`), caller: this.caller });
+      // The token expired after the watch was authorized. Only the client can get a new token.
+      this.end({
+        kind: "failed",
+        error: unavailable(`the watch cannot continue: ${cancelReason}`),
+        caller: this.caller,
+      });
     } else if (start <= 0n) {
       this.from = revision + 1;
       this.through = revision;
       this.isLive = true;
     } else if (revision < this.through) {
-      // The member is behind, or was restored from a backup. Clients see that as they would without a proxy.
-      this.end({ kind: "failed", error: unavailable(`the member has gone back to revision ${revision}`) });
+      // The member is behind, or was restored from a backup. End the stream, so that clients detect this as they would without a proxy.
+      this.end({ kind: "failed", error: unavailable(`the member's revision went back to ${revision}`) });
     } else this.isLive = revision === this.through;
   }
 
   private take(response: WatchResponse): void {
     const { header, events } = response;
     if (response.canceled) {
-      const error = unavailable(`the member has ended the watch: ${response.cancelReason}`);
+      const error = unavailable(`the member canceled the watch: ${response.cancelReason}`);
       return this.end(response.compactRevision > 0n ? { kind: "compacted", response } : { kind: "failed", error });
     }
     this.header = header;
@@ -213,13 +219,13 @@ export class Feed {
     if (events.length === 0) return this.takeProgress(response);
     this.host.leave(response);
     this.fragments.push(events);
-    // The suspended loops over the stream retain their last response, also after its batch was dropped.
+    // The suspended loops over the stream retain their last response, which would keep the events alive after their batch is dropped.
     response.events = [];
     if (!response.fragment) this.append(batchOf(header, this.fragments.splice(0)));
   }
 
   private takeProgress({ header, watchId }: WatchResponse): void {
-    // One that overtakes the rest of a revision says nothing yet.
+    // Ignore a progress notification that arrives between the fragments of a revision.
     if (this.fragments.length > 0) return;
     this.through = Math.max(this.through, Number(header?.revision ?? 0n));
     this.isLive = true;
@@ -238,7 +244,7 @@ export class Feed {
     this.wake();
   }
 
-  /** Drops a quarter or so, but nothing that the quickest reader still needs. */
+  /** Drops about a quarter of the buffer, but nothing that the fastest reader still needs. */
   private trim(): void {
     let furthest = this.readers.size === 0 ? Infinity : 0;
     for (const { next } of this.readers) furthest = Math.max(furthest, next);
@@ -264,10 +270,11 @@ export class Feed {
   }
 }
 
-/** For all readers: to try their tokens one by one would keep the last of them waiting for too long. */
+/** Fails all readers when a member does not respond to a token. Trying their tokens one by one would delay the last readers too long. */
 export function heldEnding(): Extract<Ending, { readonly kind: "failed" }> {
-  const why = "the member does not respond to requests with a client's token, as after a restore from a backup";
-  return { kind: "failed", error: unavailable(`the watch cannot go on: ${why}`) };
+  const why =
+    "the member does not respond to requests with a client's token, which can happen after a restore from a backup";
+  return { kind: "failed", error: unavailable(`the watch cannot continue: ${why}`) };
 }
 
 export function revisionOf(event: Event | undefined): number {
@@ -275,12 +282,12 @@ export function revisionOf(event: Event | undefined): number {
 }
 
 export function batchOf(header: ResponseHeader | undefined, parts: readonly (readonly Event[])[]): Batch {
-  // Its bytes are kept twice: as they came, and as they leave.
+  // Each event is stored twice: as received, and encoded for clients.
   const bytes = parts.flat().reduce((sum, event) => sum + 2 * eventBytes(event) + objectBytes.event, objectBytes.batch);
   return { header, parts, bytes, first: revisionOf(parts[0]?.[0]), last: revisionOf(parts.at(-1)?.at(-1)) };
 }
 
-/** The filters count as a set, and an empty key is the smallest. Nothing of the request's bytes is kept alive. */
+/** Normalizes a request: filters become a set, and an empty key becomes "\0". Copies the keys, so that the request is not retained. */
 export function shapeOf(request: Pick<Shape, "key" | "rangeEnd"> & Partial<Shape>): Shape {
   const { prevKv = false, fragment = false } = request;
   const key = Uint8Array.from(request.key.length === 0 ? [0] : request.key);

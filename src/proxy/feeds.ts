@@ -1,6 +1,6 @@
 /**
- * All feeds of a proxy, and subscriptions to them. Watches of one shape read one feed. Who starts in the past or falls behind gets
- * a feed from there, shared with all who need the same, and comes back when it has caught up.
+ * Watch coalescing: all feeds of a proxy, and the subscriptions that read them. Watches with the same shape share one feed. A watch that
+ * starts in the past or falls behind uses a catch-up feed, which it shares with others, and returns to the live feed once it has caught up.
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -25,10 +25,10 @@ import { Rounds } from "./rounds.js";
 import type { WatchMemory } from "./watch-memory.js";
 
 const checkAttemptsMax = 3;
-/** What all feeds together keep. */
+/** Maximum total size of the buffers of all feeds. */
 const keptBytesMax = 128 << 20;
 const sweepMs = 1_000;
-/** So long a feed outlasts its last reader, who may be on the way back. */
+/** How long a feed stays open after its last reader leaves, since that client may reconnect. */
 const lingerMs = 2_000;
 const checkMsMax = 10_000;
 const verifyAgainMs = 250;
@@ -42,12 +42,12 @@ export class Feeds implements FeedHost {
   readonly members: Members;
   readonly leave: (response: WatchResponse) => void;
   private readonly byShape = new Map<string, Set<Feed>>();
-  /** Those that keep anything, the one with the oldest news first. */
+  /** Feeds with buffered events, least recently appended first. */
   private readonly keeping = new Set<Feed>();
   private readonly checks = new Rounds<WatchResponse>();
   private readonly histories = new Rounds<boolean>();
   private readonly sweeping = setInterval(() => this.sweep(), sweepMs).unref();
-  /** By feed, the verdicts on the lineages of readers that came from other feeds. */
+  /** For each feed, the verification results for the lineages of readers that came from other feeds. */
   private readonly verdicts = new WeakMap<Feed, WeakMap<Lineage, Promise<Verdict>>>();
   private resumingCount = 0;
   private bytes = 0;
@@ -61,7 +61,7 @@ export class Feeds implements FeedHost {
     return this.bytes;
   }
 
-  /** Watches at members, and the readers that they have. */
+  /** Returns the number of upstream watches, and the number of additional readers that share them. */
   count(): { readonly feeds: number; readonly sharing: number } {
     const running = [...this.byShape.values()].flatMap((feeds) => [...feeds]).filter(({ ending }) => !ending);
     const sharing = running.reduce((sum, { readers }) => sum + Math.max(0, readers.size - 1), 0);
@@ -69,8 +69,8 @@ export class Feeds implements FeedHost {
   }
 
   /**
-   * What a member says to this user about such a watch now: whether it is allowed, and at which revision it is made. Users who ask
-   * at the same time with the same token share the question. If there is no live feed yet, this watch becomes it.
+   * Creates the watch on a member with the caller's token, to check that it is authorized and to get its creation revision. Concurrent
+   * checks with the same token share one request. If the shape has no live feed yet, this watch becomes the live feed.
    */
   check(shape: Shape, caller: Caller, start: bigint): Promise<WatchResponse> {
     const asked = start < 0n ? -1n : 0n;
@@ -78,13 +78,13 @@ export class Feeds implements FeedHost {
       const open = (): Feed => new Feed(this, shape, { caller, start: asked });
       let feed = open();
       let answer = await feed.created;
-      // The member has died with the request, and another one may be well.
+      // The connection failed after the request was sent. Retry, since another member may be healthy.
       for (let attempts = 1; answer === undefined && feed.wasInterrupted && attempts < checkAttemptsMax; attempts++) {
         feed = open();
         answer = await feed.created;
       }
       if (answer === undefined) {
-        throw feed.ending?.kind === "failed" ? feed.ending.error : unavailable("no member has answered");
+        throw feed.ending?.kind === "failed" ? feed.ending.error : unavailable("no member responded");
       }
       const isNeeded = asked === 0n && this.best(shape, feed.from)?.isLive !== true;
       if (isNeeded && feed.ending === undefined) this.add(feed);
@@ -93,7 +93,7 @@ export class Feeds implements FeedHost {
     });
   }
 
-  /** Whether a watch from the past may be served from what feeds keep: a compaction since then must end it all the same. */
+  /** Whether a watch that starts in the past may be served from a feed's buffer. It may not if its start revision has been compacted. */
   async mayShare(shape: Shape, caller: Caller, revision: number): Promise<boolean> {
     if (this.best(shape, revision) === undefined) return true;
     return this.histories.run(`${caller.id} ${revision} ${shape.id}`, async () => {
@@ -107,14 +107,14 @@ export class Feeds implements FeedHost {
         await this.members.unary(kvMethods.range, request, { ...caller, signal: AbortSignal.timeout(checkMsMax) });
         return true;
       } catch (error) {
-        // A feed of its own finds out what is wrong.
+        // The watch then opens its own feed, which gets the actual error.
         if (error instanceof WireError) return false;
         throw error;
       }
     });
   }
 
-  /** The feed that is furthest among those that have everything from a revision on. */
+  /** Returns the most advanced feed that has all events from `revision` on. */
   best(shape: Shape, revision: number): Feed | undefined {
     let best: Feed | undefined;
     for (const feed of this.byShape.get(shape.id) ?? []) {
@@ -128,7 +128,7 @@ export class Feeds implements FeedHost {
     return this.add(new Feed(this, shape, { caller, start: BigInt(revision) }));
   }
 
-  /** Whether the feed continues this lineage. All who come from one feed share the check. */
+  /** Checks whether the feed continues this lineage. All readers that come from the same feed share the check. */
   verify(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
     const known = this.verdicts.get(feed) ?? new WeakMap<Lineage, Promise<Verdict>>();
     this.verdicts.set(feed, known);
@@ -153,7 +153,7 @@ export class Feeds implements FeedHost {
     return this.resumingCount > 0;
   }
 
-  /** Resolves when no watch is between two feeds, or after a short time. */
+  /** Resolves when no watch is switching between feeds, or after a short timeout. */
   async resumed(signal: AbortSignal): Promise<void> {
     const untilMs = performance.now() + resuming.waitMsMax;
     while (this.isResuming && !signal.aborted && performance.now() < untilMs) await sleep(resuming.pollMs, signal);
@@ -176,10 +176,10 @@ export class Feeds implements FeedHost {
     for (const feeds of this.byShape.values()) for (const feed of feeds) this.discard(feed);
   }
 
-  /** Reads once the feed is connected, so that a cluster that is replaced later breaks the feed. */
+  /** Reads only after the feed has connected, so that any later replacement of the cluster breaks the feed's stream. */
   private async compare(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
     if ((await feed.created) === undefined) return { kind: "unchecked" };
-    // Also after the feed's end: a large backlog may have filled it, and would fill the next one, too.
+    // Verify even if the feed has ended: a large backlog may have filled its buffer, and would fill the next feed's buffer too.
     while (feed.readers.size > 0) {
       const held = new AbortController();
       const stopWaiting = this.members.onHeld(caller, () => held.abort());
@@ -187,13 +187,13 @@ export class Feeds implements FeedHost {
       const { signal } = link;
       try {
         const doubt = await origin.doubt(this.members, feed.shape, { ...caller, signal });
-        if (doubt !== undefined) return { kind: "failed", error: unavailable(`the watch cannot go on: ${doubt}`) };
+        if (doubt !== undefined) return { kind: "failed", error: unavailable(`the watch cannot continue: ${doubt}`) };
         feed.lineage.join(origin);
         return { kind: "same" };
       } catch (error) {
         if (held.signal.aborted) return heldEnding();
-        // Without a member or a quorum the watch waits. For a token that is refused, only its client can get another.
-        const why = `the watch cannot go on: ${error instanceof Error ? error.message : ""}`;
+        // Without a member or a quorum, the watch waits. A rejected token fails the watch, since only the client can get a new one.
+        const why = `the watch cannot continue: ${error instanceof Error ? error.message : ""}`;
         if (!signal.aborted && !isPassing(error)) return { kind: "failed", error: unavailable(why), caller };
       } finally {
         stopWaiting();
@@ -229,7 +229,7 @@ export class Feeds implements FeedHost {
     }
   }
 
-  /** Moves readers to the first feed of their shape. That is the oldest live one, so that none is moved back and forth. */
+  /** Moves readers to the oldest live feed of their shape. Always choosing the oldest prevents moving readers back and forth. */
   private merge(feeds: ReadonlySet<Feed>): void {
     const running = [...feeds].filter(({ ending, isBroken }) => ending === undefined && !isBroken);
     const first = running.find(({ isLive }) => isLive);
@@ -237,7 +237,7 @@ export class Feeds implements FeedHost {
       if (feed === first) continue;
       for (const reader of feed.readers)
         if (first !== undefined && reader instanceof Subscription) reader.moveTo(first);
-      // Without events a feed does not learn how far it is.
+      // Request progress, since a feed that receives no events would not otherwise advance.
       if (feed.readers.size > 0) void feed.progress();
     }
   }
@@ -255,27 +255,27 @@ export type News =
 
 export interface SubscriptionOptions {
   readonly shape: Shape;
-  /** Who was allowed to watch this. */
+  /** The user who was authorized for this watch. */
   readonly caller: Caller;
-  /** The first revision that is wanted; 0 for what comes after `revision`. */
+  /** The first revision to deliver. 0 starts after `revision`. */
   readonly start: number;
-  /** The store's revision when it was allowed. */
+  /** The store's revision when the watch was authorized. */
   readonly revision: number;
   readonly progressNotify?: boolean;
-  /** False if its start may be compacted: it then reads a feed of its own until the member has served that revision. */
+  /** False if the start revision may be compacted. The subscription then reads its own feed until the member has served that revision. */
   readonly mayShare?: boolean;
-  /** True if it serves a client's watch, which may rely on keys that were read before it began. */
+  /** True for a client's watch, since the client may rely on keys that it read before the watch began. */
   readonly servesClient?: boolean;
-  /** The connection that its feed counts for. */
+  /** The memory account of the client connection, which is charged for the feed. */
   readonly memory?: WatchMemory;
-  /** There may be news to take. */
+  /** Called when `take` may have something to return. */
   readonly onNews: () => void;
 }
 
-/** A reader that is so many batches behind gets them in one message, of at most so many bytes, as a member does it. */
+/** A reader that is at least `batchesMin` batches behind gets them combined in one message of at most `bytesMax`, as from a member. */
 const backlog = { batchesMin: 8, batchesMax: 256, bytesMax: 256 << 10 };
 
-/** Every event of one watch, once and in order, from whatever feed has it. */
+/** Delivers every event of one watch exactly once and in order, switching between feeds as needed. */
 export class Subscription implements Reader {
   next: number;
   feed: Feed;
@@ -283,7 +283,7 @@ export class Subscription implements Reader {
   private readonly feeds: Feeds;
   private readonly options: SubscriptionOptions;
   private isProgressDue = false;
-  /** The lineage of earlier feeds, until the current feed is known to continue it. Nothing is taken meanwhile. */
+  /** The lineage of earlier feeds, until the current feed is verified to continue it. No events are delivered meanwhile. */
   private origin: Lineage | undefined;
   private failure: Failure | undefined;
 
@@ -299,7 +299,7 @@ export class Subscription implements Reader {
     this.sample();
   }
 
-  /** True while it is not known whether its feed continues what it has taken. */
+  /** True until the current feed is verified to continue the history that was already delivered. */
   get isResuming(): boolean {
     return this.origin !== undefined;
   }
@@ -309,7 +309,7 @@ export class Subscription implements Reader {
     this.options.onNews();
   }
 
-  /** What comes next, but no event above the revision `limit`. After "compacted" and "failed" nothing does. */
+  /** Returns the next update, with no event above revision `limit`. "compacted" and "failed" are final. */
   take(limit = Infinity): News | undefined {
     const { feed, failure } = this;
     if (failure !== undefined) return failure;
@@ -331,12 +331,12 @@ export class Subscription implements Reader {
     return isDue ? { kind: "progress", header: feed.header, revision: feed.through } : undefined;
   }
 
-  /** Whether it has taken everything up to a revision and nothing after it, and not merely because it starts later. */
+  /** Whether exactly the events up to `revision` have been delivered. False if the watch starts after `revision`. */
   hasReached(revision: number): boolean {
     return !this.isResuming && this.start <= revision && this.next === revision + 1;
   }
 
-  /** Changes to a feed if that has all that is still to be taken. */
+  /** Switches to `feed` if it has all events that are still to be delivered. */
   moveTo(feed: Feed): void {
     const own = this.feed;
     if (this.isResuming) return;
@@ -412,7 +412,7 @@ export class Subscription implements Reader {
   }
 }
 
-/** What goes into one message. Fragments stay as the member has cut them. */
+/** Returns the batches for one message. Fragmented batches keep the member's fragment boundaries. */
 function portionOf(batches: readonly Batch[]): readonly Batch[] {
   if (batches.length < backlog.batchesMin) return batches.slice(0, 1);
   let bytes = 0;

@@ -1,4 +1,4 @@
-/** The flags of `litecd gateway start` and `litecd grpc-proxy start`, which are etcd's, and their help. */
+/** Flags and help of `litecd gateway start` and `litecd grpc-proxy start`. The flags match etcd's. */
 import { formatDuration } from "../base/go.js";
 import {
   boolean,
@@ -12,63 +12,68 @@ import {
 } from "../cli/command-line/flags.js";
 
 const commonFlags = {
-  "discovery-srv": text("domain whose SRV records name the members"),
-  "discovery-srv-name": text("suffix of the service in those records"),
-  endpoints: list("the members, separated by commas", ["127.0.0.1:2379"]),
-  "insecure-discovery": boolean("also take members that SRV records name without TLS"),
-  "listen-addr": text("address for clients", { initial: "127.0.0.1:23790" }),
+  "discovery-srv": text("domain to query for the members' SRV records"),
+  "discovery-srv-name": text("service name suffix of the SRV records"),
+  endpoints: list("comma-separated member endpoints", ["127.0.0.1:2379"]),
+  "insecure-discovery": boolean("accept members without TLS from SRV records"),
+  "listen-addr": text("address to listen on for clients", { initial: "127.0.0.1:23790" }),
 } as const satisfies FlagTable;
 
 export const gatewayFlags = {
   ...commonFlags,
-  "retry-delay": duration("time for which a member that could not be reached is left out", 60n),
-  "trusted-ca-file": text("CA bundle that members from SRV records are verified with"),
+  "retry-delay": duration("how long to skip an unreachable member before retrying it", 60n),
+  "trusted-ca-file": text("CA bundle for verifying members discovered from SRV records"),
 } as const satisfies FlagTable;
 
 export const grpcProxyFlags = {
   ...commonFlags,
-  "advertise-client-url": text("what clients are told as the members; empty for the cluster's own", {
+  "advertise-client-url": text("address to advertise in the member list; empty to return the cluster's own list", {
     initial: "127.0.0.1:23790",
   }),
-  "auto-tls": boolean("serve TLS with a certificate that the proxy makes"),
-  cacert: text("CA bundle that members are verified with"),
-  cert: text("certificate that the proxy shows to members; it must have no common name"),
-  "cert-file": text("certificate that the proxy shows to clients"),
-  "client-crl-file": text("list of client certificates that are revoked"),
-  "data-dir": text("where --auto-tls keeps its certificate", { initial: "default.proxy" }),
-  debug: boolean("log more"),
-  "dial-keepalive-time": duration("time between pings to a member; 0 for none", 0n),
-  "dial-keepalive-timeout": duration("time that a member has to answer a ping", 20n),
+  "auto-tls": boolean("serve TLS with a generated certificate"),
+  cacert: text("CA bundle for verifying members"),
+  cert: text("client certificate for connecting to members; must not have a common name"),
+  "cert-file": text("server certificate for client connections"),
+  "client-crl-file": text("certificate revocation list for client certificates"),
+  "data-dir": text("directory for the --auto-tls certificate", { initial: "default.proxy" }),
+  debug: boolean("enable debug logging"),
+  "dial-keepalive-time": duration("interval between keepalive pings to a member; 0 to disable", 0n),
+  "dial-keepalive-timeout": duration("timeout of a keepalive ping to a member", 20n),
   "enable-pprof": boolean("serve profiles at /debug/pprof/"),
-  "endpoints-auto-sync-interval": duration("how often the cluster is asked for its members; 0 for never", 0n),
+  "endpoints-auto-sync-interval": duration(
+    "interval for updating the endpoints from the member list; 0 to disable",
+    0n,
+  ),
   "experimental-enable-grpc-logging": boolean("log every gRPC call, without its messages"),
-  "experimental-leasing-prefix": text("not supported: the proxy does not start with it"),
-  "experimental-serializable-ordering": boolean("answer no serializable read from before a revision that was answered"),
-  "grpc-keepalive-interval": duration("time between pings to a client; 0 for none", 7_200n),
-  "grpc-keepalive-min-time": duration("least time that a client must leave between its pings", 5n),
-  "grpc-keepalive-timeout": duration("time that a client has to answer a ping; 0 for no pings", 20n),
+  "experimental-leasing-prefix": text("not supported: the proxy fails to start if this is set"),
+  "experimental-serializable-ordering": boolean(
+    "never serve a serializable read at an older revision than an earlier response",
+  ),
+  "grpc-keepalive-interval": duration("interval between keepalive pings to a client; 0 to disable", 7_200n),
+  "grpc-keepalive-min-time": duration("minimum interval between a client's keepalive pings", 5n),
+  "grpc-keepalive-timeout": duration("timeout of a keepalive ping to a client; 0 to disable pings", 20n),
   "insecure-skip-tls-verify": boolean("do not verify the certificates of members (for tests only)"),
-  key: text("key of --cert"),
-  "key-file": text("key of --cert-file"),
-  "listen-cipher-suites": list("cipher suites for clients, separated by commas; the usual ones if empty", []),
-  "max-concurrent-streams": integer("calls that one client may have under way", {
+  key: text("private key for --cert"),
+  "key-file": text("private key for --cert-file"),
+  "listen-cipher-suites": list("comma-separated cipher suites for client connections; empty for the defaults", []),
+  "max-concurrent-streams": integer("maximum concurrent streams per client connection", {
     initial: 4_294_967_295n,
     sign: "unsigned",
   }),
-  "max-recv-bytes": integer("largest answer from a member", { initial: 2_147_483_647n }),
-  "max-send-bytes": integer("largest request to a member", { initial: 1_572_864n }),
-  "metrics-addr": text("a further address for metrics and health, as http://host:port"),
-  namespace: text("prefix that all keys of clients get"),
-  "permit-without-stream": boolean("no effect: members are asked how they are every second, with or without calls"),
-  "resolver-prefix": text("prefix below which proxies register, to be listed as the members"),
-  "resolver-ttl": integer("seconds for which a registration outlasts its proxy"),
-  "self-signed-cert-validity": integer("years for which the certificate of --auto-tls is valid", {
+  "max-recv-bytes": integer("maximum size in bytes of a response from a member", { initial: 2_147_483_647n }),
+  "max-send-bytes": integer("maximum size in bytes of a request to a member", { initial: 1_572_864n }),
+  "metrics-addr": text("additional address for metrics and health, as http://host:port"),
+  namespace: text("prefix to add to all client keys"),
+  "permit-without-stream": boolean("no effect: members are probed every second, with or without active calls"),
+  "resolver-prefix": text("key prefix under which proxies register, to appear in the member list"),
+  "resolver-ttl": integer("TTL in seconds of the proxy's registration"),
+  "self-signed-cert-validity": integer("validity in years of the --auto-tls certificate", {
     initial: 1n,
     sign: "unsigned",
   }),
-  "tls-max-version": text("newest TLS for clients: TLS1.2 or TLS1.3"),
-  "tls-min-version": text("oldest TLS for clients: TLS1.2 or TLS1.3", { initial: "TLS1.2" }),
-  "trusted-ca-file": text("CA bundle that clients must have a certificate from"),
+  "tls-max-version": text("maximum TLS version for clients: TLS1.2 or TLS1.3"),
+  "tls-min-version": text("minimum TLS version for clients: TLS1.2 or TLS1.3", { initial: "TLS1.2" }),
+  "trusted-ca-file": text("CA bundle for verifying client certificates, which are then required"),
 } as const satisfies FlagTable;
 
 export type CommonValues = FlagValues<typeof commonFlags>;
@@ -76,13 +81,16 @@ export type GatewayValues = FlagValues<typeof gatewayFlags>;
 export type GrpcProxyValues = FlagValues<typeof grpcProxyFlags>;
 
 export const programs = {
-  gateway: { flags: gatewayFlags, summary: "pass connections on to the members of a cluster" },
-  "grpc-proxy": { flags: grpcProxyFlags, summary: "serve many clients with few watches and renewals at the members" },
+  gateway: { flags: gatewayFlags, summary: "forward TCP connections to the members of a cluster" },
+  "grpc-proxy": {
+    flags: grpcProxyFlags,
+    summary: "proxy gRPC requests, coalescing the watches and lease renewals of many clients",
+  },
 } as const;
 
 export type ProgramName = keyof typeof programs;
 
-/** What a program cannot start with. */
+/** A configuration or environment error that prevents the proxy or gateway from starting. */
 export class StartRefused extends Error {
   override readonly name = "StartRefused";
 }

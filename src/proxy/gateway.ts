@@ -1,4 +1,4 @@
-/** `litecd gateway`: passes each connection on to a member, byte for byte, TLS included. */
+/** `litecd gateway`: a TCP proxy that forwards each connection to a member byte for byte, without terminating TLS. */
 import { randomInt } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
@@ -22,26 +22,26 @@ import { type GatewayValues, StartRefused } from "./flags.js";
 import { LoopDetector } from "./gateway-loops.js";
 
 export interface Running {
-  /** `host:port`, with the port that was chosen where it was 0. */
+  /** `host:port`, with the actual port if port 0 was requested. */
   readonly address: string;
   close(): Promise<void>;
 }
 
 export interface Remote extends Target {
   readonly address: Address;
-  /** Until when it is left out. */
+  /** The endpoint is skipped until this time. */
   deadUntilMs: number;
 }
 
 const connectMsMax = 5_000;
-/** Long enough for the connections of a loop to close, whatever `--retry-delay` is. */
+/** Minimum time to skip a looping endpoint, regardless of `--retry-delay`. Long enough for the loop's connections to close. */
 const loopPauseMsMin = 5_000;
 /**
  * How long open connections keep working after SIGTERM. Both directions stay open: members drop their responses when a connection is
  * half-closed, and HTTP/2 needs the client's window updates to finish a large response.
  */
 const drainMs = 2_000;
-/** TCP's own pings find a side that has gone without a word. */
+/** TCP keepalive detects a peer that disappeared without closing the connection. */
 const keepAlive = { keepAlive: true, keepAliveInitialDelay: 30_000, noDelay: true, allowHalfOpen: true };
 
 /** Rejects with StartRefused. */
@@ -93,11 +93,11 @@ async function trusted(remotes: readonly Remote[], values: GatewayValues, logger
   });
   if (kept.length > 0) return kept;
   throw new StartRefused(
-    `no endpoints found: no member has a certificate for ${domain} that --trusted-ca-file verifies`,
+    `no endpoints found: no member has a certificate for ${domain} that is trusted by --trusted-ca-file`,
   );
 }
 
-/** A gateway that is its own member would call itself until it has no files left. */
+/** Rejects an endpoint that is the gateway itself, which would connect to itself until it runs out of file descriptors. */
 async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<void> {
   const isEverywhere = isWildcard(listen.host);
   const ofMachine = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
@@ -112,14 +112,14 @@ async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<
   }
 }
 
-/** A name that is not known now may be later; connecting tells. */
+/** Returns no addresses if the lookup fails. The name may resolve later, and connection attempts report the error. */
 async function ipsOf(host: string): Promise<readonly string[]> {
   return (await lookup(host, { all: true }).catch(() => [])).map(({ address }) => address);
 }
 
 /**
- * As RFC 2782 has it: the lowest priority, and there by weight, or in turn if none has any. If all are dead all are candidates,
- * so that a cluster that is back is not kept waiting.
+ * Selects an endpoint as in RFC 2782: lowest priority first, then by weight, or round-robin if all weights are 0. If all endpoints are
+ * marked dead, all are candidates, so that a recovered cluster is used without waiting for the retry delay.
  */
 export function pick(
   remotes: readonly Remote[],
@@ -156,7 +156,7 @@ class Gateway {
 
   async serve(client: Socket): Promise<void> {
     this.clients.add(client);
-    client.on("error", ({ message }) => this.logger.debug("a client's connection broke", { error: message }));
+    client.on("error", ({ message }) => this.logger.debug("client connection failed", { error: message }));
     client.once("close", () => this.clients.delete(client));
     const dialed = await this.dial(client);
     if (dialed === undefined || client.destroyed) {
@@ -187,7 +187,7 @@ class Gateway {
     return (this.loopingUntilMs.get(remote) ?? 0) > performance.now();
   }
 
-  /** Every member is tried once at most. */
+  /** Connects to a member, trying each at most once. */
   private async dial(client: Socket): Promise<{ readonly member: Socket; readonly remote: Remote } | undefined> {
     const turn = this.turn++;
     for (let left = this.remotes.filter((remote) => !this.isLooping(remote)); !client.destroyed; ) {
@@ -195,7 +195,7 @@ class Gateway {
       if (remote === undefined) break;
       left = left.filter((other) => other !== remote);
       const member = connect({ ...remote.address, ...keepAlive });
-      member.on("error", ({ message }) => this.logger.debug("a member's connection broke", { error: message }));
+      member.on("error", ({ message }) => this.logger.debug("member connection failed", { error: message }));
       try {
         await once(member, "connect", { signal: AbortSignal.timeout(connectMsMax) });
         if (remote.deadUntilMs !== 0) this.logger.info("activated", { address: addressText(remote.address) });
@@ -210,18 +210,18 @@ class Gateway {
   }
 
   private leaveOut(remote: Remote, { name, code, message }: NodeJS.ErrnoException): void {
-    // That this process has run out of files says nothing about the member.
+    // Running out of file descriptors is not the member's fault.
     if (code === "EMFILE" || remote.deadUntilMs > performance.now()) return;
     remote.deadUntilMs = performance.now() + milliseconds(this.retryDelay);
     this.logger.warn("deactivated endpoint", {
       address: addressText(remote.address),
       interval: formatDuration(this.retryDelay),
-      error: name === "AbortError" ? "no answer" : message,
+      error: name === "AbortError" ? "timed out" : message,
     });
   }
 }
 
-/** When one side is gone, the other gets what was read from it, if it takes that soon. */
+/** Pipes `from` to `to`. When `from` closes, `to` has `drainMs` to flush the remaining data. */
 function join(from: Socket, to: Socket): void {
   from.pipe(to);
   from.once("close", () => {

@@ -1,4 +1,4 @@
-/** `litecd grpc-proxy`: builds its parts, plugs them together, and opens its ports. */
+/** `litecd grpc-proxy`: creates and connects the proxy's components, and opens its ports. */
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
 import { goQuote, milliseconds } from "../base/go.js";
@@ -34,14 +34,14 @@ import type { WatchMemory } from "./watch-memory.js";
 
 export interface Surroundings {
   readonly logger: Logger;
-  /** An invariant is broken: the process must end. */
+  /** Called when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Calls under way may take this long after the proxy was told to end. */
+/** Grace period for in-flight calls at shutdown. */
 const drainMs = 5_000;
 
-/** Rejects with StartRefused or TlsRefused. It starts whether or not a member answers. */
+/** Rejects with StartRefused or TlsRefused. The proxy starts even if no member is reachable. */
 export async function startGrpcProxy(given: GrpcProxyValues, surroundings: Surroundings): Promise<Running> {
   const { logger } = surroundings;
   const values = withoutCredentials(given);
@@ -68,7 +68,7 @@ export async function startGrpcProxy(given: GrpcProxyValues, surroundings: Surro
   ports.serve();
   if (values["resolver-prefix"] !== "") {
     const { namespace, "resolver-prefix": prefix, "resolver-ttl": ttl } = values;
-    // Through this proxy itself, the namespace would be added twice.
+    // Bypass this proxy, which would add the namespace a second time.
     const direct = namespace === "" ? endpoints : await members.endpointsWithoutLoops();
     const client = { endpoints: direct, ...(settings.tls === undefined ? {} : { tls: settings.tls }) };
     listing = new Listing({ client, prefix: namespace + prefix, ttl: Number(ttl), address: advertised, logger });
@@ -83,7 +83,7 @@ export async function startGrpcProxy(given: GrpcProxyValues, surroundings: Surro
   };
 }
 
-/** Credentials in a URL have no effect, and would reach the log and the list of members. */
+/** Strips credentials from URLs. They have no effect, and would leak into the log and the member list. */
 function withoutCredentials(values: GrpcProxyValues): GrpcProxyValues {
   const urls = ["advertise-client-url", "metrics-addr", "listen-addr"] as const;
   return { ...values, ...Object.fromEntries(urls.map((name) => [name, withoutSecrets(values[name])])) };
@@ -104,19 +104,19 @@ function check(values: GrpcProxyValues): void {
     [(values.cert === "") !== (values.key === ""), "--cert and --key must both be given, or neither"],
     [
       values["experimental-leasing-prefix"] !== "",
-      "--experimental-leasing-prefix is not supported: without it linearizable reads go to a member, and serializable ones are kept",
+      "--experimental-leasing-prefix is not supported: remove it; linearizable reads go to a member, and serializable reads are cached",
     ],
   ];
   const [, problem] = problems.find(([isWrong]) => isWrong) ?? [];
   if (problem !== undefined) throw new StartRefused(problem);
 }
 
-/** TLS for clients is that of a member with the same flags. */
+/** Configures TLS for clients in the same way as a member with the same flags. */
 async function admissionOf(values: GrpcProxyValues, logger: Logger): Promise<Admission | undefined> {
   const scheme = isSecure(values) ? "https" : "http";
   const same = ["auto-tls", "cert-file", "key-file", "client-crl-file", "trusted-ca-file", "data-dir"] as const;
   const versions = ["self-signed-cert-validity", "tls-min-version", "tls-max-version"] as const;
-  // A certificate that the proxy makes is for the hosts of these.
+  // A generated certificate must cover the hosts of these URLs.
   const urls = [values["listen-addr"], values["advertise-client-url"].replace(/^\w+:\/\//, "")]
     .filter((address) => (addressOf(address)?.host ?? "") !== "")
     .map((address) => `${scheme}://${address}`);
@@ -148,7 +148,7 @@ async function settingsOf(values: GrpcProxyValues, logger: Logger): Promise<Conn
     requestBytesMax: sendMax > 0n ? Number(sendMax) : 2 << 20,
     responseBytesMax: receiveMax > 0n ? Number(receiveMax) : undefined,
     connectTimeoutMs: 5_000,
-    onConnection: ({ type, endpoint }) => logger.debug("a connection to a member", { endpoint, event: type }),
+    onConnection: ({ type, endpoint }) => logger.debug("member connection state changed", { endpoint, event: type }),
     log,
   };
 }
@@ -166,7 +166,7 @@ async function memberTlsOf(
   const identity = new TlsIdentity(tls, log, (own) => {
     const name = commonNameOf(own);
     if (name === undefined) return;
-    const why = "a member would take every client of the proxy for this user";
+    const why = "members would authenticate every client of the proxy as this user";
     throw new Error(`cert has non empty Common Name (${name}): ${cert}: ${why}`);
   });
   await identity.material().catch((cause: Error) => {
@@ -191,7 +191,7 @@ function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
     sharedEvents,
     enter: (request) => (isWhole ? request : enterWatch(request, namespace)),
   });
-  // etcd has them all as gauges, whatever their names say.
+  // etcd exports all of these as gauges, despite the `_total` suffix.
   const gauge = (name: string, help: string, read: () => number): void =>
     metrics.add({
       name,
@@ -199,21 +199,21 @@ function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
       type: "gauge",
       instrument: { samples: (labels) => [{ suffix: "", labels, value: read() }] },
     });
-  gauge("etcd_grpc_proxy_cache_hits_total", "Serializable reads that were answered from the cache.", () => cache.hits);
-  gauge("etcd_grpc_proxy_cache_misses_total", "Serializable reads that a member answered.", () => cache.misses);
-  gauge("etcd_grpc_proxy_cache_keys_total", "Answers in the cache.", () => cache.size);
+  gauge("etcd_grpc_proxy_cache_hits_total", "Serializable reads served from the cache.", () => cache.hits);
+  gauge("etcd_grpc_proxy_cache_misses_total", "Serializable reads forwarded to a member.", () => cache.misses);
+  gauge("etcd_grpc_proxy_cache_keys_total", "Responses in the cache.", () => cache.size);
   gauge(
     "etcd_grpc_proxy_watchers_coalescing_total",
-    "Watchers that share the watch of another.",
+    "Watchers that share another watcher's upstream watch.",
     () => feeds.count().sharing,
   );
-  gauge("litecd_grpc_proxy_member_watches", "Watches at members.", () => feeds.count().feeds);
-  gauge("litecd_grpc_proxy_member_renewal_streams", "Streams of renewals to members.", () => renewals.count);
-  gauge("litecd_grpc_proxy_kept_event_bytes", "Memory for events that are kept for watchers.", () => feeds.keptBytes);
-  gauge("litecd_grpc_proxy_watch_bytes", "Memory of watches, as counted for the limit per connection.", () =>
+  gauge("litecd_grpc_proxy_member_watches", "Upstream watches on members.", () => feeds.count().feeds);
+  gauge("litecd_grpc_proxy_member_renewal_streams", "Lease keep-alive streams to members.", () => renewals.count);
+  gauge("litecd_grpc_proxy_kept_event_bytes", "Memory used by events buffered for watchers.", () => feeds.keptBytes);
+  gauge("litecd_grpc_proxy_watch_bytes", "Memory used by watches, as counted for the per-connection limit.", () =>
     [...memoryByConnection.values()].reduce((sum, { bytes }) => sum + bytes, 0),
   );
-  const help = "Events that went to a watcher without being sent by a member for it.";
+  const help = "Events delivered to additional watchers from a shared upstream watch.";
   metrics.add({ name: "etcd_grpc_proxy_events_coalescing_total", help, type: "counter", instrument: sharedEvents });
   return {
     members,
@@ -278,7 +278,7 @@ async function openPorts({
   const reserve = fileReserve({
     onExcess: () => logger.debug("a connection was refused"),
     onFull: ({ openFilesMax }) =>
-      logger.warn("too many connections for the limit of open files, further ones are refused", {
+      logger.warn("too many connections for the open file limit; refusing new connections", {
         "open-files-max": openFilesMax,
       }),
   });

@@ -1,6 +1,6 @@
 /**
- * What a feed has seen of the store's history. A client checks for a restore when its stream breaks (client/watch/past.ts). A proxy
- * that resumes a watch by itself hides the break, so it makes the same check, and ends the client's stream if in doubt.
+ * Restore detection. A lineage records what a feed has seen of the store's history. The SDK checks for a restore when its stream breaks
+ * (client/watch/past.ts). A proxy that resumes a watch hides the break, so it runs the same check and ends the client's stream if in doubt.
  */
 import { Event_EventType } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RangeResponse, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -12,13 +12,13 @@ import type { ReadRange } from "../client/watch/watcher.js";
 import { type Caller, isFromLearner } from "./callers.js";
 import type { Members, Passage } from "./members.js";
 
-/** The newest key of a range is looked for among so many. */
+/** Maximum number of keys scanned to find the newest key of a range. */
 const sampleKeysMax = 1_000n;
 const sampleMsMax = 10_000;
 /** A proxy has thousands of lineages, so they retain neither messages nor long values. */
 const retention = { valueBytesMax: 64, messageBytesMax: 0 };
 
-const replaced = "the cluster has a different history than before, as after a restore from a backup";
+const replaced = "the cluster's history has changed, which can happen after a restore from a backup";
 
 export class Lineage {
   private past = new Past(retention);
@@ -29,7 +29,7 @@ export class Lineage {
   private isPartial = false;
   private hasPut = false;
 
-  /** Takes a response of the member, before a namespace is removed from its keys. */
+  /** Records a member's response. Must be called before the namespace is removed from its keys. */
   take(response: WatchResponse): void {
     this.clusterId ||= response.header?.clusterId ?? 0n;
     this.past.takeEvents(response);
@@ -41,7 +41,7 @@ export class Lineage {
     const past = new Past(retention);
     past.heardOf(this.past.revision);
     past.heardOf(other.past.revision);
-    // A past retains the marks that were added last, and the newest are those that a backup lacks.
+    // `Past` retains the marks that were added last. Add the newest last, since those are the ones that a backup lacks.
     for (const mark of marks.toSorted((a, b) => Number(a.revision - b.revision))) past.add(mark);
     this.past = past;
     this.clusterId ||= other.clusterId;
@@ -50,7 +50,7 @@ export class Lineage {
     this.hasPut ||= other.hasPut;
   }
 
-  /** Once, in the background: remembers the size and the newest key of the range, which clients know from a read and not from an event. */
+  /** Records the key count and the newest key of the range, once and in the background. Clients may have read these without any event. */
   sample(members: Members, range: ReadRange, { metadata }: Caller): void {
     if (this.isSampled || this.isSampling) return;
     this.isSampling = true;
@@ -62,16 +62,18 @@ export class Lineage {
       .finally(() => (this.isSampling = false));
   }
 
-  /** The feed's stream has broken. A sample in flight may now come from a restored cluster. */
+  /** Called when the feed's stream breaks. A sample in flight may then come from a restored cluster. */
   interrupt(): void {
     this.isPartial ||= this.isSampling;
   }
 
-  /** Why the cluster may not continue this history; undefined if it does. Rejects with a WireError if a read fails. */
+  /**
+   * Returns the reason why the cluster may not continue this history, or undefined if it does. Rejects with a WireError if a read fails.
+   */
   async doubt(members: Members, { key }: ReadRange, passage: Passage): Promise<string | undefined> {
     if (this.isPartial && !this.hasPut)
       return "the proxy has seen too little of the range to rule out a restore from a backup";
-    // The feed may still receive events, which a read that was sent earlier need not include.
+    // Use a copy, since the feed may receive further events that a read sent earlier does not include.
     const past = new Past();
     past.join(this.past);
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
@@ -87,7 +89,7 @@ export class Lineage {
     }
   }
 
-  /** Linearizable: a proxy behind this one would cache serializable reads, and open watches for them. */
+  /** Uses linearizable reads, because an upstream proxy would cache serializable reads and open watches for them. */
   private async readNewest(members: Members, { key, rangeEnd }: ReadRange, passage: Passage): Promise<void> {
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
       members.unary(kvMethods.range, RangeRequest.create(request), passage);
@@ -102,7 +104,7 @@ export class Lineage {
   }
 }
 
-/** `contradictsPast` draws conclusions from these two errors, and rethrows what is not an EtcdError. */
+/** Converts the two errors that `contradictsPast` interprets to EtcdError. That function rethrows errors of any other class. */
 function asClientError(error: unknown): never {
   if (!(error instanceof WireError)) throw error;
   const code = statusName(error.message);

@@ -1,4 +1,6 @@
-/** Proxies that share `--resolver-prefix`: each registers there under a lease, and tells its clients of all as the members. */
+/**
+ * Proxy registration with `--resolver-prefix`: each proxy registers under the prefix with a lease, and lists all proxies as the members.
+ */
 import { hostname } from "node:os";
 import { Member } from "../../proto/gen/etcd/rpc.js";
 import { sleep } from "../base/abort.js";
@@ -8,9 +10,9 @@ import type { Logger } from "../server/runtime/logger.js";
 
 export interface ListingOptions {
   readonly client: ClientOptions;
-  /** With the namespace, if there is one. */
+  /** Includes the namespace, if there is one. */
   readonly prefix: string;
-  /** Seconds. */
+  /** In seconds. */
   readonly ttl: number;
   readonly address: string;
   readonly logger: Logger;
@@ -19,7 +21,7 @@ export interface ListingOptions {
 const retryMs = 1_000;
 const withdrawMsMax = 2_000;
 
-/** What a proxy says of itself. */
+/** Returns this proxy's own entry for the member list. */
 export function itself(address: string): Member {
   return Member.create({ name: hostname(), clientURLs: [address] });
 }
@@ -38,23 +40,23 @@ export class Listing {
     void this.keepTrying("failed to list the proxies", () => this.follow());
   }
 
-  /** Itself, while none is known: a client that is told of no member has nowhere to go. */
+  /** Returns the registered proxies, or only this proxy while none is known, since an empty list would leave clients without endpoints. */
   members(): Member[] {
     if (this.found.length === 0) return [itself(this.options.address)];
     return this.found.map(({ addr, metadata }) => Member.create({ name: nameIn(metadata), clientURLs: [addr] }));
   }
 
-  /** If no member answers in time, the lease runs out. */
+  /** Removes the registration. If no member responds in time, the registration ends when its lease expires. */
   async close(): Promise<void> {
     this.closing.abort();
     const withdrawn = this.registration?.close().catch((error: unknown) => {
-      this.options.logger.warn("failed to withdraw the proxy", { error: String(error) });
+      this.options.logger.warn("failed to deregister the proxy", { error: String(error) });
     });
     await Promise.race([withdrawn, sleep(withdrawMsMax, AbortSignal.timeout(withdrawMsMax))]);
     void this.client.close();
   }
 
-  /** As etcd's proxy has it, the metadata is JSON within a text. */
+  /** The metadata is a string that contains JSON, as in etcd's proxy. */
   private async register(): Promise<void> {
     const { prefix, address, ttl, logger } = this.options;
     const metadata = JSON.stringify({ name: hostname() });
@@ -86,7 +88,7 @@ function nameIn(metadata: unknown): string {
     const { name } = JSON.parse(String(metadata)) as { name?: unknown };
     return typeof name === "string" ? name : "";
   } catch {
-    // Something else has registered there; its address may serve all the same.
+    // Another program registered under the prefix. Its address may still be usable.
     return "";
   }
 }

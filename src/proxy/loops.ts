@@ -10,14 +10,14 @@ const viaKey = "litecd-proxy-via";
 const proxyId = randomUUID();
 const loop = unavailable("request loop: the endpoint leads back to a proxy that has already forwarded this request");
 
-/** Metadata of a request that starts here. One shared object, so that its headers are compressed once. */
+/** Metadata for a request that originates in this proxy. One shared object, so that its headers are compressed once. */
 export const viaThisProxy: Metadata = { [viaKey]: proxyId };
 
 export function isFromProxy({ metadata }: CallContext): boolean {
   return metadata.has(viaKey);
 }
 
-/** The metadata to forward a call with. Throws a WireError if the call has been here before. */
+/** Returns the metadata for forwarding a call. Throws a WireError if the call has already passed through this proxy. */
 export function forwardedMetadata(context: CallContext): Metadata {
   const ids = context.metadata.get(viaKey)?.flatMap((value) => value.match(/[\w-]+/g) ?? []) ?? [];
   if (ids.includes(proxyId)) throw loop;

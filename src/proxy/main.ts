@@ -1,4 +1,4 @@
-/** `litecd gateway` and `litecd grpc-proxy` as programs: they print what they are asked for, or run until they are told to end. */
+/** Entry point of `litecd gateway` and `litecd grpc-proxy`: parses the command line, and prints help or runs until a shutdown signal. */
 import { InputError } from "../base/go.js";
 import { type CommandLine, parseCommandLine, valuesOf } from "../cli/command-line/parse.js";
 import { ListenError } from "../server/listen/port.js";
@@ -18,12 +18,12 @@ import {
 import type { Running } from "./gateway.js";
 import type { Surroundings } from "./grpc-proxy.js";
 
-/** What the programs need of their process. */
+/** The process environment that the two programs use. */
 export interface ProxyWorld {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stdout: StandardOutput;
   readonly stderr: StandardOutput;
-  /** From now on signals and uncaught errors are the program's to deal with. `shownWords` is the command line for the log. */
+  /** Installs the handlers for signals and uncaught errors. `shownWords` is the command line to log. */
   run(
     logger: Logger,
     shownWords: readonly string[],
@@ -70,7 +70,7 @@ async function serve(
   await tellServiceManager("ready", { env, logger });
   await told;
   await Promise.all([tellServiceManager("stopping", { env, logger }), running.close()]);
-  logger.info(`the ${name.replace("grpc-", "")} has ended`);
+  logger.info(`the ${name.replace("grpc-", "")} has stopped`);
   return 0;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The members behind a proxy: how each of them is, and the one that calls go to. Calls stay with one member while it is well,
- * so that a client's revisions do not go back and forth, as they would not without a proxy.
+ * Tracks the health of the members behind a proxy, and selects the one that receives calls. Calls stick to one member while it is healthy,
+ * so that clients do not see revisions go backwards, just as with a direct connection.
  */
 import { randomInt } from "node:crypto";
 import {
@@ -32,7 +32,7 @@ import { isLoop, viaThisProxy } from "./loops.js";
 export interface MembersOptions {
   readonly endpoints: readonly string[];
   readonly settings: ConnectionSettings;
-  /** How often the cluster's own list replaces the endpoints; never if 0. */
+  /** Interval for replacing the endpoints with the cluster's member list. 0 disables it. */
   readonly syncMs: number;
   readonly logger: Logger;
 }
@@ -40,25 +40,25 @@ export interface MembersOptions {
 export interface Passage {
   readonly metadata: Metadata;
   readonly signal: AbortSignal;
-  /** How many of a connection's {@link callsMax} places the call takes; 1 if absent. */
+  /** How many of a connection's {@link callsMax} slots the call occupies. Defaults to 1. */
   readonly places?: number;
 }
 
-/** The best first. */
-const states = ["well", "learner", "leaderless", "unreachable"] as const;
+/** In order of preference. */
+const states = ["healthy", "learner", "leaderless", "unreachable"] as const;
 type State = (typeof states)[number];
 
-/** Calls on one connection. A member bounds what a connection may make it keep, and takes the proxy for one client. */
+/** Maximum calls per connection. A member limits the memory that each connection can use, and treats the proxy as one client. */
 export const callsMax = 1_000;
 const probe = { apartMs: 1_000, apartWhenUnwellMs: 250, timeoutMs: 2_000 };
-/** So long a member may be unwell, while another is well, before its calls are broken off: longer than an election. */
+/** How long a member may be unhealthy before its calls are aborted, if another member is healthy. Longer than an election. */
 const patienceMs = 3_000;
-/** So long a call waits for any member. */
+/** Maximum wait for a usable member. */
 const waitMs = 5_000;
 /** Maximum wait for a healthy member's response to a request with a token. */
 const holding = { msMax: 5_000, pollMs: 250 };
 
-/** etcd's Go client knows from this text that a write was not sent. */
+/** etcd's Go client matches this text to conclude that a write was not sent. */
 const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection available" };
 
 interface Lane {
@@ -67,15 +67,15 @@ interface Lane {
 }
 
 class Member {
-  /** From the last probe that found it healthy again. */
+  /** The member id, from the probe that last saw the member become healthy. */
   id: bigint | undefined;
   state: State = "unreachable";
   /** Whether the endpoint leads back to this proxy. It then counts as unreachable. */
   isLooping = false;
-  /** When it was last seen to be well. */
+  /** The last time that the member was seen healthy. */
   wellMs = performance.now();
   readonly endpoint: string;
-  /** Of its own, so that a long answer does not make the member look dead. */
+  /** A separate connection for probes, so that a large response does not make the member appear dead. */
   readonly probing: Connection;
   readonly gone = new AbortController();
   private readonly settings: ConnectionSettings;
@@ -101,7 +101,7 @@ class Member {
     for (const { connection } of due) connection.close();
   }
 
-  /** Reads the member list over the connection for probes. Rejects with a TransportError. */
+  /** Reads the member list over the probe connection. Rejects with a TransportError. */
   async list({ metadata, signal }: Passage): Promise<MemberListResponse> {
     const { timeoutMs } = probe;
     await this.probing.ready({ timeoutMs, signal });
@@ -109,7 +109,7 @@ class Member {
     return this.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
   }
 
-  /** A call fails if the member is down or wants a token. The probes report the former. */
+  /** These calls resolve with undefined if the member is down or requires a token. The probes report a member that is down. */
   storeCalls(): StoreCalls {
     const wire = { metadata: {}, deadlineMs: probe.timeoutMs, signal: this.gone.signal };
     const { probing } = this;
@@ -128,7 +128,7 @@ class Member {
 }
 
 export class Members {
-  /** Of the latest answer to a probe. */
+  /** Header of the latest probe response. */
   header: ResponseHeader | undefined;
   private readonly options: MembersOptions;
   private readonly closing = new AbortController();
@@ -138,17 +138,17 @@ export class Members {
   private reachedMs = performance.now();
   private all: Member[];
   private chosen: Member | undefined;
-  /** Since when calls have gone to the same member, in the same state. */
+  /** The last time that the selected member or its state changed. */
   private steadyMs = performance.now();
   private syncedMs = performance.now();
 
-  /** Throws a TypeError for an endpoint that cannot be read. */
+  /** Throws a TypeError for an invalid endpoint. */
   constructor(options: MembersOptions) {
     this.options = options;
     this.all = [...new Set(options.endpoints)].map((endpoint) => new Member(endpoint, options.settings));
   }
 
-  /** Resolves when every member was asked once, whatever it said. */
+  /** Resolves when every member has been probed once, regardless of the results. */
   async start(): Promise<void> {
     await Promise.all(this.all.map((member) => this.probe(member, "first")));
     for (const member of this.all) void this.keepProbing(member);
@@ -164,15 +164,15 @@ export class Members {
     return others.length > 0 ? others : endpoints;
   }
 
-  /** Where calls go now. */
+  /** The endpoint that currently receives calls. */
   get endpoint(): string | undefined {
     return this.choose()?.endpoint;
   }
 
-  /** False only if members report that there is none. Clients give up on "no leader", and retry when a member is unreachable. */
+  /** False only if the members report that there is no leader. Clients give up on "no leader", but retry when a member is unreachable. */
   mayHaveLeader(): boolean {
     const has = (wanted: State): boolean => this.all.some(({ state }) => state === wanted);
-    return has("well") || has("learner") || !has("leaderless");
+    return has("healthy") || has("learner") || !has("leaderless");
   }
 
   /** Calls the listener after each probe while no member has been reachable for some time. Returns a function that removes it. */
@@ -182,14 +182,14 @@ export class Members {
   }
 
   /**
-   * Calls the listener if a member is healthy for some time before the returned function is called. After a restore, etcd holds every
-   * request whose simple token is newer than the backup, and only the client can get another token.
+   * Detects a stalled request: calls the listener if a member has been healthy for some time and the returned function has not been called.
+   * After a restore, etcd blocks every request whose simple token is newer than the backup, and only the client can get a new token.
    */
   onHeld({ metadata }: Caller, listener: () => void): () => void {
     if (Object.keys(metadata).length === 0) return () => {};
     const startedMs = performance.now();
     const timer = setInterval(() => {
-      if (this.choose()?.state !== "well") return;
+      if (this.choose()?.state !== "healthy") return;
       if (performance.now() - Math.max(startedMs, this.steadyMs) < holding.msMax) return;
       clearInterval(timer);
       listener();
@@ -197,10 +197,10 @@ export class Members {
     return () => clearInterval(timer);
   }
 
-  /** Rejects with a WireError. A request is sent again only if it has surely not left. */
+  /** Rejects with a WireError. A request is retried only if it was definitely not sent. */
   async unary<Req, Res>(method: Method<Req, Res>, request: Req, passage: Passage): Promise<Res> {
-    // Every client concludes from "no leader" that a write was not applied. But it ends a stream for good, also as the response to
-    // the login that etcd's Go client makes before it reopens one.
+    // Every client concludes from "no leader" that a write was not applied. But the error ends a stream permanently, even when it is the
+    // response to the login that etcd's Go client performs before reopening a stream.
     const failsAsLeaderless = passage.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
     if (failsAsLeaderless && this.choose() === undefined) throw new WireError(status.NoLeader);
     return this.attempt(passage, async ({ connection }, release) => {
@@ -212,7 +212,7 @@ export class Members {
     });
   }
 
-  /** Resolves when the member that calls go to has all that is committed. One that refuses the read does so after that. */
+  /** Resolves when the selected member has applied all committed entries. An auth error counts, since it is returned after that wait. */
   async catchUp(signal: AbortSignal): Promise<void> {
     const request = RangeRequest.create({ key: Uint8Array.of(0), countOnly: true });
     await this.unary(kvMethods.range, request, { metadata: withLeader, signal }).catch((error: unknown) => {
@@ -220,18 +220,18 @@ export class Members {
     });
   }
 
-  /** Forwards another proxy's probe to the member in use. Rejects with a WireError at once if there is none. */
+  /** Forwards another proxy's probe to the selected member. Rejects immediately with a WireError if there is none. */
   async checkRoute(passage: Passage): Promise<void> {
     const member = this.choose();
     if (member === undefined) throw new WireError(noConnection);
     try {
       await member.list(passage);
     } catch (error) {
-      if (stateAfter(error) !== "well") throw passedOn(error);
+      if (stateAfter(error) !== "healthy") throw passedOn(error);
     }
   }
 
-  /** The stream holds its place until the signal aborts, which its opener sees to. It fails with a TransportError. */
+  /** Opens a stream, which holds its slot until the signal aborts; the caller must abort it. The stream fails with a TransportError. */
   duplex<Req, Res>(method: Method<Req, Res>, passage: Passage): Promise<Duplex<Req, Res>> {
     return this.attempt(passage, async ({ connection }, release) => {
       const stream = connection.duplex(method, { ...passage, deadlineMs: undefined });
@@ -240,7 +240,7 @@ export class Members {
     });
   }
 
-  /** As {@link duplex}, for a watch stream whose progress can be trusted whatever the member's version. */
+  /** Like {@link duplex}, for a watch stream whose progress notifications are reliable with any member version. */
   watch(passage: Passage): Promise<Duplex<WatchRequest, WatchResponse>> {
     return this.attempt(passage, async ({ connection }, release) => {
       const stream = connection.duplex(unpooledWatch, { ...passage, deadlineMs: undefined });
@@ -265,7 +265,7 @@ export class Members {
       if (this.closing.signal.aborted) break;
       const member = this.choose();
       if (member === undefined) {
-        // A client that requires a leader prefers another endpoint to a wait.
+        // A client that requires a leader would rather try another endpoint than wait.
         if (metadata["hasleader"] === "true") break;
         await this.news(untilMs, signal);
         continue;
@@ -289,20 +289,20 @@ export class Members {
     throw new WireError(noConnection);
   }
 
-  /** Among equals by chance, so that many proxies spread over the members. */
+  /** Selects a member in the best available state. Ties are broken randomly, to spread many proxies across the members. */
   private choose(): Member | undefined {
-    if (this.chosen?.state === "well") return this.chosen;
+    if (this.chosen?.state === "healthy") return this.chosen;
     const best = states.find((state) => state !== "unreachable" && this.all.some((member) => member.state === state));
     if (best === undefined) return undefined;
     if (this.chosen?.state === best) return this.chosen;
     const equals = this.all.filter(({ state }) => state === best);
     this.chosen = equals[randomInt(equals.length)];
     this.steadyMs = performance.now();
-    this.options.logger.info("calls go to a member", { endpoint: this.chosen?.endpoint });
+    this.options.logger.info("routing calls to member", { endpoint: this.chosen?.endpoint });
     return this.chosen;
   }
 
-  /** Resolves when a member's state has changed, at the time, or at the signal. */
+  /** Resolves when a member's state changes, at `untilMs`, or when the signal aborts. */
   private async news(untilMs: number, signal: AbortSignal): Promise<void> {
     const changed = new AbortController();
     const wake = (): void => changed.abort();
@@ -320,17 +320,17 @@ export class Members {
   private async keepProbing(member: Member): Promise<void> {
     const { signal } = member.gone;
     for (;;) {
-      await sleep(member.state === "well" ? probe.apartMs : probe.apartWhenUnwellMs, signal);
+      await sleep(member.state === "healthy" ? probe.apartMs : probe.apartWhenUnwellMs, signal);
       if (signal.aborted) return;
       await this.probe(member);
       if (this.all.some(({ state }) => state !== "unreachable")) this.reachedMs = performance.now();
       else if (performance.now() - this.reachedMs > patienceMs) for (const listener of this.cutOffListeners) listener();
-      const isGivenUp = performance.now() - member.wellMs > patienceMs && this.choose()?.state === "well";
-      member.closeLanes(({ taken }, at) => (isGivenUp && member.state !== "well") || (taken === 0 && at > 0));
+      const isGivenUp = performance.now() - member.wellMs > patienceMs && this.choose()?.state === "healthy";
+      member.closeLanes(({ taken }, at) => (isGivenUp && member.state !== "healthy") || (taken === 0 && at > 0));
     }
   }
 
-  /** The list of members is read from memory, and refused by a learner and by who has no leader. */
+  /** Probes with MemberList, which is served from memory, and which a learner or a member without a leader rejects. */
   private async probe(member: Member, turn?: "first"): Promise<void> {
     const { signal } = member.gone;
     try {
@@ -339,15 +339,16 @@ export class Members {
         throw (stateAfter(error) === "leaderless" ? await this.loopError(member) : undefined) ?? error;
       });
       this.header = list.header;
-      if (member.state !== "well" || member.id === undefined) this.reportSeparateStores(member, list.header?.memberId);
-      this.found(member, "well");
+      if (member.state !== "healthy" || member.id === undefined)
+        this.reportSeparateStores(member, list.header?.memberId);
+      this.found(member, "healthy");
       this.sync(list);
     } catch (error) {
       if (!signal.aborted) this.found(member, stateAfter(error), error, turn);
     }
   }
 
-  /** The error that shows a loop; undefined for any other outcome, which the probes report. */
+  /** Resolves with the error if the endpoint is a loop, and with undefined otherwise. The probes report other errors. */
   private loopError(member: Member): Promise<unknown> {
     return member.list({ metadata: viaThisProxy, signal: member.gone.signal }).then(
       () => undefined,
@@ -355,10 +356,10 @@ export class Members {
     );
   }
 
-  /** Two endpoints with one member id are two addresses of a member, or members that each started alone. */
+  /** Two endpoints with the same member id are either one member or separately bootstrapped clusters. Logs an error in the latter case. */
   private reportSeparateStores(member: Member, id: bigint | undefined): void {
     member.id = id;
-    const twin = this.all.find((other) => other !== member && other.id === id && other.state === "well");
+    const twin = this.all.find((other) => other !== member && other.id === id && other.state === "healthy");
     if (twin === undefined || id === undefined) return;
     void proveSeparate([twin.storeCalls(), member.storeCalls()], false).then((reason) => {
       if (reason !== undefined) this.options.logger.error(refusalText([twin.endpoint, member.endpoint], reason));
@@ -366,7 +367,7 @@ export class Members {
   }
 
   private found(member: Member, state: State, error?: unknown, turn?: "first"): void {
-    if (state === "well") member.wellMs = performance.now();
+    if (state === "healthy") member.wellMs = performance.now();
     const isLooping = isLoop(error);
     if (member.state === state && turn === undefined && (member.isLooping || !isLooping)) return;
     member.state = state;
@@ -376,15 +377,16 @@ export class Members {
     if (member === this.chosen) this.steadyMs = performance.now();
     const { logger } = this.options;
     const { endpoint } = member;
-    if (state === "well") logger.info("a member is well", { endpoint });
+    if (state === "healthy") logger.info("member is healthy", { endpoint });
     else if (isLooping) logger.warn("endpoint leads back to this proxy and is not used", { endpoint });
-    else logger.warn("a member cannot serve", { endpoint, state, error: error instanceof Error ? error.message : "" });
+    else logger.warn("member is unavailable", { endpoint, state, error: error instanceof Error ? error.message : "" });
     this.tellWaiting();
   }
 
   /**
-   * A cluster may advertise addresses that are unreachable from here, or this proxy's. An unlisted endpoint therefore stays while it is
-   * healthy, and a configured one also while no listed endpoint is healthy or one of them is a loop.
+   * Updates the endpoints from the member list. A cluster may advertise addresses that are unreachable from here, or this proxy's address.
+   * An unlisted endpoint is therefore retained while it is healthy. A configured one is also retained while no listed endpoint is healthy
+   * or one of them is a loop.
    */
   private sync({ members }: MemberListResponse): void {
     const { endpoints, syncMs, settings, logger } = this.options;
@@ -394,16 +396,16 @@ export class Members {
       members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs.map(withoutSecrets))),
     );
     const known = this.all.filter(({ endpoint }) => listed.has(endpoint));
-    const isUsable = known.some(({ state }) => state === "well") && !known.some(({ isLooping }) => isLooping);
+    const isUsable = known.some(({ state }) => state === "healthy") && !known.some(({ isLooping }) => isLooping);
     const kept = this.all.filter(
       ({ endpoint, state }) =>
-        listed.delete(endpoint) || state === "well" || (!isUsable && endpoints.includes(endpoint)),
+        listed.delete(endpoint) || state === "healthy" || (!isUsable && endpoints.includes(endpoint)),
     );
     const added = [...listed].flatMap((endpoint) => {
       try {
         return [new Member(endpoint, settings)];
       } catch (error) {
-        logger.warn("a member advertises what is no endpoint", { endpoint, error: String(error) });
+        logger.warn("member advertises an invalid endpoint", { endpoint, error: String(error) });
         return [];
       }
     });
@@ -425,10 +427,10 @@ const unpooledWatch: typeof streamMethods.watch = {
     ),
 };
 
-/** A member that asks for a token has passed the checks that matter here. */
+/** Maps a probe error to a state. A member that returns an auth error has already passed the learner and leader checks. */
 function stateAfter(error: unknown): State {
   if (!(error instanceof TransportError)) return "unreachable";
   if (isFromLearner(error)) return "learner";
   if (error.message === status.NoLeader.message) return "leaderless";
-  return asksForToken.includes(error.grpcStatus) ? "well" : "unreachable";
+  return asksForToken.includes(error.grpcStatus) ? "healthy" : "unreachable";
 }

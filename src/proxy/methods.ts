@@ -1,6 +1,6 @@
 /**
- * Every method of a proxy. Messages go on as the bytes that they came as, unless a namespace changes them. Watches, renewals,
- * serializable reads and the list of members are the proxy's own business.
+ * The gRPC methods of the proxy. Messages are forwarded as raw bytes, unless a namespace requires rewriting them. The proxy itself handles
+ * watches, lease renewals, serializable reads and the member list.
  */
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../proto/encoded.js";
@@ -33,11 +33,11 @@ export interface ProxyParts {
   readonly cache: Cache;
   readonly renewals: Renewals;
   readonly watch: ReturnType<typeof createWatch>;
-  /** Empty for none. */
+  /** Empty if there is no namespace. */
   readonly namespace: Uint8Array;
-  /** Whether a serializable read must be no older than what the proxy has answered before. */
+  /** Whether a serializable read must be at least as recent as every earlier response of the proxy. */
   readonly keepsOrder: boolean;
-  /** Whom clients are told of; undefined if they are told of the members. */
+  /** Returns the member list to advertise to clients. If undefined, clients get the cluster's own list. */
   readonly listed: (() => rpc.Member[]) | undefined;
 }
 
@@ -62,14 +62,14 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
   const { watch, renewals, listed, members } = parts;
   const passing = new Passing(parts);
   const own = [
-    // Its answers are encoded, whoever asks.
+    // The same handler serves both variants, since it always yields encoded events.
     duplex(watchMethod, watch as never, watch),
     duplex(lease.leaseKeepAlive, (requests, context) => renewals.serve(requests, context)),
     ...(listed === undefined
       ? []
       : [
           unary(cluster.memberList, async (_, context) => {
-            // Another proxy's probe. It must fail if calls through this proxy would return there, or reach no member.
+            // This is another proxy's probe. It must fail if calls through this proxy would loop back to that proxy, or reach no member.
             if (isFromProxy(context))
               await members.checkRoute({ metadata: forwardedMetadata(context), signal: context.signal });
             return { header: members.header ?? rpc.ResponseHeader.create(), members: listed() };
@@ -79,15 +79,15 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
   return new Map([...definitions.map((each) => passing.method(each)), ...own].map((method) => [method.path, method]));
 }
 
-/** Streams of these may have megabytes under way each. */
+/** Methods whose streams can each have megabytes in flight. */
 const bulky = new Set([kv.rangeStream.path, maintenance.snapshot.path]);
-/** What changes keys that its request does not name, or who may read them. */
+/** Methods that change permissions, or keys that their request does not name. They invalidate the whole cache. */
 const writesAnything =
   /\/(LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign|Auth(Enable|Disable)|(User|Role)(Delete|ChangePassword|Revoke\w+))$/;
 
 class Passing {
   private readonly parts: ProxyParts;
-  /** Of all answers about keys, if the order is kept. */
+  /** The highest revision of any KV response. Tracked only if `keepsOrder` is set. */
   private highest = 0;
 
   constructor(parts: ProxyParts) {
@@ -138,7 +138,7 @@ class Passing {
     return { bytes: this.leave(route, bytes), revision };
   }
 
-  /** For reads only. A member that is behind is asked again when it has caught up. */
+  /** For reads only. If the member's response is too old, retries after the member has caught up. */
   private async askInOrder(route: Route, request: Uint8Array, context: CallContext): Promise<Answer> {
     const { highest } = this;
     const answer = await this.ask(route, request, context);
@@ -208,7 +208,7 @@ function same(bytes: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Refuses what is no message as a member does. */
+/** Decodes a request. A malformed one is rejected with the same error as on a member. */
 function decode<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   try {
     return decodeMessage(codec, bytes);
@@ -234,7 +234,7 @@ function keysWritten(path: string, bytes: Uint8Array): readonly Interval[] | "an
 
 const headerTag = 0x0a;
 
-/** The header is the first field of every answer about keys. */
+/** Reads the revision from an encoded KV response, whose first field is always the header. */
 function revisionIn(answer: Uint8Array): number {
   if (answer[0] !== headerTag) return 0;
   const reader = new BinaryReader(answer.subarray(1));

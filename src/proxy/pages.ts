@@ -1,4 +1,4 @@
-/** What a proxy shows over plain HTTP: its health, its own metrics, and those of the member that it calls. */
+/** The proxy's HTTP endpoints: health, its own metrics, and the metrics of the selected member. */
 import type { RequestListener } from "node:http";
 import { parseEndpoint } from "../client/transport/endpoint-forms.js";
 import { type SharedTlsOptions, sharedIdentity } from "../client/transport/tls.js";
@@ -43,7 +43,7 @@ export function createPages(options: PagesOptions): RequestListener {
   return serveEndpoints(endpoints, options.logger);
 }
 
-/** Healthy is a proxy through which a linearizable read succeeds. */
+/** The proxy is healthy if a linearizable read through it succeeds. */
 async function healthOf(members: Members): Promise<Reply> {
   const signal = AbortSignal.timeout(healthMsMax);
   try {
@@ -65,10 +65,11 @@ async function ownMetrics(metrics: Metrics): Promise<Reply> {
   return textReply(await render(own), metricsType);
 }
 
-/** With what only a proxy has. That of a proxy behind this one is left out, since a name may stand once. */
+/** Returns the member's metrics plus the proxy-specific ones. Those of an upstream proxy are removed, since names must be unique. */
 async function memberMetrics({ members, tls, metrics }: PagesOptions): Promise<Reply> {
   const { endpoint } = members;
-  if (endpoint === undefined) return errorReply(502, "no member can be reached; /proxy/metrics has this proxy's own");
+  if (endpoint === undefined)
+    return errorReply(502, "no member is reachable; the proxy's own metrics are at /proxy/metrics");
   const { target, secure } = parseEndpoint(endpoint, tls !== undefined);
   const url = target.startsWith("unix:")
     ? target.replace("unix", secure ? "unixs" : "unix")
@@ -77,7 +78,7 @@ async function memberMetrics({ members, tls, metrics }: PagesOptions): Promise<R
   const page = await readPage({ url, tls: { ...tls, ...loaded?.pems } }, "/metrics", metricsMsMax).catch(
     (error: Error) => error,
   );
-  if (page instanceof Error) return errorReply(502, `the metrics of ${endpoint} cannot be read: ${page.message}`);
+  if (page instanceof Error) return errorReply(502, `failed to read the metrics of ${endpoint}: ${page.message}`);
   const theirs = linesOf(page.text).filter((line) => !isOwn(line));
   const own = linesOf(await render(metrics.all())).filter(isOwn);
   return textReply(`${[...theirs, ...own].join("\n")}\n`, metricsType);

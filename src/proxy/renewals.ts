@@ -1,6 +1,6 @@
 /**
- * The renewals of all clients, on one stream to a member for each token. Renewals of the same lease at the same time are sent
- * once. No client is answered from one that was sent before it asked, so that none claims a lease for longer than it has.
+ * Multiplexes the lease renewals of all clients over one upstream stream per token, and coalesces concurrent renewals of the same lease. A
+ * client never gets the response to a renewal that was sent before its own request, so it never overestimates the remaining TTL.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcd/rpc.js";
 import { after, type Timer } from "../base/timers.js";
@@ -12,9 +12,9 @@ import { type Caller, callerOf, isPassing, passedOn, unavailable } from "./calle
 import type { Members } from "./members.js";
 import { Rounds } from "./rounds.js";
 
-/** A stream on which nothing has come for so long is closed: it is not needed, or it hangs. */
+/** A stream that receives nothing for this long is closed, since it is either idle or hung. */
 const quietMsMax = 10_000;
-/** Renewals of one client's stream that are under way before it has to wait. */
+/** Maximum renewals in flight per client stream before backpressure applies. */
 const underWayMax = 256;
 
 export class Renewals {
@@ -26,12 +26,12 @@ export class Renewals {
     this.members = members;
   }
 
-  /** Streams to members. */
+  /** Number of upstream streams. */
   get count(): number {
     return this.lines.size;
   }
 
-  /** A client's stream: every request is answered, in their order. */
+  /** Serves a client's stream, with one response per request, in request order. */
   async *serve(
     requests: AsyncIterable<LeaseKeepAliveRequest>,
     context: CallContext,
@@ -41,7 +41,7 @@ export class Renewals {
     const [asked, answered] = [new WakeUp(), new WakeUp()];
     let isOver = false;
     const push = (answer: Promise<LeaseKeepAliveResponse | undefined>): void => {
-      // Its failure is thrown when it is its turn.
+      // A rejection is thrown later, when this response reaches the head of the queue.
       answer.catch(() => undefined);
       underWay.push(answer);
       asked.wake();
@@ -73,7 +73,7 @@ export class Renewals {
     for (const line of this.lines.values()) line.close();
   }
 
-  /** A renewal may be repeated. One that stood behind the one that a member refused is not to blame for that. */
+  /** Renewals are idempotent, so one is retried once after a transient error, and whenever the member rejected a renewal ahead of it. */
   private async renew(caller: Caller, id: bigint): Promise<LeaseKeepAliveResponse> {
     for (let breaks = 0; ; ) {
       const outcome = await this.lineOf(caller).renew(id);
@@ -94,7 +94,7 @@ export class Renewals {
 
 type Outcome = { readonly response: LeaseKeepAliveResponse } | { readonly error: unknown; readonly isFirst: boolean };
 
-/** One stream to a member, which answers in the order of the requests. */
+/** One keep-alive stream to a member, which responds in request order. */
 class Line {
   private readonly over = new AbortController();
   private readonly waiting = new Set<{ readonly ID: bigint; readonly settle: (outcome: Outcome) => void }>();
@@ -115,7 +115,7 @@ class Line {
   }
 
   close(): void {
-    this.over.abort(unavailable("no member has answered"));
+    this.over.abort(unavailable("no member responded"));
   }
 
   private watchQuiet(): void {
@@ -125,13 +125,13 @@ class Line {
 
   private async run(members: Members, { metadata }: Caller, onEnd: () => void): Promise<void> {
     const { signal } = this.over;
-    let error: unknown = unavailable("the member has ended the renewals");
+    let error: unknown = unavailable("the member closed the keep-alive stream");
     try {
       this.stream = await members.duplex(streamMethods.leaseKeepAlive, { metadata, signal });
       for (const { ID } of this.waiting) this.stream.write({ ID });
       for await (const response of this.stream) {
         const [first] = this.waiting;
-        if (first?.ID !== response.ID) throw unavailable("the member has answered another renewal than the next");
+        if (first?.ID !== response.ID) throw unavailable("the member responded to lease renewals out of order");
         this.waiting.delete(first);
         this.watchQuiet();
         first.settle({ response });

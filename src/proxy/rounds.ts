@@ -1,16 +1,16 @@
-/** Work that many ask for at once, done once for all of them, and never answered with a result from before they asked. */
+/** Coalesces concurrent requests for the same work. A caller never gets the result of a run that started before its call. */
 
 interface Round<Result> {
   readonly over: Promise<void>;
-  /** The round for those who asked while this one was under way. */
+  /** The next run, shared by all callers that arrived while this run was in flight. */
   next?: Promise<Result>;
 }
 
-/** By key at most one round is under way, and one waits for it. */
+/** For each key, at most one run is in flight and at most one is queued. */
 export class Rounds<Result> {
   private readonly rounds = new Map<string, Round<Result>>();
 
-  /** The result of a run that began no earlier than this call. Works with the same key must do the same. */
+  /** Returns the result of a run that starts no earlier than this call. Functions passed with the same key must be equivalent. */
   run(key: string, work: () => Promise<Result>): Promise<Result> {
     const round = this.rounds.get(key);
     if (round === undefined) return this.begin(key, work);

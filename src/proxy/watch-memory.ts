@@ -1,4 +1,4 @@
-/** The memory that the watches of each client connection hold in the proxy, and its limit. */
+/** Tracks and limits the memory that the watches of each client connection use in the proxy. */
 import type { Feed, Shape } from "./feed.js";
 
 export const connectionBytesMax = 64 << 20;
@@ -16,12 +16,12 @@ function feedBytes({ id }: Shape): number {
   return objectBytes.feed + 3 * id.length;
 }
 
-/** One connection. A shared feed counts fully for every connection that reads it, since the others may leave. */
+/** The memory account of one connection. A shared feed counts fully for every connection that reads it, since the others may leave. */
 export class WatchMemory {
   bytes = 0;
   private readonly readerCounts = new Map<Feed, number>();
 
-  /** Whether another watcher fits, with a feed of its own. */
+  /** Whether another watcher fits within the limit, assuming that it needs its own feed. */
   fits(shape: Shape): boolean {
     return this.bytes + watcherBytes(shape) + feedBytes(shape) <= connectionBytesMax;
   }

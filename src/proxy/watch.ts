@@ -1,4 +1,4 @@
-/** The Watch service of a proxy: a client's stream with its own ids, starts and progress, served from shared feeds. */
+/** The proxy's Watch service. Each client stream has its own watch ids, start revisions and progress, and is served from shared feeds. */
 import { encoded } from "../../proto/encoded.js";
 import { ResponseHeader, type WatchCreateRequest, type WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { status, watchCancelReason } from "../../proto/status.js";
@@ -16,18 +16,18 @@ import { WatchMemory } from "./watch-memory.js";
 
 export interface WatchOptions {
   readonly feeds: Feeds;
-  /** Makes a client's watch one of the whole store. */
+  /** Adds the namespace to a client's watch request. */
   readonly enter: (request: WatchCreateRequest) => WatchCreateRequest;
-  /** Counts events that went to a client without a message from a member for them alone. */
+  /** Counts events that were delivered to additional watchers from a shared feed. */
   readonly sharedEvents: Counter;
   /** Has an entry for each connection with a watch stream. */
   readonly memoryByConnection: Map<string, WatchMemory>;
 }
 
 const tooMany = "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
-/** Answers that wait to be sent before further requests wait, too. */
+/** Maximum queued responses before the stream stops reading requests. */
 const answersMax = 128;
-/** So long events are held back, at most, for a revision that all feeds of a stream have reached. */
+/** Maximum time that events are held back while waiting for a revision that all feeds of a stream have reached. */
 const holdMsMax = 250;
 
 type Answer = WatchResponse | Encoded;
@@ -39,9 +39,9 @@ export function createWatch(options: WatchOptions): Duplex<WatchRequest, Answer>
 interface Watcher {
   readonly id: bigint;
   readonly shape: Shape;
-  /** The field with its id, encoded. */
+  /** The encoded `watch_id` field. */
   readonly idField: Uint8Array;
-  /** Undefined after a compaction: as in etcd the id stays taken until the client cancels it. */
+  /** Undefined after a compaction. As in etcd, the id stays in use until the client cancels the watch. */
   subscription: Subscription | undefined;
 }
 
@@ -51,14 +51,14 @@ class ClientStream {
   private readonly caller: Caller;
   private readonly memory: WatchMemory;
   private readonly watchers = new Map<bigint, Watcher>();
-  /** Those that may have news, served in turn. */
+  /** Watchers that may have updates, served round-robin. */
   private readonly ready = new Set<Watcher>();
   private readonly queue: Answer[] = [];
   private readonly arrived = new WakeUp();
   private readonly taken = new WakeUp();
   private header: ResponseHeader | undefined;
   private nextId = 0n;
-  /** The highest revision that was sent, in an event or as progress, and the highest that may be for now. */
+  /** `highest` is the highest revision sent in an event or as progress. `limit` is the highest that may currently be sent. */
   private highest = 0;
   private limit = Infinity;
   private isProgressDue = false;
@@ -77,7 +77,7 @@ class ClientStream {
     this.shared.memoryByConnection.set(remote, this.memory);
     this.memory.countStream(1);
     const stopListening = onAbort(signal, () => this.fail(abortErrorOr(signal, status.WatchCanceled)));
-    // A client that requires a leader wants to notice a partition, and resumes here or at another endpoint.
+    // A client that requires a leader must be able to detect a partition. It then resumes here or on another endpoint.
     const stopMonitoring =
       metadataOf(this.context)["hasleader"] === "true"
         ? this.shared.feeds.members.onCutOff(() => this.fail(unavailable("no member is reachable")))
@@ -114,7 +114,7 @@ class ClientStream {
     this.arrived.wake();
   }
 
-  /** One request after the other, so that their answers keep that order. The watchers outlive the client's side of the stream. */
+  /** Handles requests sequentially, to keep the responses in order. The watchers continue after the client half-closes the stream. */
   private async read(requests: AsyncIterable<WatchRequest>): Promise<void> {
     for await (const { requestUnion: request } of requests) {
       if (request?.$case === "createRequest") await this.create(request.value);
@@ -129,14 +129,15 @@ class ClientStream {
     const { feeds, enter } = this.shared;
     const { caller } = this;
     const shape = shapeOf(enter(request));
-    // Also before the check, which opens a feed.
+    // Check the memory limit here as well as below, because `feeds.check` opens a feed.
     if (!this.memory.fits(shape)) return this.refuse(tooMany);
     const answer = await feeds.check(shape, caller, request.startRevision);
     const { header } = answer;
     this.header = header;
     if (answer.canceled) return this.say(answer);
     if (request.startRevision < -1n) {
-      // Old members accept such a watch, and the SDK uses that to check their progress. Ours needs no check, which the refusal shows.
+      // Old members accept such a watch, and the SDK uses it to verify their progress notifications. Rejecting it shows the SDK that the
+      // proxy's notifications need no verification.
       return this.refuse(status.Compacted.message);
     }
     const revision = Number(header?.revision ?? 0n);
@@ -173,7 +174,7 @@ class ClientStream {
     this.say({ header, watchId: everyWatcher, created: true, canceled: true, cancelReason });
   }
 
-  /** Counts up, past ids that the client chose, and never back. */
+  /** Returns the next id, skipping ids that the client chose. Generated ids are never reused. */
   private freeId(): bigint {
     while (this.watchers.has(this.nextId)) this.nextId += 1n;
     return this.nextId++;
@@ -212,8 +213,8 @@ class ClientStream {
   }
 
   /**
-   * Clients resume after the revision that progress names, so it is one that every watcher has reached and that no event has
-   * passed. Feeds advance each by itself: events wait until that revision is known. As in etcd there may be no answer.
+   * Clients resume after the revision in a progress notification, so every watcher must have reached that revision and no sent event may
+   * exceed it. Feeds advance independently, so events are held back until the revision is known. As in etcd, there may be no response.
    */
   private async requestProgress(): Promise<void> {
     const feeds = new Set(this.subscriptions().map(({ feed }) => feed));
@@ -235,7 +236,7 @@ class ClientStream {
     this.arrived.wake();
   }
 
-  /** Puts the next news into the queue, if there is any. */
+  /** Queues the next update, if there is one. */
   private fill(): void {
     for (const watcher of this.ready) {
       this.ready.delete(watcher);
@@ -273,7 +274,7 @@ class ClientStream {
     }
   }
 
-  /** Of a message only the watcher's id is its own; the header and the events are encoded once for all. */
+  /** Only the watch id differs between watchers, so the header and the events are encoded once and shared. */
   private queueEvents({ idField }: Watcher, batches: readonly Batch[], header: ResponseHeader | undefined): void {
     const head = headerField(header);
     for (const batch of batches) {
@@ -289,10 +290,10 @@ class ClientStream {
   }
 }
 
-/** Watchers that are behind mostly are so together, and want the same batches one after the other. */
+/** Caches the last concatenation. Watchers usually fall behind together, and then need the same batches one after another. */
 let lastJoined: { readonly batches: readonly Batch[]; readonly bytes: Uint8Array } | undefined;
 
-/** In one piece: each piece of a long message becomes a frame of its own, which costs its reader more than its bytes do. */
+/** Concatenates batches. Each chunk of a long message becomes a separate HTTP/2 frame, which costs the client more than its bytes do. */
 function joined(batches: readonly Batch[]): Uint8Array {
   const known = lastJoined?.batches;
   if (
@@ -308,7 +309,7 @@ function joined(batches: readonly Batch[]): Uint8Array {
 const blank = WatchResponse.create();
 const fragmentField = fieldsOf({ fragment: true });
 const headerFields = new WeakMap<ResponseHeader, Uint8Array>();
-/** Batches that a client has got. */
+/** Batches that have been sent to at least one client. */
 const told = new WeakSet<Batch>();
 
 function fieldsOf(fields: Partial<WatchResponse>): Uint8Array {
