@@ -418,7 +418,7 @@ export class Members {
 const asksForToken: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
 const withLeader: Metadata = { ...viaThisProxy, hasleader: "true" };
 
-/** Events are views of their message. A small message is a slice of Node's 8 KiB buffer pool, all of which a buffered event would retain. */
+/** Copies pooled messages. Events are views of their message, so a buffered event would retain a whole 8 KiB Node buffer pool. */
 const unpooledWatch: typeof streamMethods.watch = {
   ...streamMethods.watch,
   decode: (bytes) =>

@@ -76,7 +76,9 @@ function standstillOf(members: readonly MemberLoad[], place: Place): Trouble | u
   return {
     level: "critical",
     what: `${there} of ${voters.length} members ${there === 1 ? "is" : "are"} reachable, a quorum needs ${needed}: writes are unavailable`,
-    remedy: `Restart ${listed(missing.map(memberName))}. If they are permanently lost, start one surviving member once with --force-new-cluster.`,
+    remedy:
+      `Restart ${listed(missing.map(memberName))}. ` +
+      "If they are permanently lost, start one surviving member once with --force-new-cluster.",
     commands,
   };
 }
