@@ -1,4 +1,4 @@
-/** The types of running a cluster: members, maintenance, users and roles. */
+/** Public types for cluster administration: membership, maintenance, users and roles. */
 import type { ReadableStream } from "node:stream/web";
 import type { Bytes } from "./bytes.js";
 import type { CallOptions } from "./calls/options.js";
@@ -6,264 +6,272 @@ import type { Header, RevisionInput } from "./key-value.js";
 import type { KeyRange } from "./ranges.js";
 import type { ReadOptions } from "./read-write-types.js";
 
-/** A member as the member list has it. */
+/** An entry in the cluster's member list. */
 export interface MemberInfo {
-  /** What `promote`, `update` and `remove` take. */
+  /** The member ID, as passed to `promote`, `update` and `remove`. */
   readonly id: bigint;
-  /** Empty until the member has started once. */
+  /** The member's name. Empty until the member has started for the first time. */
   readonly name: string;
-  /** Where the other members reach it. */
+  /** The URLs on which the member accepts connections from its peers. */
   readonly peerUrls: readonly string[];
-  /** Where clients reach it; empty until the member has started once. */
+  /** The URLs on which the member accepts clients. Empty until the member has started for the first time. */
   readonly clientUrls: readonly string[];
-  /** True while it receives the log and neither votes nor counts for a quorum. */
+  /** Whether the member is a learner: it replicates the log but does not vote or count towards the quorum. */
   readonly learner: boolean;
 }
 /**
- * The members of the cluster. Changes resolve when a quorum has committed them. Those that return members return all
- * there are after the change.
+ * Cluster membership operations. A change resolves once a quorum has committed it. Methods that return a member list return the full list
+ * after the change.
  */
 export interface Cluster {
-  /** All members. A "serializable" list is what one of them knows, and works without a quorum. */
+  /** Lists all members. A "serializable" list comes from one member's local state and works without a quorum. */
   members(
     options?: CallOptions & {
-      /** "linearizable" if absent. */
+      /** The read consistency. Defaults to "linearizable". */
       readonly consistency?: ReadOptions["consistency"] | undefined;
     },
   ): Promise<MemberInfo[]>;
-  /** Adds a voting member: from now on it counts for the quorum, running or not. To add it first as a learner is safer. */
+  /**
+   * Adds a voting member. The member counts towards the quorum immediately, even if it is not running, so it is safer to add it as a
+   * learner first.
+   */
   add(peerUrls: readonly string[], options?: CallOptions): Promise<MemberInfo>;
-  /** Adds a member that receives the log and does not vote yet; `promote` makes it a voter. */
+  /** Adds a learner, which replicates the log but does not vote. Use `promote` to make it a voter. */
   addLearner(peerUrls: readonly string[], options?: CallOptions): Promise<MemberInfo>;
-  /** Replaces the peer URLs. Rejects with code "MemberNotFound" for an unknown id, as `promote` and `remove` do. */
+  /** Replaces a member's peer URLs. Like `promote` and `remove`, rejects with code "MemberNotFound" for an unknown ID. */
   update(id: bigint, peerUrls: readonly string[], options?: CallOptions): Promise<MemberInfo[]>;
-  /** Makes a learner a voter. Rejects with code "LearnerNotReady" while it lags behind the leader. */
+  /** Promotes a learner to a voter. Rejects with code "LearnerNotReady" if the learner has not caught up with the leader. */
   promote(id: bigint, options?: CallOptions): Promise<MemberInfo[]>;
-  /** Takes a member out of the cluster, running or not. It stops, and cannot come back with its data. */
+  /** Removes a member, whether or not it is running. The member shuts down and cannot rejoin with its existing data. */
   remove(id: bigint, options?: CallOptions): Promise<MemberInfo[]>;
 }
 
-/** How one member is. */
+/** The status of one member. */
 export interface MemberStatus {
-  /** Who answered, and at which revision its store is. */
+  /** The response header, which identifies the responding member and its current revision. */
   readonly header: Header;
-  /** Of the server: `major.minor.patch`. */
+  /** The server version, as `major.minor.patch`. */
   readonly version: string;
-  /** Of the data, such as "3.6.0"; empty before etcd 3.6. */
+  /** The storage schema version, such as "3.6.0". Empty before etcd 3.6. */
   readonly storageVersion: string;
-  /** Bytes on disk. */
+  /** The size of the database on disk, in bytes. */
   readonly dbSize: number;
-  /** Bytes of `dbSize` that hold data; defragmenting frees the rest. */
+  /** The part of `dbSize` that holds data, in bytes. Defragmenting frees the rest. */
   readonly dbSizeInUse: number;
-  /** Bytes at which the member raises the alarm "nospace"; 0 before etcd 3.6. */
+  /** The database size, in bytes, at which the member raises the "nospace" alarm. 0 before etcd 3.6. */
   readonly dbSizeQuota: number;
-  /** The member this one believes to lead; undefined if it knows none. */
+  /** The ID of the leader according to this member, or undefined if it has no leader. */
   readonly leader: bigint | undefined;
-  /** Index of the last committed entry that this member knows. */
+  /** The member's Raft commit index. */
   readonly raftIndex: bigint;
-  /** The member's Raft term: it grows with each election. */
+  /** The member's Raft term, which increases with each election. */
   readonly raftTerm: bigint;
-  /** Index of the last entry that its store contains. */
+  /** The index of the last entry applied to the member's store. */
   readonly raftAppliedIndex: bigint;
-  /** True while it receives the log and does not vote. */
+  /** Whether the member is a learner, which replicates the log but does not vote. */
   readonly learner: boolean;
-  /** What is wrong with the member, in its own words: alarms, no leader. */
+  /** Problems reported by the member, such as active alarms or the lack of a leader. */
   readonly errors: readonly string[];
-  /** The version the cluster is being downgraded to; undefined if none, and before etcd 3.6. */
+  /** The target version of the downgrade in progress. Undefined if there is none, and before etcd 3.6. */
   readonly downgradeTo: string | undefined;
 }
-/** CRC-32C of the whole database file: members with the same data may differ. Use `hashKv` to compare members. */
+/**
+ * The CRC-32C of a member's whole database file. It can differ between members that hold the same data, so use `hashKv` to compare members.
+ */
 export interface Hash {
-  /** Who answered. */
+  /** The response header, which identifies the responding member. */
   readonly header: Header;
-  /** A number of 32 bits. */
+  /** The 32-bit checksum. */
   readonly hash: number;
 }
-/**
- * Checksum of the keys' history, equal on all members that have the same `compactRevision` and were asked for the same
- * revision.
- */
+/** A checksum of the key history. For the same requested revision, it is equal on all members that have the same `compactRevision`. */
 export interface HashKv {
-  /** Who answered. */
+  /** The response header, which identifies the responding member. */
   readonly header: Header;
-  /** A number of 32 bits. */
+  /** The 32-bit checksum. */
   readonly hash: number;
-  /** The revision at which the member's store was compacted when it hashed. */
+  /** The member's compaction revision at the time of hashing. */
   readonly compactRevision: bigint;
-  /** The revision up to which was hashed; 0n before etcd 3.6. */
+  /** The last revision included in the hash. 0n before etcd 3.6. */
   readonly hashRevision: bigint;
 }
-/** Something that stops a member from serving as it should, until it is disarmed. */
+/** An active alarm. It restricts the requests that the cluster serves until it is disarmed. */
 export interface Alarm {
-  /** The member that raised it. */
+  /** The ID of the member that raised the alarm. */
   readonly memberId: bigint;
-  /** "nospace": writes that need room are refused. "corrupt": members disagree about the data. */
+  /** "nospace": writes that need more space are rejected. "corrupt": the data differs between members. */
   readonly alarm: "nospace" | "corrupt";
 }
 /**
- * One minor version back, as `major.minor`. Each call resolves with the version the cluster runs at now. Some servers of
- * 3.5 do what `enable` and `cancel` ask, and then let them time out: such an error has the outcome "unknown".
+ * Downgrades the cluster by one minor version. Versions are written as `major.minor`, and each call resolves with the current cluster
+ * version. Some etcd 3.5 servers apply `enable` and `cancel` but then let the request time out. That error has the outcome "unknown".
  */
 export interface Downgrade {
-  /** Whether it could be done. Rejects with code "InvalidDowngradeTargetVersion" if not. */
+  /** Checks that the cluster can be downgraded to `version`. Rejects with code "InvalidDowngradeTargetVersion" if not. */
   validate(version: string, options?: CallOptions): Promise<string>;
-  /** Prepares the cluster; its members may then be replaced by older ones, one at a time. */
+  /** Starts a downgrade. The members can then be replaced with the older version, one at a time. */
   enable(version: string, options?: CallOptions): Promise<string>;
   /**
-   * Lets the cluster stay at its version. If there is nothing to cancel, servers before 3.6 reject with code
-   * "NoInflightDowngrade"; later ones do not mind.
+   * Cancels the downgrade, so that the cluster keeps its version. If no downgrade is in progress, servers before 3.6 reject with code
+   * "NoInflightDowngrade" and later servers succeed.
    */
   cancel(options?: CallOptions): Promise<string>;
 }
-/** Calls about one member: name it with `target`, or any answers. */
+/** Maintenance operations on a single member. Select the member with `target`, or any member may handle the call. */
 export interface Maintenance {
-  /** Prepares the cluster for members of the version before. */
+  /** Operations for downgrading the cluster to the previous minor version. */
   readonly downgrade: Downgrade;
-  /** Version, size, leader and progress of one member. */
+  /** Returns a member's version, database size, leader and Raft progress. */
   status(options?: CallOptions): Promise<MemberStatus>;
-  /** A checksum of one member's database file. */
+  /** Returns a checksum of a member's database file. */
   hash(options?: CallOptions): Promise<Hash>;
-  /** A checksum of keys and their history, to compare members by. */
+  /** Returns a checksum of the keys and their history, for comparing members. */
   hashKv(
     options?: CallOptions & {
-      /** The last one to hash; the member's newest if absent. */
+      /** The last revision to hash. Defaults to the member's current revision. */
       readonly revision?: RevisionInput | undefined;
     },
   ): Promise<HashKv>;
-  /** The alarms of all members. */
+  /** Lists the active alarms of all members. */
   alarms(options?: CallOptions): Promise<Alarm[]>;
-  /** Ends alarms, each in turn. One that is not raised is no error; resolves with those that were. */
+  /** Disarms the given alarms one at a time and resolves with those that were active. Inactive alarms are ignored. */
   disarm(alarms: Alarm | readonly Alarm[], options?: CallOptions): Promise<Alarm[]>;
-  /** Gives free space back to the disk. The member serves nobody meanwhile, so there is no default deadline. */
+  /**
+   * Returns unused database space to the file system. The member serves no requests until it has finished, and the call has no default
+   * deadline.
+   */
   defragment(options?: CallOptions): Promise<void>;
-  /** The whole database of one member, as a file has it. Nothing is asked of the server before it is read. */
+  /** Downloads a member's whole database as a snapshot file. No request is sent until the download is read. */
   snapshot(options?: SnapshotOptions): SnapshotDownload;
-  /** Makes another voter the leader: the present one hands over to it. */
+  /** Transfers leadership to another voting member. */
   moveLeader(memberId: bigint, options?: CallOptions): Promise<void>;
 }
 
-/** There is no default deadline: it takes as long as the database is big. */
+/** Options of `snapshot`. There is no default deadline, because the duration depends on the size of the database. */
 export interface SnapshotOptions extends CallOptions {
-  /** Called after each part that arrived. */
+  /** Called after each chunk is received. */
   readonly onProgress?: ((progress: SnapshotProgress) => void) | undefined;
 }
-/** How far a download has come. */
+/** The progress of a snapshot download. */
 export interface SnapshotProgress {
-  /** Bytes that have arrived. */
+  /** The number of bytes received so far. */
   readonly receivedBytes: number;
-  /** What the server says is left. It counts before the 32 bytes of the digest, so 0 is not yet the end. */
+  /**
+   * The number of bytes remaining, as reported by the server. It excludes the trailing 32-byte digest, so 0 does not mean that the download
+   * is complete.
+   */
   readonly remainingBytes: number;
 }
-/** A snapshot that is whole, and on the disk. */
+/** A snapshot that has been verified and written to disk. */
 export interface SavedSnapshot {
-  /** The path that `save` was given. */
+  /** The path passed to `save`. */
   readonly file: string;
-  /** Size of the file. */
+  /** The size of the file, in bytes. */
   readonly sizeBytes: number;
-  /** Digest of the database in it, in hex: what the last 32 bytes of the file say. */
+  /** The SHA-256 of the database, in hex. It is also stored in the last 32 bytes of the file. */
   readonly sha256: string;
-  /** The server's storage version; empty before etcd 3.6. */
+  /** The server's storage version. Empty before etcd 3.6. */
   readonly version: string;
 }
 /**
- * A download. Each loop, stream or file is a download of its own. All end with a SnapshotError if what arrived is not
- * whole: the bytes of a snapshot end with the SHA-256 of all before, and that is checked.
+ * A snapshot download. Each iteration, `stream()` call or `save()` call starts a separate download. A snapshot ends with the SHA-256 of its
+ * preceding bytes. Every download verifies this digest and fails with a SnapshotError if the data is incomplete or corrupt.
  */
 export interface SnapshotDownload extends AsyncIterable<Bytes> {
-  /** The same as a web stream; cancelling it ends the download. */
+  /** Returns the snapshot as a web stream. Cancelling the stream stops the download. */
   stream(): ReadableStream<Bytes>;
   /**
-   * Writes a file that either is there whole and on the disk, or is not there: it is written beside under another name,
-   * synced, and renamed. Replaces a file of that name, or the one that a link of that name leads to; readable by the user
-   * alone. A pipe or a device is written into, and a pipe waits for its reader.
+   * Saves the snapshot atomically: writes a temporary file in the same directory, fsyncs it and renames it. An existing file is replaced,
+   * and a symbolic link is followed. The file is readable only by its owner. A pipe or device is written to directly, and writing to a pipe
+   * waits for its reader.
    */
   save(file: string): Promise<SavedSnapshot>;
 }
 
-/** What a role allows on a range of keys. */
+/** A role's permission on a range of keys. */
 export interface Permission {
-  /** Which calls it allows. */
+  /** The type of access allowed. */
   readonly kind: "read" | "write" | "readwrite";
-  /** The keys that it is about. */
+  /** The keys that the permission applies to. */
   readonly range: KeyRange;
 }
-/** A role and what it allows. */
+/** A role and its permissions. */
 export interface Role {
-  /** Unique among roles. */
+  /** The unique name of the role. */
   readonly name: string;
-  /** One for each range that was granted. */
+  /** One permission for each granted range. */
   readonly permissions: readonly Permission[];
 }
 /** A user and its roles. */
 export interface User {
-  /** Unique among users. */
+  /** The unique name of the user. */
   readonly name: string;
-  /** Names of roles, sorted. */
+  /** The names of the user's roles, sorted. */
   readonly roles: readonly string[];
 }
-/** Whether the cluster asks who calls. */
+/** The authentication status of the cluster. */
 export interface AuthStatus {
-  /** True if each call needs a user. */
+  /** Whether every call requires an authenticated user. */
   readonly enabled: boolean;
-  /** Grows with every change of users and roles; tokens of an older one are refused and fetched anew. */
+  /**
+   * The auth revision, which increases with every change to users and roles. The server rejects tokens from an older revision, and the
+   * client then fetches a new token.
+   */
   readonly revision: bigint;
 }
-/** How a user proves who it is: by a password, or only by the common name of a client certificate. */
+/** How a user authenticates: with a password, or only with the common name of a client certificate. */
 export type UserLogin =
   | {
-      /** What it logs in with. */
+      /** The user's password. */
       readonly password: string;
     }
   | { readonly noPassword: true };
 
-/**
- * The users of the cluster. Several roles are granted or revoked one after the other; a failure leaves those before it
- * done.
- */
+/** User management. Multiple roles are granted or revoked one at a time, and a failure does not roll back the earlier changes. */
 export interface UserAdmin {
-  /** The names of all users. */
+  /** Lists the names of all users. */
   list(options?: CallOptions): Promise<string[]>;
-  /** One user with its roles; undefined if there is none. */
+  /** Returns a user and its roles, or undefined if the user does not exist. */
   get(name: string, options?: CallOptions): Promise<User | undefined>;
-  /** Makes a user without roles. Rejects with code "UserAlreadyExist" if there is one of that name. */
+  /** Creates a user with no roles. Rejects with code "UserAlreadyExist" if the name is taken. */
   add(name: string, login: UserLogin, options?: CallOptions): Promise<void>;
-  /** Deletes a user. Rejects with code "UserNotFound" if there is none, as the other changes do. */
+  /** Deletes a user. Like the other methods that change a user, rejects with code "UserNotFound" if it does not exist. */
   delete(name: string, options?: CallOptions): Promise<void>;
-  /** Sets another password. */
+  /** Changes a user's password. */
   changePassword(name: string, password: string, options?: CallOptions): Promise<void>;
-  /** Gives the user one role, or several. */
+  /** Grants one or more roles to a user. */
   grant(name: string, roles: string | readonly string[], options?: CallOptions): Promise<void>;
-  /** Takes one role from the user, or several. */
+  /** Revokes one or more roles from a user. */
   revoke(name: string, roles: string | readonly string[], options?: CallOptions): Promise<void>;
 }
-/**
- * The roles of the cluster. Several permissions are granted or revoked one after the other; a failure leaves those
- * before it done.
- */
+/** Role management. Multiple permissions are granted or revoked one at a time, and a failure does not roll back the earlier changes. */
 export interface RoleAdmin {
-  /** The names of all roles. */
+  /** Lists the names of all roles. */
   list(options?: CallOptions): Promise<string[]>;
-  /** One role with its permissions; undefined if there is none. */
+  /** Returns a role and its permissions, or undefined if the role does not exist. */
   get(name: string, options?: CallOptions): Promise<Role | undefined>;
-  /** Makes a role that allows nothing yet. Rejects with code "RoleAlreadyExist" if there is one of that name. */
+  /** Creates a role with no permissions. Rejects with code "RoleAlreadyExist" if the name is taken. */
   add(name: string, options?: CallOptions): Promise<void>;
-  /** Deletes a role, and takes it from its users. */
+  /** Deletes a role and revokes it from all users. */
   delete(name: string, options?: CallOptions): Promise<void>;
-  /** Allows more. A permission on the very same range is replaced. Ranges are of the whole store: no namespace applies. */
+  /**
+   * Grants one or more permissions to a role, replacing any existing permission on exactly the same range. Ranges are absolute: the
+   * client's namespace does not apply.
+   */
   grant(name: string, permissions: Permission | readonly Permission[], options?: CallOptions): Promise<void>;
-  /** Takes away what was granted on exactly this range; rejects with code "PermissionNotGranted" if nothing was. */
+  /** Revokes the permission on exactly each given range. Rejects with code "PermissionNotGranted" if there is none. */
   revoke(name: string, ranges: KeyRange | readonly KeyRange[], options?: CallOptions): Promise<void>;
 }
-/** Users, roles, and whether they are asked for. */
+/** Manages users and roles, and enables or disables authentication. */
 export interface AuthAdmin {
-  /** Who there is. */
+  /** User management. */
   readonly users: UserAdmin;
-  /** What they may do. */
+  /** Role and permission management. */
   readonly roles: RoleAdmin;
-  /** From now on every call needs a user. Rejects unless there is a user "root" with the role "root". */
+  /** Enables authentication, so that every call requires a user. Rejects unless a user "root" with the role "root" exists. */
   enable(options?: CallOptions): Promise<void>;
-  /** From now on everybody may do everything. Users and roles stay. */
+  /** Disables authentication, so that every client has full access. Users and roles are preserved. */
   disable(options?: CallOptions): Promise<void>;
-  /** Whether authentication is on. Rejects with an UnsupportedError before etcd 3.5. */
+  /** Returns the authentication status. Rejects with an UnsupportedError before etcd 3.5. */
   status(options?: CallOptions): Promise<AuthStatus>;
 }

@@ -1,4 +1,4 @@
-/** Users, roles and permissions. */
+/** Implements `client.auth`: users, roles and permissions. */
 import { Permission_Type, type Permission as WirePermission } from "../../proto/gen/etcd/auth.js";
 import { refuseRangeOptions } from "../base/key-range.js";
 import type { AuthAdmin, AuthStatus, Permission, Role, RoleAdmin, User, UserAdmin, UserLogin } from "./admin-types.js";
@@ -120,7 +120,7 @@ class RoleCalls implements RoleAdmin {
   }
 
   async grant(name: string, permissions: Permission | readonly Permission[], options: CallOptions = {}): Promise<void> {
-    // All are converted first, so that nothing is granted if one of them is invalid.
+    // Convert all permissions first, so that none is granted if any is invalid.
     const perms = [permissions].flat().map(({ kind, range, ...others }) => {
       refuseRangeOptions("a permission", range, others);
       refuseRangeOptions("roles.grant()", range, options);
@@ -138,7 +138,7 @@ class RoleCalls implements RoleAdmin {
   }
 }
 
-/** `flat()` would not do: to TypeScript, a key of bytes looks like a list. */
+/** `flat()` cannot be used here, because TypeScript treats a byte key as an array. */
 function listed(ranges: KeyRange | readonly KeyRange[]): readonly KeyRange[] {
   return isList(ranges) ? ranges : [ranges];
 }
@@ -161,14 +161,14 @@ function kindOf(type: Permission_Type): Permission["kind"] {
     case Permission_Type.READWRITE:
       return "readwrite";
   }
-  throw new RangeError(`the server named a permission of the unknown kind ${String(type)}`);
+  throw new RangeError(`the server returned an unknown permission type: ${String(type)}`);
 }
 
 const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
- * The range of a permission in the form in which it was granted: `wireRange` makes the same bytes of it again. Keys are text if
- * they are UTF-8, and bytes if not.
+ * Converts a permission's wire range back to the form in which it was granted. This is the inverse of `wireRange`. Keys are returned as
+ * strings if they are valid UTF-8, and as bytes otherwise.
  */
 export function keyRangeOf({ key, rangeEnd }: WireRange): KeyRange {
   if (rangeEnd.length === 0) return keyOf(key);
@@ -181,7 +181,7 @@ function keyOf(bytes: Bytes): Key {
   try {
     return strict.decode(bytes);
   } catch {
-    // Not UTF-8: as text it would be another key.
+    // Decoding invalid UTF-8 would produce a different key.
     return bytes;
   }
 }

@@ -1,27 +1,27 @@
 /**
- * Keys and values as bytes. What is neither text nor bytes is refused here: JavaScript has a text for everything, and would store
- * "[object Promise]" without an error.
+ * Converts keys and values to bytes. Unsupported types are rejected, because string coercion would silently store text such as "[object
+ * Promise]".
  */
 import { types } from "node:util";
 
-/** Any bytes; a Buffer is one of these. */
+/** Binary data. A Buffer is also accepted, since it is a Uint8Array. */
 export type Bytes = Uint8Array;
 
-/** A key: bytes, or text, which becomes UTF-8. */
+/** A key, given as bytes or as a string that is encoded as UTF-8. */
 export type Key = string | Bytes;
 
 const encoder = new TextEncoder();
 
 /**
- * A key as bytes: text as UTF-8; an ArrayBuffer, and what of it a view shows, as it is. Throws a TypeError for anything
- * else.
+ * Converts a key to bytes. A string is encoded as UTF-8, and an ArrayBuffer or a view of one is used as is. Throws a TypeError for any
+ * other type.
  */
 export function keyBytes(key: Key): Bytes {
   if (typeof key === "string") return encoder.encode(key);
   return key instanceof Uint8Array ? key : (foreignBytes(key) ?? refuse("key", key));
 }
 
-/** The same for a value, which may also be a number, a bigint or a boolean: their text is stored. */
+/** Like `keyBytes`, for a value. Also accepts a number, bigint or boolean, which is stored as text. */
 export function valueBytes(value: unknown): Bytes {
   if (typeof value === "string") return encoder.encode(value);
   if (value instanceof Uint8Array) return value;
@@ -31,27 +31,27 @@ export function valueBytes(value: unknown): Bytes {
   return foreignBytes(value) ?? refuse("value", value);
 }
 
-/** Whether these are bytes, of any kind that JavaScript has. */
+/** Whether `given` is an ArrayBuffer, a SharedArrayBuffer or a view of one. */
 export function isBytes(given: unknown): boolean {
   return given instanceof Uint8Array || ArrayBuffer.isView(given) || types.isAnyArrayBuffer(given);
 }
 
-/** For bytes of another kind than Uint8Array, or from another realm; undefined for what is not bytes. */
+/** Converts other binary types, and Uint8Arrays from another realm. Returns undefined for non-binary input. */
 function foreignBytes(given: unknown): Bytes | undefined {
   if (ArrayBuffer.isView(given)) return new Uint8Array(given.buffer, given.byteOffset, given.byteLength);
   return types.isAnyArrayBuffer(given) ? new Uint8Array(given) : undefined;
 }
 
-/** Names the kind of what was given, and not its content, which may be a secret. */
+/** The error names only the type of the input, because its content may be a secret. */
 function refuse(what: "key" | "value", given: unknown): never {
-  throw new TypeError(`a ${what} is text or bytes, and not ${kindOf(given)}: ${adviceFor(what, given)}`);
+  throw new TypeError(`a ${what} must be a string or bytes, not ${kindOf(given)}: ${adviceFor(what, given)}`);
 }
 
 export function sameBytes(one: Bytes, other: Bytes): boolean {
   return Buffer.compare(one, other) === 0;
 }
 
-/** What something is, for the text of an error. */
+/** Describes the type of a value for an error message. */
 export function kindOf(given: unknown): string {
   if (given === undefined || given === null) return String(given);
   if (typeof given !== "object") return `a ${typeof given}`;
@@ -62,6 +62,6 @@ export function kindOf(given: unknown): string {
 function adviceFor(what: "key" | "value", given: unknown): string {
   if (types.isPromise(given)) return "await it first";
   const missing = given === undefined || given === null;
-  if (what === "key") return missing || typeof given === "object" ? "give one key" : "write it as text";
-  return missing ? 'an empty value is ""' : "write it as text, or with a codec such as json()";
+  if (what === "key") return missing || typeof given === "object" ? "pass a single key" : "convert it to a string";
+  return missing ? 'use "" for an empty value' : "convert it to a string, or use a codec such as json()";
 }

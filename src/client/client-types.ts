@@ -1,4 +1,4 @@
-/** What a client can do: `EtcdClient` with a cluster, and `Kv` with its keys. */
+/** The main client interfaces: `EtcdClient` for a cluster and `Kv` for its keys. */
 import type { AuthAdmin, Cluster, Maintenance } from "./admin-types.js";
 import type { Key } from "./bytes.js";
 import type { CallOptions } from "./calls/options.js";
@@ -35,111 +35,121 @@ import type {
   WatchOptions,
 } from "./watch/types.js";
 
-/** Lazy: nothing is connected before the first call, and making a client never fails for the network's sake. */
+/** A client for a litecd or etcd cluster. It connects on the first call, so creating one never fails with a network error. */
 export interface EtcdClient extends Kv, AsyncDisposable {
-  /** Grants leases and keeps them alive, and lists and revokes those that exist. */
+  /** Grants, renews, lists and revokes leases. */
   readonly leases: Leases;
-  /** Users and roles, and whether the cluster asks for them. */
+  /** Manages users and roles, and enables or disables authentication. */
   readonly auth: AuthAdmin;
-  /** The members of the cluster: lists, adds, promotes and removes them. */
+  /** Lists, adds, promotes and removes cluster members. */
   readonly cluster: Cluster;
-  /** Calls about one member, such as its status, its hash, a snapshot of it, or a defragmentation. */
+  /** Operations on a single member, such as status, hash, snapshot and defragmentation. */
   readonly maintenance: Maintenance;
-  /** etcd's own requests and responses, with this client's routing, authentication and deadlines. */
+  /** The raw etcd RPCs, with this client's routing, authentication and deadlines. */
   readonly raw: RawClient;
-  /** The endpoints: as they were given, or as they were found by DNS or in the member list since. */
+  /** The current endpoints, either as configured or as discovered from DNS or the member list. */
   readonly endpoints: readonly string[];
-  /** Whether the client has a connection. */
+  /** The client's connection state. */
   readonly state: ClientState;
   /**
-   * Replaces the endpoints. New calls use these at once. Calls under way on endpoints that are left out finish there;
-   * watches and leases move at the next quiet moment, or after 5 s.
+   * Replaces the endpoints. New calls use them immediately, and in-flight calls finish on the old ones. Watches and lease renewals move
+   * when they are next idle, or after 5 s.
    */
   setEndpoints(endpoints: string | readonly string[]): void;
   /**
-   * Takes the endpoints from the member list: the client URLs of all started voting members. Rejects with code
-   * "ConnectFailed", and keeps the endpoints, if none of those can be used from here.
+   * Replaces the endpoints with the client URLs of all started voting members. If none of those URLs is usable, rejects with code
+   * "ConnectFailed" and keeps the current endpoints.
    */
   sync(options?: CallOptions): Promise<void>;
-  /** Connects, and resolves with what the cluster looks like once a member has answered. */
+  /** Connects and resolves with information about the cluster once a member has responded. */
   ready(options?: CallOptions): Promise<ClusterInfo>;
   /**
-   * What happens to the client from now on; ends when it closes, or when the signal aborts. A listener that is slow
-   * loses the oldest of more than 256 events. Listening connects to nothing.
+   * Yields the client's status events from this point on, until the client closes or the signal aborts. Up to 256 events are buffered for a
+   * slow consumer, after which the oldest are dropped. Listening does not open a connection.
    */
   status(options?: {
-    /** Ends the events. */
+    /** Ends the iteration when aborted. */
     readonly signal?: AbortSignal | undefined;
   }): AsyncIterableIterator<StatusEvent>;
   /**
-   * Removes the history before this revision: reads and watches that need it then fail with a CompactedError. So does this
-   * call if the store is compacted there already.
+   * Discards the history before `revision`. Reads and watches that need it then fail with a CompactedError. This call also fails with a
+   * CompactedError if the store is already compacted at or beyond `revision`.
    */
   compact(
     revision: RevisionInput,
     options?: CallOptions & {
-      /** Resolve only when the history is gone from the member's disk; false if absent. */
+      /** Whether to wait until the history has been physically removed from the member's database. Defaults to false. */
       readonly physical?: boolean | undefined;
     },
   ): Promise<Header>;
   /**
-   * Ends everything: calls that wait reject with code "ClientClosed", loops over watches end, and leases are left to
-   * run out, not revoked.
+   * Closes the client. Pending calls reject with code "ClientClosed" and watch loops end. Leases are not revoked and expire at the end of
+   * their TTL.
    */
   close(): Promise<void>;
 }
 
-/** Keys and values: those of a whole client, or under a prefix. `V` is what the codec makes of values. */
+/** Key-value operations on the whole key space or within a namespace. `V` is the value type that the codec produces. */
 export interface Kv<V = string> {
-  /** One key; undefined if it is not there. */
+  /** Reads one key. Resolves with undefined if the key does not exist. */
   get(key: Key, options?: ReadOptions): Promise<KeyValue<V> | undefined>;
-  /** The keys of a range, in one answer. For a range that may be large there is `scan`. */
+  /** Reads a range of keys in a single response. Use `scan` if the range may be large. */
   list(range: KeyRange, options?: ListOptions): Promise<RangeResult<V>>;
   /**
-   * Every key of the range, in order, as of one revision, whatever its size: only a page at a time is held. Rejects with
-   * a CompactedError if that revision is compacted while the scan goes on.
+   * Iterates over a range of any size in key order, at a single revision, holding one page in memory at a time. Rejects with a
+   * CompactedError if that revision is compacted during the scan.
    */
   scan(range: KeyRange, options?: ScanOptions): Scan<V>;
-  /** The first key of the range; undefined if there is none. */
+  /** Reads the first key in the range. Resolves with undefined if the range is empty. */
   first(range: KeyRange, options?: EdgeOptions): Promise<KeyValue<V> | undefined>;
-  /** The last key of the range; undefined if there is none. */
+  /** Reads the last key in the range. Resolves with undefined if the range is empty. */
   last(range: KeyRange, options?: EdgeOptions): Promise<KeyValue<V> | undefined>;
-  /** How many keys the range has. None of them is sent. */
+  /** Counts the keys in the range without transferring them. */
   count(range: KeyRange, options?: ReadOptions): Promise<number>;
-  /** Writes one key, whether it was there or not, unless `ifRevision` or `ifAbsent` says otherwise. */
+  /** Creates or overwrites one key. Use `ifRevision` or `ifAbsent` for a conditional write. */
   put(key: Key, value: V, options?: PutOptions): Promise<PutResult<V>>;
-  /** Puts the key under another lease, or none, with the value it has. Rejects with code "KeyNotFound" if it is not there. */
+  /**
+   * Attaches the key to another lease, or detaches it, without changing its value. Rejects with code "KeyNotFound" if the key does not
+   * exist.
+   */
   bind(key: Key, lease: Binding, options?: BindOptions): Promise<PutResult<V>>;
-  /** Deletes one key, or all keys of a range. */
+  /** Deletes one key or all keys in a range. */
   delete(range: KeyRange, options?: DeleteOptions): Promise<DeleteResult<V>>;
-  /** Does `then` if every guard in `if` holds, and `else` if not: all of it at one revision, or nothing. */
+  /**
+   * Runs a transaction: executes `then` if every compare in `if` is true, and `else` otherwise. The operations are applied atomically at
+   * one revision.
+   */
   txn<const T extends readonly Op[], const E extends readonly Op[] = []>(
     spec: TxnSpec<T, E>,
     options?: CallOptions,
   ): Promise<TxnResult<T, E, V>>;
   /**
-   * Reads the key, writes what `change` makes of its value (undefined if there is none), and begins again if somebody else wrote
-   * in between: `change` may run several times. Resolves with the key as it was written. What is undefined is not written, and the
-   * key stays as it is. Never applied twice: if an answer is lost, it rejects with the outcome "unknown". A client runs its
-   * updates of one key one at a time, in the order of the calls.
+   * Atomically reads, modifies and writes a key, and resolves with the written entry. `change` receives the current value (undefined if the
+   * key does not exist) and returns the new one. If it returns undefined, the key is left unchanged. `change` runs again whenever another
+   * client wrote in between.
+   *
+   * An update is never applied twice: if a response is lost, the call rejects with the outcome "unknown". A client runs its updates of the
+   * same key one at a time, in call order.
    */
   update(key: Key, change: (old: V | undefined) => V | Promise<V>, options?: UpdateOptions): Promise<KeyValue<V>>;
-  /** The same, where `change` may return undefined to leave the key as it is. Resolves with what is there then. */
+  /**
+   * Like the other overload, but `change` may return undefined to leave the key unchanged. Resolves with the key's resulting entry, if any.
+   */
   update(
     key: Key,
     change: (old: V | undefined) => V | undefined | Promise<V | undefined>,
     options?: UpdateOptions,
   ): Promise<KeyValue<V> | undefined>;
-  /** Every change of the range, from now on or from a revision of the past. Runs at once, and has to be closed. */
+  /** Watches a range for changes, starting from the current revision or a past one. The watch starts immediately and must be closed. */
   watch(range: KeyRange, options?: WatchOptions): Watch<V>;
   /**
-   * The newest revision that the store had at a time. Writes too close to the time to be ordered against it are included. The client
-   * logs a warning then, and also if history is missing at that time. Rejects as a read with `at`.
+   * Returns the store's latest revision at the given time. Writes too close to `time` to be ordered against it are included, and the client
+   * logs a warning. It also logs a warning if history is missing at that time. Rejects with the same errors as a read with `at`.
    */
   revisionAt(time: Date, options?: CallOptions): Promise<bigint>;
   /**
-   * When revisions were made that have changed keys of the range, and through whom. Others, and those that are gone, are missing in the
-   * answer. Rejects with an UnsupportedError where the server keeps no times, as etcd.
+   * Returns the timestamp and author of each given revision that changed a key in the range. Revisions that did not, or that have been
+   * compacted, are omitted. Rejects with an UnsupportedError if the server does not record revision timestamps, as with etcd.
    */
   moments(
     range: KeyRange,
@@ -147,20 +157,20 @@ export interface Kv<V = string> {
     options?: CallOptions,
   ): Promise<ReadonlyMap<bigint, Moment>>;
   /**
-   * Every change of one key that compaction has left, oldest first, up to now; then it ends, whether the key is there or not. Says
-   * when each was made and through whom, where the server knows.
+   * Yields every change to a key that has not been compacted, oldest first, and ends at the current revision whether or not the key exists.
+   * Each change includes its timestamp and author if the server recorded them.
    */
   history(key: Key, options?: HistoryOptions): AsyncIterable<Change<V>>;
   /**
-   * What is there, and then what changes: a snapshot first and deltas from then on, nothing missed in between. Each loop
-   * follows on its own, and ends only with an error, with the client, or by being left.
+   * Yields a snapshot of the range and then a delta for each later change, with no gap in between. Each loop over the result is
+   * independent, and runs until an error occurs, the client closes or the loop is exited.
    */
   follow(range: KeyRange, options?: FollowOptions): AsyncIterable<Snapshot<V> | Delta<V>>;
   /**
-   * The keys under a prefix as a store of their own: keys are given and shown without it, everywhere. Revisions are the
-   * store's. Nests. The key that is the prefix itself is not in it.
+   * Returns a view of the keys under `prefix`. The prefix is added to every key passed in and stripped from every key returned. Revisions
+   * are those of the whole store. Namespaces can be nested. The key that equals the prefix is not part of the namespace.
    */
   namespace(prefix: Key): Kv<V>;
-  /** The same keys with other values, such as `as(json())`. */
+  /** Returns a view of the same keys with a different value codec, for example `as(json())`. */
   as<U>(codec: Codec<U>): Kv<U>;
 }

@@ -1,4 +1,4 @@
-/** Builds a client from its parts, and closes them. */
+/** `createClient`, which assembles a client from its components, and the client's shutdown. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { toldTo } from "../base/option-names.js";
 import type { AuthAdmin, Cluster, Maintenance } from "./admin-types.js";
@@ -40,11 +40,11 @@ import { grpcJsTransport, grpcTransport } from "./transport/lazy-grpc.js";
 import type { Method, Transport } from "./transport/transport.js";
 import { UpdateQueues } from "./update-queue.js";
 
-/** A client of the server on this machine, `http://127.0.0.1:2379`, as etcdctl has it. */
+/** Creates a client for the local server at `http://127.0.0.1:2379`, the same default as etcdctl. */
 export function createClient(): EtcdClient;
 /**
- * A client that connects when it is first used. The caller closes it. Throws a TypeError if no endpoint is named, as by a variable that
- * is not set.
+ * Creates a client, which connects on first use. The caller must close it. Throws a TypeError if no endpoint is given, for example because
+ * an environment variable is unset.
  */
 export function createClient(options: ClientOptions): EtcdClient;
 export function createClient(...given: [options?: ClientOptions]): EtcdClient {
@@ -61,11 +61,11 @@ export function createClient(...given: [options?: ClientOptions]): EtcdClient {
   return new Client(namespace.length === 0 ? calls : new NamespacedCalls(calls, namespace));
 }
 
-/** Throws a TypeError for what a program without types may give. */
+/** Validates the options at run time, for callers without type checking. Throws a TypeError. */
 function checkedOptions(options: ClientOptions | undefined): ClientOptions {
   if (typeof options !== "object" || options === null) {
-    const advice = `without any argument it is a client of http://${endpointDefault}`;
-    throw new TypeError(`createClient() takes { endpoints, … }, and not ${kindOf(options)}; ${advice}`);
+    const advice = `call it without arguments to connect to http://${endpointDefault}`;
+    throw new TypeError(`createClient() expects { endpoints, … }, not ${kindOf(options)}; ${advice}`);
   }
   const { tls, auth, retry, keepAlive, log = silent } = options;
   knownOfClient.client.check(options, { [toldTo]: log });
@@ -74,7 +74,8 @@ function checkedOptions(options: ClientOptions | undefined): ClientOptions {
   if (keepAlive !== false) knownOfClient.keepAlive.check(keepAlive, { [toldTo]: log });
   if (auth === undefined) return options;
   knownOfClient.auth.check(auth as PasswordAuth & TokenAuth, { [toldTo]: log });
-  if (!("username" in auth) && !("token" in auth)) throw new TypeError("auth is { username, password } or { token }");
+  if (!("username" in auth) && !("token" in auth))
+    throw new TypeError("auth must be { username, password } or { token }");
   return options;
 }
 
@@ -86,7 +87,7 @@ async function authenticate(calls: Calls, login: rpc.AuthenticateRequest): Promi
   return (await calls.unary(authMethods.authenticate, login)).token;
 }
 
-/** The same calls, for functions that hand on their options as a program gave them. */
+/** Wraps `Calls` with option validation, for methods that pass the application's options through unchanged. */
 class CheckedCalls extends Calls {
   readonly #calls: Calls;
 
@@ -193,7 +194,7 @@ class Client extends KvView<string> implements EtcdClient {
     return headerOf((await this.checked.unary(kvMethods.compact, request, options)).header);
   }
 
-  /** Calls that wait reject with code "ClientClosed"; loops over watches end; leases are given up, not revoked. */
+  /** Pending calls reject with code "ClientClosed" and watch loops end. Leases are left to expire, not revoked. */
   async close(): Promise<void> {
     await this.leaseBook.close();
     await this.calls.context.close();

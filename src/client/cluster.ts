@@ -1,4 +1,4 @@
-/** The members of the cluster: changing them, and taking the client's endpoints from their list. */
+/** Implements `client.cluster` (membership changes) and syncs the client's endpoints with the member list. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
 import type { Cluster, MemberInfo } from "./admin-types.js";
@@ -49,7 +49,7 @@ export class ClusterCalls implements Cluster {
   private async addAs(request: rpc.MemberAddRequest, options: CallOptions): Promise<MemberInfo> {
     const { member } = await this.calls.unary(clusterMethods.memberAdd, request, options);
     if (member !== undefined) return memberOf(member);
-    throw new EtcdError("the server did not say which member it added", {
+    throw new EtcdError("the MemberAdd response does not contain the added member", {
       code: "Other",
       grpcStatus: Code.INTERNAL,
       outcome: "applied",
@@ -67,51 +67,51 @@ function memberOf(member: rpc.Member): MemberInfo {
   });
 }
 
-/** What one endpoint said of the member behind it. */
+/** The status of one of the client's endpoints. */
 export interface EndpointInfo {
-  /** As the client has it in its list. */
+  /** The endpoint, as it appears in the client's list. */
   readonly endpoint: string;
-  /** Undefined if it did not answer. */
+  /** The ID of the endpoint's member, or undefined if the endpoint did not respond. */
   readonly memberId: bigint | undefined;
-  /** As `major.minor.patch`; undefined if it did not answer. */
+  /** The server version as `major.minor.patch`, or undefined if the endpoint did not respond. */
   readonly version: string | undefined;
-  /** True if the member does not vote. */
+  /** Whether the member is a learner, which does not vote. */
   readonly learner: boolean;
-  /** Why it did not answer, or may not be used. */
+  /** The reason why the endpoint did not respond or cannot be used. */
   readonly failure?: Error;
 }
 
-/** The cluster as the client has found it. */
+/** Information about the cluster, as returned by `ready()`. */
 export interface ClusterInfo {
-  /** The cluster that answered. */
+  /** The cluster ID. */
   readonly clusterId: bigint;
-  /** The store's revision, as the member that answered has it. */
+  /** The store revision of the responding member. */
   readonly revision: bigint;
-  /** The latest Raft term that the client has heard of. */
+  /** The highest Raft term that the client has seen. */
   readonly raftTerm: bigint;
-  /** The member that leads; undefined if none is known. */
+  /** The member ID of the leader, or undefined if it is unknown. */
   readonly leader: bigint | undefined;
-  /** One for each of the client's endpoints. */
+  /** One entry for each of the client's endpoints. */
   readonly endpoints: readonly EndpointInfo[];
 }
 
-/** Finds out what the cluster looks like, and keeps the client's endpoints in line with the member list. */
+/** Implements `ready()` and `sync()`: gathers cluster information and keeps the endpoints in sync with the member list. */
 export class MemberSync {
   private readonly calls: Calls;
   private timer: NodeJS.Timeout | undefined;
   private running: Promise<void> = Promise.resolve();
 
-  /** Syncs at an interval if the client's settings have one. */
+  /** Starts a periodic sync if `syncIntervalMs` is set. */
   constructor(calls: Calls) {
     this.calls = calls;
     const { syncIntervalMs } = calls.context.settings;
     if (syncIntervalMs === undefined) return;
     this.timer = setInterval(() => this.syncQuietly(), syncIntervalMs);
-    // The process may end while the timer runs.
+    // The timer must not keep the process alive.
     this.timer.unref();
   }
 
-  /** Resolves when a member of the cluster has answered. Rejects as a call does. */
+  /** Resolves once a member has responded. Rejects like any other call. */
   async ready(options: CallOptions = {}): Promise<ClusterInfo> {
     const { context } = this.calls;
     const { header } = await this.calls.unary(statusAs.ready, {}, options);
@@ -133,8 +133,8 @@ export class MemberSync {
   }
 
   /**
-   * Replaces the endpoints by the client URLs of all started voting members. Rejects, and changes nothing, if none of
-   * those URLs can be reached, or all lead to another cluster.
+   * Replaces the endpoints with the client URLs of all started voting members. Rejects without changing anything if every URL is
+   * unreachable or belongs to another cluster.
    */
   async sync(options: CallOptions = {}): Promise<void> {
     const { endpoints } = this.calls.context;
@@ -154,7 +154,7 @@ export class MemberSync {
     await this.running;
   }
 
-  /** The failures of those URLs that cannot be used. */
+  /** Probes the URLs and returns the errors of those that are unusable. */
   private async unreachable(urls: readonly string[]): Promise<Error[]> {
     const { endpoints } = this.calls.context;
     const known = new Map(endpoints.all().map((endpoint) => [endpoint.name, endpoint]));
@@ -185,7 +185,7 @@ export class MemberSync {
 
 function unreachableError(urls: readonly string[], failures: readonly Error[]): EtcdError {
   const texts = failures.map((failure, index) => `${urls[index]}: ${failure.message}`);
-  const what = urls.length === 0 ? "no member says where clients reach it" : "none of the members' URLs can be used";
+  const what = urls.length === 0 ? "no member advertises a client URL" : "none of the members' client URLs is usable";
   return new EtcdError([what, ...texts].join("; "), {
     code: "ConnectFailed",
     grpcStatus: Code.UNAVAILABLE,

@@ -1,15 +1,15 @@
-/** Codecs: how values become bytes, and are read again. */
+/** Codecs, which convert values to and from bytes. */
 import { types } from "node:util";
 import { type Bytes, valueBytes } from "./bytes.js";
 import { unreadable } from "./errors.js";
 
-/** How values travel. Both directions are synchronous; what they throw is told to the caller, see `KeyValue.value`. */
+/** Converts values to and from bytes. Both methods must be synchronous. Their errors are passed on to the caller (see `KeyValue.value`). */
 export interface Codec<T> {
-  /** Makes the bytes that are stored. What it throws rejects the write, before anything is sent. */
+  /** Encodes a value for storage. If it throws, the write rejects before anything is sent. */
   encode(value: T): Bytes;
-  /** Gets bytes that are its own to keep, unless `borrows`. */
+  /** Decodes a stored value. The codec may retain `bytes` unless `borrows` is set. */
   decode(bytes: Bytes): T;
-  /** `decode` keeps nothing of the bytes it is given, so they need not be copied for it; false if absent. */
+  /** Set to true if `decode` keeps no reference to its input, so that the client can skip a copy. Defaults to false. */
   readonly borrows?: boolean;
 }
 
@@ -18,8 +18,8 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 const strictDecoder = new TextDecoder("utf-8", { ignoreBOM: true, fatal: true });
 
 /**
- * Text as UTF-8; bytes that are no UTF-8 become U+FFFD, so use `bytes` for binary values. Encoding throws a TypeError for
- * what is neither text nor bytes, but for numbers, bigints and booleans, which are written as their text.
+ * The codec for UTF-8 text. Invalid UTF-8 decodes to U+FFFD, so use `bytes` for binary values. Encoding accepts strings and bytes, writes
+ * numbers, bigints and booleans as text, and throws a TypeError for anything else.
  */
 export const utf8: Codec<string> = {
   encode: valueBytes,
@@ -27,42 +27,42 @@ export const utf8: Codec<string> = {
   borrows: true,
 };
 
-/** Bytes as they are. */
+/** The codec for raw bytes. */
 export const bytes: Codec<Bytes> = {
   encode: valueBytes,
   decode: (value) => value,
 };
 
-/** The part of the Standard Schema interface that `json` calls, so that any validator with it fits. */
+/** The subset of the Standard Schema interface that `json` uses. Any validator that implements Standard Schema is accepted. */
 export interface StandardSchema<T> {
-  /** The interface's own name for where it is. */
+  /** The entry point defined by Standard Schema. */
   readonly "~standard": {
-    /** Says what a value is, or what is wrong with it. */
+    /** Validates a value and returns either the parsed value or a list of issues. */
     readonly validate: (value: unknown) => StandardResult<T> | Promise<StandardResult<T>>;
   };
 }
-/** What a validator found: a value, or what is wrong. */
+/** The result of a validation: either a value or a list of issues. */
 type StandardResult<T> =
   | {
-      /** What the schema makes of it. */
+      /** The output of the schema. */
       readonly value: T;
-      /** None: the value fits. */
+      /** Absent, because the value is valid. */
       readonly issues?: undefined;
     }
   | {
-      /** What is wrong, at least one thing. */
+      /** The validation issues. There is at least one. */
       readonly issues: readonly StandardIssue[];
     };
-/** One thing that is wrong with a value. */
+/** One validation issue. */
 interface StandardIssue {
-  /** What is wrong. */
+  /** A description of the issue. */
   readonly message: string;
-  /** Where in the value; the whole value if absent. */
+  /** The path to the invalid part of the value. Absent if the issue concerns the whole value. */
   readonly path?:
     | readonly (
         | PropertyKey
         | {
-            /** A property's name, or an index. */
+            /** A property name or an array index. */
             readonly key: PropertyKey;
           }
       )[]
@@ -70,17 +70,17 @@ interface StandardIssue {
 }
 
 /**
- * JSON text; what is read passes the schema, if one is given, and is what the schema makes of it. Encoding throws a
- * TypeError for what JSON cannot say, decoding for what is no JSON or does not fit. The schema must be synchronous.
+ * Returns a codec for JSON text. If `schema` is given, decoded values are validated and replaced by the schema's output. The schema must be
+ * synchronous. Encoding throws a TypeError for a value that JSON cannot represent, and decoding throws one for invalid JSON or a value that
+ * fails validation.
  */
 export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T> {
   return {
     encode: (value) => {
-      // To JSON a Promise is an object without content.
-      if (types.isPromise(value))
-        throw new TypeError("a value is what JSON can say, and not a Promise: await it first");
+      // `JSON.stringify` would silently encode a Promise as `{}`.
+      if (types.isPromise(value)) throw new TypeError("cannot encode a Promise as JSON: await it first");
       const text: string | undefined = JSON.stringify(value);
-      if (text === undefined) throw new TypeError(`JSON has no word for ${typeof value}`);
+      if (text === undefined) throw new TypeError(`cannot encode a value of type ${typeof value} as JSON`);
       return encoder.encode(text);
     },
     decode: (value) => {
@@ -91,28 +91,28 @@ export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T> {
   };
 }
 
-/** The errors of JSON.parse quote the text, which may be a secret. */
+/** Replaces the error of `JSON.parse`, which quotes the input and could leak a secret. */
 function parse(value: Bytes): unknown {
   try {
     return JSON.parse(strictDecoder.decode(value));
   } catch {
-    throw unreadable(`the value is no JSON (${value.length} bytes)`);
+    throw unreadable(`the value is not valid JSON (${value.length} bytes)`);
   }
 }
 
 function validated<T>(schema: StandardSchema<T>, parsed: unknown): T {
   const result = schema["~standard"].validate(parsed);
   if (result instanceof Promise) {
-    // A rejection that nothing handles would end the process.
+    // An unhandled rejection would terminate the process.
     result.catch(() => {});
-    throw unreadable("the schema of a codec must validate synchronously");
+    throw unreadable("a codec's schema must validate synchronously");
   }
   if (result.issues === undefined) return result.value;
   const issues = result.issues.map((issue) => issueText(issue, parsed));
-  throw unreadable(`the value does not fit its schema: ${issues.join("; ")}`);
+  throw unreadable(`the value does not match the schema: ${issues.join("; ")}`);
 }
 
-/** Some validators quote the text that they refuse, which may be a secret. */
+/** Formats an issue and redacts the rejected string, which some validators quote and which may be a secret. */
 function issueText({ message, path = [] }: StandardIssue, parsed: unknown): string {
   const steps = path.map((step) => (typeof step === "object" ? step.key : step));
   const refused = steps.reduce(
@@ -120,6 +120,6 @@ function issueText({ message, path = [] }: StandardIssue, parsed: unknown): stri
     parsed,
   );
   const quotes = typeof refused === "string" ? [JSON.stringify(refused), `'${refused}'`, `"${refused}"`] : [];
-  const text = quotes.reduce((rest, quote) => rest.replaceAll(quote, "this text"), message);
+  const text = quotes.reduce((rest, quote) => rest.replaceAll(quote, "[redacted]"), message);
   return steps.length === 0 ? text : `${steps.map(String).join(".")}: ${text}`;
 }

@@ -1,4 +1,4 @@
-/** Between etcd's messages and the types of the SDK: requests and results. */
+/** Converts SDK arguments to etcd requests, and etcd responses to SDK results. */
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { type Bytes, type Key, keyBytes, kindOf, valueBytes } from "./bytes.js";
@@ -17,7 +17,7 @@ export function rangeRequest(
   options: OpGetOptions,
   extra: { readonly countOnly?: boolean } = {},
 ): rpc.RangeRequest {
-  // Field by field: spreading objects would cost a get a twentieth of its time.
+  // Assign fields individually, because object spreads would add about 5% to the time of a get.
   const { key, rangeEnd } = wireRange(range);
   const { sortOrder, sortTarget } = sortOf(options.sort);
   known.span.check(options.modRevision);
@@ -53,7 +53,7 @@ export function putRequest(key: Key, value: Key, options: OpPutOptions): rpc.Put
   };
 }
 
-/** A put that keeps the value. The server refuses it if the key does not exist. */
+/** Builds a put that changes only the lease. The server rejects it if the key does not exist. */
 export function bindRequest(key: Key, lease: Binding, options: Pick<BindOptions, "previous">): rpc.PutRequest {
   const id = lease === "none" ? {} : { lease: leaseOf(lease) };
   return { ...putRequest(key, new Uint8Array(0), { ...id, previous: options.previous ?? false }), ignoreValue: true };
@@ -63,23 +63,23 @@ export function deleteRequest(range: KeyRange, options: OpDeleteOptions): rpc.De
   return { ...wireRange(range), prevKv: options.previous ?? false };
 }
 
-/** The lease that a `ttl` asks for is granted only when all else of the request is known to be valid. */
+/** Validates `ttl` up front. Its lease is granted only after the whole request has been validated. */
 function checkTtl({ ttl, lease }: OpPutOptions): void {
-  if (lease !== undefined) throw new TypeError("ttl and lease exclude each other: a key has one lease");
+  if (lease !== undefined) throw new TypeError("ttl and lease are mutually exclusive: a key can have only one lease");
   if (typeof ttl === "number" && Number.isSafeInteger(ttl) && ttl > 0) return;
   const given = typeof ttl === "number" ? ttl : kindOf(ttl);
-  throw new TypeError(`ttl is a whole number of seconds, at least 1, and not ${given}`);
+  throw new TypeError(`ttl must be a positive integer number of seconds, not ${given}`);
 }
 
 function leaseIdOf(lease: PutOptions["lease"]): bigint {
   return lease === undefined || lease === "keep" ? 0n : leaseOf(lease);
 }
 
-/** The lease's id. Throws a TypeError for what is not a lease: without one the key would stay for ever. */
+/** Returns the lease ID. Throws a TypeError for anything but a lease or an ID, because the key would otherwise never expire. */
 function leaseOf(lease: Lease | bigint): bigint {
   const id: unknown = typeof lease === "object" && lease !== null ? lease.id : lease;
   if (typeof id === "bigint") return id;
-  throw new TypeError(`a lease is what leases.grant() resolves with, or its id as a bigint, and not ${kindOf(lease)}`);
+  throw new TypeError(`lease must be the result of leases.grant() or a bigint lease ID, not ${kindOf(lease)}`);
 }
 
 const sortTargets = {
@@ -102,19 +102,19 @@ function sortOf(sort: Sort | undefined): Pick<rpc.RangeRequest, "sortOrder" | "s
   return { sortOrder: sort.order === "desc" ? DESCEND : ASCEND, sortTarget: sortTargets[sort.by] };
 }
 
-/** Throws a RangeError for a number that is not whole. */
+/** Throws a RangeError if the input is not an integer. */
 export function revisionOf(input: RevisionInput): bigint {
   return BigInt(input);
 }
 
-/** For results in a transaction, too, this takes the header of the whole answer: inner ones are empty but for a revision. */
+/** For results inside a transaction, pass the outer response's header, because nested headers contain only a revision. */
 export function headerOf(header: rpc.ResponseHeader | undefined): Header {
   return withJson({
     clusterId: header?.clusterId ?? 0n,
     memberId: header?.memberId ?? 0n,
     revision: header?.revision ?? 0n,
     raftTerm: header?.raftTerm ?? 0n,
-    // 0 means that the server does not know.
+    // 0 means that the leader is unknown.
     ...(header?.leaderId ? { leaderId: header.leaderId } : {}),
   });
 }
@@ -140,7 +140,7 @@ export function deleteResultOf<V>(response: rpc.DeleteRangeResponse, header: Hea
   };
 }
 
-/** A value that cannot be decoded becomes one that throws a DecodeError when it is read. */
+/** If the value cannot be decoded, accessing `value` on the result throws a DecodeError. */
 export function keyValueOf<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
   const bytesOfKey = ownBytes(kv.key);
   let value: V;
@@ -153,8 +153,8 @@ export function keyValueOf<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
 }
 
 /**
- * The constructor of what `keyValueOf` returns. With the prototype of Object, these are plain objects. Made by a constructor, they
- * have room for what `withJson` adds, which saves a long list a third of its time.
+ * The constructor of the entries that `keyValueOf` returns. Its prototype is `Object.prototype`, so entries are plain objects. A
+ * constructor preallocates a slot for the property that `withJson` adds, which cuts the time of a long list by a third.
  */
 function Entry<V>(this: Writable<KeyValue<V>>, kv: wire.KeyValue, bytesOfKey: Bytes, value: V): void {
   this.key = utf8.decode(bytesOfKey);
@@ -177,19 +177,19 @@ function undecodable<V>(kv: KeyValue<unknown>, cause: unknown): KeyValue<V> {
   return Object.defineProperty(kv, "value", { get, enumerable: true }) as KeyValue<V>;
 }
 
-/** A count or a size. Throws a RangeError above 2^53, where a number would lie. */
+/** Converts a count or size to a number. Throws a RangeError above 2^53, where precision would be lost. */
 export function sizeOf(value: bigint): number {
   const size = Number(value);
   if (!Number.isSafeInteger(size)) throw new RangeError(`${value} is too large for a number`);
   return size;
 }
 
-/** An id as etcdctl prints it: hexadecimal. Where it pads, as for leases, it pads with zeros to 16 digits. */
+/** Formats an ID in unpadded hexadecimal, like etcdctl. For lease IDs, etcdctl also pads with zeros to 16 digits. */
 export function formatId(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }
 
-/** A copy. The bytes of a message share the memory of its whole frame, which would be kept with them. */
+/** Copies the bytes. A message's bytes are a view of its whole frame, so retaining them would pin the frame in memory. */
 export function ownBytes(bytes: Bytes): Bytes {
   return new Uint8Array(bytes);
 }

@@ -1,6 +1,6 @@
 /**
- * What the client publishes of its work on channels of `node:diagnostics_channel`. Without subscribers, that costs a call one look
- * at a flag, and nothing is allocated. Messages hold no values of keys, no passwords and no tokens.
+ * Publishes client events on `node:diagnostics_channel` channels. Without subscribers, the cost per call is a flag check and no allocation.
+ * Messages never contain stored values, passwords or tokens.
  */
 import { channel, subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { CallOptions } from "./calls/options.js";
@@ -8,133 +8,133 @@ import { type EtcdError, isEtcdError, type LeaseLostReason, type Outcome } from 
 import { withJson } from "./json-form.js";
 import type { MethodFacts } from "./transport/transport.js";
 
-/** One call as its caller made it, with all its attempts. The same object in every message about the call. */
+/** Identifies one call, including all its attempts. Every message about the call carries the same object. */
 export interface CallFacts {
   /** The method, as `/package.Service/Method`. */
   readonly path: string;
-  /** Whether it is a stream of answers or one. */
+  /** Whether the response is a stream. */
   readonly stream: boolean;
-  /** "read" and "write" are about the store, "local" about the one member asked. */
+  /** "read" and "write" calls access the store. A "local" call affects only the member that receives it. */
   readonly kind: MethodFacts["kind"];
   /**
-   * Sent along with every attempt. A subscriber of "litecd:call:start" may add entries, such as a trace's context, for
-   * as long as it is being told.
+   * The gRPC metadata sent with every attempt. A "litecd:call:start" subscriber can add entries, such as a trace context, but only
+   * synchronously in its callback.
    */
   readonly metadata: Record<string, string>;
 }
 
-/** A call begins. Published in the caller's asynchronous context, before anything else happens. */
+/** Published when a call starts, in the caller's async context and before any other work. */
 export interface CallStart {
-  /** The call that begins. */
+  /** The call that is starting. */
   readonly call: CallFacts;
 }
 
-/** One attempt at a call has ended. */
+/** Published when an attempt ends. */
 export interface CallAttempt {
-  /** The call that it belongs to. */
+  /** The call that the attempt belongs to. */
   readonly call: CallFacts;
-  /** From 1. */
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
-  /** Where it was sent. */
+  /** The endpoint that the attempt was sent to. */
   readonly endpoint: string;
-  /** From picking the endpoint to the answer, connecting and logging in included. */
+  /** The time from picking the endpoint to the response, including connecting and logging in. */
   readonly durationMs: number;
-  /** What the attempt failed with; undefined if it was answered. */
+  /** The attempt's error, or undefined if it succeeded. */
   readonly error: unknown;
 }
 
-/** A call has ended, with an answer or an error. */
+/** Published when a call ends with a response or an error. */
 export interface CallEnd {
   /** The call that ended. */
   readonly call: CallFacts;
-  /** How often it was tried. */
+  /** The number of attempts. */
   readonly attempts: number;
-  /** The endpoint of the last attempt; undefined if none was picked. */
+  /** The endpoint of the last attempt, or undefined if none was picked. */
   readonly endpoint: string | undefined;
-  /** From the call to its end, pauses included. */
+  /** The total duration of the call, including backoff. */
   readonly durationMs: number;
-  /** What became of the request. */
+  /** Whether the request was applied. */
   readonly outcome: Outcome;
-  /** What the caller got; undefined if it got an answer. An EtcdError, unless the caller's own request was at fault. */
+  /** The error thrown to the caller, or undefined on success. It is an EtcdError unless the request itself was invalid. */
   readonly error: EtcdError | Error | undefined;
 }
 
-/** A connection was made or lost; "failed" is an attempt to connect that led to none. */
+/** Published when a connection is established or lost, or a connection attempt fails. */
 export interface ConnectionMessage {
-  /** What happened. */
+  /** The type of event. */
   readonly type: "connected" | "disconnected" | "failed";
-  /** The endpoint it is about. */
+  /** The endpoint of the connection. */
   readonly endpoint: string;
-  /** How long the attempt to connect took; absent if there was none. */
+  /** The duration of the connection attempt, if there was one. */
   readonly durationMs?: number;
-  /** Why there is no connection, if that is known. */
+  /** The reason for the failure or disconnect, if known. */
   readonly cause?: Error;
 }
 
-/** A watch goes on, on another stream than the one that broke. */
+/** Published when a watch resumes on a new stream after its stream broke. */
 export interface WatchResume {
-  /** The next revision it has to deliver. */
+  /** The next revision that the watch will deliver. */
   readonly revision: bigint;
-  /** From the break until a server confirmed the watch again. */
+  /** The time from the disconnect until a server confirmed the watch again. */
   readonly disconnectedMs: number;
 }
 
-/** A lease that this process held is lost. */
+/** Published when a lease held by this process is lost. */
 export interface LeaseLost {
-  /** The lease it is about. */
+  /** The ID of the lost lease. */
   readonly leaseId: bigint;
-  /** How it was lost. */
+  /** Why the lease was lost. */
   readonly reason: LeaseLostReason;
 }
 
-/** Who leads, as far as the client knows: undefined after the leader was lost. */
+/** Published when the leader known to the client changes. */
 export interface LeaderChange {
-  /** Who leads. */
+  /** The member ID of the leader, or undefined if the leader was lost. */
   readonly memberId: bigint | undefined;
-  /** The Raft term of that. */
+  /** The highest Raft term that the client has seen. */
   readonly term: bigint;
 }
 
-/** A token was fetched, or could not be. */
+/** Published after an attempt to fetch an auth token. */
 export interface TokenFetch {
-  /** How long it took. */
+  /** The duration of the attempt. */
   readonly durationMs: number;
-  /** Why there is no token; undefined if there is one. */
+  /** The error, or undefined if a token was obtained. */
   readonly error: unknown;
 }
 
-/** The channels and what each carries. */
+/** Maps each diagnostics channel to its message type. */
 export interface DiagnosticsMessages {
-  /** Before the first attempt at a call. */
+  /** Published before a call's first attempt. */
   readonly "litecd:call:start": CallStart;
-  /** After each attempt at a call. */
+  /** Published after each attempt. */
   readonly "litecd:call:attempt": CallAttempt;
-  /** When a call has an answer, or has failed. */
+  /** Published when a call succeeds or fails. */
   readonly "litecd:call:end": CallEnd;
-  /** When a connection is made or lost, or cannot be made. */
+  /** Published when a connection is established, lost or fails to open. */
   readonly "litecd:connection": ConnectionMessage;
-  /** When a watch goes on after a break. */
+  /** Published when a watch resumes after a disconnect. */
   readonly "litecd:watch:resume": WatchResume;
-  /** When a lease is lost. */
+  /** Published when a lease is lost. */
   readonly "litecd:lease:lost": LeaseLost;
-  /** When another member leads, or none. */
+  /** Published when the leader changes or becomes unknown. */
   readonly "litecd:leader": LeaderChange;
-  /** When a token was fetched, or could not be. */
+  /** Published after an attempt to fetch an auth token. */
   readonly "litecd:token": TokenFetch;
 }
 
-/** The name of a channel. */
+/** The name of a diagnostics channel. */
 export type DiagnosticsChannel = keyof DiagnosticsMessages;
 
 /**
- * Listens to one channel, for all clients of the process, until disposed. What the listener throws becomes an uncaught
- * exception: the client's work goes on. The same channels are open to `node:diagnostics_channel` itself.
+ * Subscribes to a channel, for all clients in the process, until the result is disposed. An error thrown by the listener becomes an
+ * uncaught exception and does not interrupt the client. You can also subscribe directly with `node:diagnostics_channel`.
  */
 export function observe<Name extends DiagnosticsChannel>(
   name: Name,
   listener: (message: DiagnosticsMessages[Name]) => void,
 ): Disposable {
-  // Only this file writes to these channels, and each message has the type that stands beside its channel's name.
+  // The cast is safe because only this file publishes to these channels, using the types in `DiagnosticsMessages`.
   const untyped = (message: unknown): void => listener(message as DiagnosticsMessages[Name]);
   subscribe(name, untyped);
   return { [Symbol.dispose]: () => void unsubscribe(name, untyped) };
@@ -151,7 +151,7 @@ const channels = {
   token: channel("litecd:token"),
 };
 
-/** Whether a channel about calls has subscribers. */
+/** Whether any of the call channels has subscribers. */
 export function callsObserved(): boolean {
   return channels.callStart.hasSubscribers || channels.callEnd.hasSubscribers || channels.callAttempt.hasSubscribers;
 }
@@ -176,7 +176,7 @@ export function publishToken(message: TokenFetch): void {
   if (channels.token.hasSubscribers) channels.token.publish(message);
 }
 
-/** Publishes what happens to one call: its start, its attempts and its end. */
+/** Publishes the start, attempts and end of one call. */
 export class ObservedCall<Options extends CallOptions = CallOptions> {
   /** The caller's options, with the metadata that subscribers have added. */
   readonly options: Options;
@@ -203,7 +203,7 @@ export class ObservedCall<Options extends CallOptions = CallOptions> {
     channels.callAttempt.publish(message);
   }
 
-  /** Passes the call's promise on, and publishes its end. */
+  /** Awaits the call, publishes its end and returns its result. */
   async ending<T>(call: Promise<T>): Promise<T> {
     try {
       const answer = await call;
@@ -224,11 +224,11 @@ export class ObservedCall<Options extends CallOptions = CallOptions> {
   }
 }
 
-/** Undefined if no channel about calls has subscribers. */
+/** Returns undefined if none of the call channels has subscribers. */
 export function observedCall<Options extends CallOptions>(
   method: MethodFacts,
   options: Options,
-  shape: "one answer" | "stream",
+  shape: "unary" | "stream",
 ): ObservedCall<Options> | undefined {
   return callsObserved() ? new ObservedCall(method, shape === "stream", options) : undefined;
 }
@@ -242,7 +242,7 @@ function errorOf(failure: unknown): Error {
   return failure instanceof Error ? failure : new Error(String(failure));
 }
 
-/** Publishes how long a watch was without a server, once it goes on. */
+/** Measures how long a watch was disconnected, and publishes that when the watch resumes. */
 export class Outage {
   private sinceMs: number | undefined;
 
@@ -250,7 +250,7 @@ export class Outage {
     this.sinceMs ??= performance.now();
   }
 
-  /** The watch goes on from `revision`. Publishes nothing if it had a server all the time. */
+  /** Records that the watch resumes at `revision`. Publishes nothing if it was never disconnected. */
   end(revision: bigint): void {
     if (this.sinceMs === undefined) return;
     publishWatchResume({ revision, disconnectedMs: performance.now() - this.sinceMs });

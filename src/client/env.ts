@@ -3,20 +3,24 @@ import { type ClientOptions, endpointDefault, type PasswordAuth, type TokenAuth 
 import { endpointsIn } from "./transport/endpoint-forms.js";
 import type { TlsOptions } from "./transport/transport.js";
 
-/** Variables by name, as `process.env` has them. */
+/** Environment variables, in the shape of `process.env`. */
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** The shortest interval of pings: servers close connections that ping much more often. */
+/** Minimum keepalive ping interval. Servers close connections that ping much more often. */
 const keepAliveMsMin = 10_000;
 const keepAliveTimeoutMsDefault = 6_000;
 
 /**
- * What ETCDCTL_* says, as options: ENDPOINTS or DISCOVERY_SRV (which wins) with DISCOVERY_SRV_NAME, CACERT, CERT, KEY,
- * INSECURE_SKIP_TLS_VERIFY, INSECURE_TRANSPORT, INSECURE_DISCOVERY, USER (`name` or `name:password`), PASSWORD (USER is
- * then the whole name), AUTH_JWT_TOKEN (which wins over both), DIAL_TIMEOUT, COMMAND_TIMEOUT, KEEPALIVE_TIME,
- * KEEPALIVE_TIMEOUT, MAX_REQUEST_BYTES, MAX_RECV_BYTES. As with etcdctl, an empty variable is none, and a number, duration or truth
- * value that cannot be read counts as none. Where a variable is not set, the SDK's own default holds, not etcdctl's.
- * Throws a TypeError for a user without a password, and for a certificate without its key.
+ * Builds client options from the `ETCDCTL_*` environment variables:
+ *
+ * - Endpoints: ENDPOINTS, or DISCOVERY_SRV (which takes precedence) with DISCOVERY_SRV_NAME.
+ * - TLS: CACERT, CERT, KEY, INSECURE_SKIP_TLS_VERIFY, INSECURE_TRANSPORT and INSECURE_DISCOVERY.
+ * - Authentication: USER (`name` or `name:password`), PASSWORD (if set, all of USER is the name), and AUTH_JWT_TOKEN (which takes
+ *   precedence over both).
+ * - Limits: DIAL_TIMEOUT, COMMAND_TIMEOUT, KEEPALIVE_TIME, KEEPALIVE_TIMEOUT, MAX_REQUEST_BYTES and MAX_RECV_BYTES.
+ *
+ * As in etcdctl, an empty variable counts as unset, and so does an invalid number, duration or boolean. Unset variables use the SDK's
+ * defaults, not etcdctl's. Throws a TypeError for a user without a password or a certificate without a key.
  */
 export function optionsFromEnv(env: Environment = process.env): ClientOptions {
   const get = (name: string): string | undefined => env[`ETCDCTL_${name}`] || undefined;
@@ -48,15 +52,16 @@ function endpointsFrom(get: Get): string {
   return `etcd+srv://${domain}${service === undefined ? "" : `?service=${encodeURIComponent(service)}`}`;
 }
 
-/** So that a program may print the options without showing a password. */
+/** Strips credentials from endpoint URLs, so that the options can be printed safely. */
 function withoutSecretsIn(endpoints: string): string {
   return endpoints.includes("@") ? endpointsIn([endpoints]).join(",") : endpoints;
 }
 
-/** Undefined if nothing asks for TLS. Endpoints with `https` use it in any case. */
+/** Returns undefined if no variable requests TLS. `https` endpoints use TLS regardless. */
 function tlsFrom(get: Get): TlsOptions | undefined {
   const [ca, cert, key] = [get("CACERT"), get("CERT"), get("KEY")];
-  if ((cert === undefined) !== (key === undefined)) throw new TypeError("ETCDCTL_CERT and ETCDCTL_KEY belong together");
+  if ((cert === undefined) !== (key === undefined))
+    throw new TypeError("ETCDCTL_CERT and ETCDCTL_KEY must be set together");
   const insecureSkipVerify = truth(get("INSECURE_SKIP_TLS_VERIFY")) ?? false;
   const secureOnly = truth(get("INSECURE_TRANSPORT")) === false;
   const discovered = get("DISCOVERY_SRV") !== undefined && truth(get("INSECURE_DISCOVERY")) === false;
@@ -101,8 +106,8 @@ const unitsMs: ReadonlyMap<string, number> = new Map([
 ]);
 
 /**
- * A duration as Go writes it, such as "1m30s"; undefined if it is none, or negative. The parser in `base/go.ts` does more, which
- * every import of this package would have to load.
+ * Parses a Go duration such as "1m30s" into milliseconds. Returns undefined if it is invalid or negative. The full parser in `base/go.ts`
+ * is not used, because every import of this package would then have to load it.
  */
 function milliseconds(text: string | undefined): number | undefined {
   if (text === "0") return 0;
@@ -118,7 +123,7 @@ function wholeNumber(text: string | undefined): number | undefined {
   return text !== undefined && /^\d+$/.test(text) ? Number(text) : undefined;
 }
 
-/** A truth value as Go reads it; undefined if it is none. */
+/** Parses a boolean like Go's `strconv.ParseBool`. Returns undefined if it is invalid. */
 function truth(text: string | undefined): boolean | undefined {
   if (/^(?:1|t|T|TRUE|true|True)$/.test(text ?? "")) return true;
   return /^(?:0|f|F|FALSE|false|False)$/.test(text ?? "") ? false : undefined;

@@ -1,77 +1,77 @@
 /**
- * The errors of the client: one class, told apart by `code`, and a few subclasses that carry more. Each says what became of the
- * request (`outcome`), where it was sent and how often it was tried.
+ * The client's errors: `EtcdError`, distinguished by `code`, and a few subclasses with extra fields. Every error reports whether the
+ * request was applied (`outcome`), its endpoint and the number of attempts.
  */
 import { Code, type StatusName, status } from "../../proto/status.js";
 import { errorBrand, longStacks } from "../base/stacks.js";
 import { jsonFields } from "./json-form.js";
 import type { KeyValue } from "./key-value.js";
 
-/** Whether a write took effect: proof that it did not, proof that it did, or neither. */
+/** Whether a write took effect: definitely not, possibly, or definitely. */
 export type Outcome = "not-applied" | "unknown" | "applied";
 
-/** Failures that the client itself finds; every other code is a name of the wire-error table. */
+/** Codes of errors that the client detects itself. All other codes name errors returned by the server. */
 export type ClientErrorCode =
-  | "Aborted" // the caller's signal; `cause` is its reason
-  | "CacheFull" // a cache would hold more than its `keysMax` or `bytesMax`
+  | "Aborted" // the caller's signal aborted; `cause` is its reason
+  | "CacheFull" // a cache would exceed its `keysMax` or `bytesMax`
   | "ClientClosed"
-  | "Conflict" // an `ifRevision` or `ifAbsent` guard failed
+  | "Conflict" // an `ifRevision` or `ifAbsent` condition failed
   | "ConnectFailed" // no endpoint could be reached before the deadline
-  | "ConnectionLost" // the transport broke under a request
-  | "Decode" // a codec could not read a value
-  | "HistoryReplaced" // the store has another past than a watch had seen, as after the restore of an older backup
-  | "CredentialsFailed" // the function that provides the password or the token threw; `cause` is what
+  | "ConnectionLost" // the connection broke during a request
+  | "Decode" // a codec could not decode a value
+  | "HistoryReplaced" // the store's history differs from what a watch saw, as after a restore from an older backup
+  | "CredentialsFailed" // the password or token provider threw; `cause` is its error
   | "LeaseLost"
-  | "LockLost" // a lock, permit or leadership is not held any more
+  | "LockLost" // a lock, permit or leadership was lost
   | "SlowConsumer"
   | "SnapshotCorrupt"
-  | "TimedOut" // the caller's deadline
-  | "TimeUnknown" // the server does not know which revision it had at a time
-  | "UnknownMember" // no endpoint is the member that was named
-  | "Unsupported" // the server does not know the method
-  | "WrongCluster" // an endpoint is of another cluster, or two are separate stores
-  | "Other"; // a status that no table names: see `grpcStatus` and `serverMessage`
+  | "TimedOut" // the call's deadline passed
+  | "TimeUnknown" // the server cannot map a time to a revision
+  | "UnknownMember" // no endpoint belongs to the target member
+  | "Unsupported" // the server does not implement the method
+  | "WrongCluster" // an endpoint belongs to another cluster, or two endpoints are separate stores
+  | "Other"; // an unrecognized status; see `grpcStatus` and `serverMessage`
 
-/** What went wrong: a name of etcd's own errors, such as "LeaseNotFound", or a failure that the client found. */
+/** An error code: either the name of an etcd error, such as "LeaseNotFound", or a {@link ClientErrorCode}. */
 export type EtcdErrorCode = StatusName | ClientErrorCode;
 
-/** What an error says besides its text. */
+/** The fields of an EtcdError other than its message. */
 export interface EtcdErrorFacts {
-  /** What went wrong. */
+  /** The error code. */
   readonly code: EtcdErrorCode;
-  /** gRPC status number; 0 if no gRPC call failed. */
+  /** The gRPC status code, or 0 if no gRPC call failed. */
   readonly grpcStatus: number;
   /** Whether a write took effect. */
   readonly outcome: Outcome;
   /** The endpoint of the last attempt. */
   readonly endpoint?: string | undefined;
-  /** How often the request was sent; 0 if absent. */
+  /** The number of attempts. Defaults to 0. */
   readonly attempts?: number | undefined;
-  /** Whether the same request may well succeed later; false if absent. */
+  /** Whether the same request may succeed later. Defaults to false. */
   readonly retryable?: boolean | undefined;
-  /** The server's own words; empty when the failure is the client's finding. */
+  /** The server's error message. Empty if the client detected the error. */
   readonly serverMessage?: string | undefined;
-  /** What lay underneath. */
+  /** The underlying error. */
   readonly cause?: unknown;
 }
 
-/** The only error class of the client, decided by `code`; `cause` keeps what lay underneath. */
+/** The base class of the client's errors. Use `code` to distinguish them. `cause` holds the underlying error, if any. */
 export class EtcdError extends Error {
   /** The name of the class. */
   override readonly name: string = "EtcdError";
-  /** What went wrong, for programs to compare. */
+  /** A machine-readable error code. */
   readonly code: EtcdErrorCode;
-  /** gRPC status number; 0 if no gRPC call failed (a lost lease, a failed guard). */
+  /** The gRPC status code, or 0 if no gRPC call failed (as with a lost lease or a failed condition). */
   readonly grpcStatus: number;
-  /** Whether the write took effect; the first thing to look at before repeating it. */
+  /** Whether the write took effect. Check this before retrying a write. */
   readonly outcome: Outcome;
   /** The endpoint of the last attempt, if there was one. */
   readonly endpoint?: string;
-  /** How often the request was tried. */
+  /** The number of attempts. */
   readonly attempts: number;
-  /** Whether the same request may well succeed later. Look at `outcome` before a write is repeated. */
+  /** Whether the same request may succeed later. Check `outcome` before retrying a write. */
   readonly retryable: boolean;
-  /** The text as the server sent it, such as "etcdserver: lease already exists"; empty if no server spoke. */
+  /** The server's error message, such as "etcdserver: lease already exists". Empty if the error did not come from a server. */
   readonly serverMessage: string;
 
   constructor(message: string, facts: EtcdErrorFacts) {
@@ -88,43 +88,43 @@ export class EtcdError extends Error {
     Object.defineProperty(this, errorBrand, { value: true });
   }
 
-  /** True also for an error of this class from another loaded copy of this package. */
+  /** Makes `instanceof` also match errors from another loaded copy of this package. */
   static override [Symbol.hasInstance](value: unknown): boolean {
     const isOwn = (type: typeof EtcdError): boolean => Function.prototype[Symbol.hasInstance].call(type, value);
     if (isOwn(this)) return true;
     return isEtcdError(value) && !isOwn(EtcdError) && (this === EtcdError || this.name === value.name);
   }
 
-  /** For JSON.stringify: all it says but its stack and `cause`, which may quote a value; revisions and ids as text. */
+  /**
+   * Returns the fields for `JSON.stringify`, with revisions and IDs as strings. Omits the stack, and omits `cause` because it may quote a
+   * stored value.
+   */
   toJSON(): object {
     const { name, message } = this;
     return { name, message, ...jsonFields(this) };
   }
 }
 
-/** Something needs history that compaction removed. `compactRevision` is 0n if the server did not tell. */
+/** The request needs history that has been compacted. */
 export class CompactedError extends EtcdError {
   override readonly name = "CompactedError";
-  /** The oldest revision that can still be read; 0n if the server did not tell. */
+  /** The oldest revision that can still be read, or 0n if the server did not report it. */
   readonly compactRevision: bigint;
-  /**
-   * The revision that was asked for: a read's revision, or the next one a watch would have delivered. 0n if it was neither,
-   * but a compaction or a transaction.
-   */
+  /** The requested revision: that of a read, or the next one that a watch would have delivered. 0n for a compaction or a transaction. */
   readonly resumeRevision: bigint;
 
   constructor(
     revisions: {
-      /** The oldest revision that is left; 0n if it is not known. */
+      /** The oldest remaining revision, or 0n if it is unknown. */
       compactRevision: bigint;
-      /** The revision that was asked for; 0n if none was. */
+      /** The requested revision, or 0n if there was none. */
       resumeRevision: bigint;
     },
     facts: Partial<EtcdErrorFacts>,
   ) {
     const { compactRevision, resumeRevision } = revisions;
     const known = compactRevision > 0n || resumeRevision > 0n;
-    const text = `revision ${resumeRevision} is gone: the store is compacted at ${compactRevision}`;
+    const text = `revision ${resumeRevision} has been compacted: the compaction revision is ${compactRevision}`;
     super(known ? text : status.Compacted.message, {
       grpcStatus: status.Compacted.code,
       outcome: "not-applied",
@@ -138,30 +138,30 @@ export class CompactedError extends EtcdError {
 }
 
 /**
- * The store has another past than the one that a watch had seen: an older backup was restored, or its files were lost. No revision
- * from before means there what it meant, and what was made of the watch has to be made anew, from a read.
+ * The store's history differs from the one that a watch has seen, because an older backup was restored or the store lost its data. Earlier
+ * revisions are no longer valid. Rebuild any state derived from the watch from a fresh read.
  */
 export class HistoryReplacedError extends EtcdError {
   override readonly name = "HistoryReplacedError";
-  /** Of the store now; 0n if it did not tell. */
+  /** The store's current revision, or 0n if the server did not report it. */
   readonly revision: bigint;
-  /** The next revision that the watch would have delivered, in the past that is gone. */
+  /** The next revision that the watch would have delivered in the old history. */
   readonly resumeRevision: bigint;
 
   constructor(
     revisions: {
-      /** Of the store now; 0n if it is not known. */
+      /** The store's current revision, or 0n if it is unknown. */
       revision: bigint;
-      /** The revision that was to come next. */
+      /** The next revision that the watch expected. */
       resumeRevision: bigint;
     },
     endpoint?: string,
   ) {
     const { revision, resumeRevision } = revisions;
-    const now = revision === 0n ? "" : `, and is at revision ${revision}`;
+    const now = revision === 0n ? "" : ` and is now at revision ${revision}`;
     const text =
-      `the store has another history than the one that was watched up to revision ${resumeRevision - 1n}${now}: ` +
-      "it was restored from a backup, or has lost its data. Read everything again, and watch from there";
+      `the store's history was replaced after the watch reached revision ${resumeRevision - 1n}: ` +
+      `the store was restored from a backup or lost its data${now}. Read the keys again and start a new watch`;
     super(text, { code: "HistoryReplaced", grpcStatus: Code.OK, outcome: "not-applied", endpoint, attempts: 1 });
     this.revision = revision;
     this.resumeRevision = resumeRevision;
@@ -169,21 +169,25 @@ export class HistoryReplacedError extends EtcdError {
 }
 
 /**
- * "expired": it ran out, and was not to be renewed. "revoked": the server does not know it any more. "unreachable": no
- * renewal was answered in time. "closed": with its client.
+ * Why a lease was lost.
+ *
+ * - "expired": the lease was not being kept alive and its TTL elapsed.
+ * - "revoked": the lease no longer exists on the server.
+ * - "unreachable": no renewal got a response in time.
+ * - "closed": the client was closed.
  */
 export type LeaseLostReason = "expired" | "revoked" | "unreachable" | "closed";
 
-/** The lease can no longer be relied on; its keys are gone or may go at any moment. */
+/** The lease can no longer be relied on. Its keys have been deleted or may be deleted at any time. */
 export class LeaseLostError extends EtcdError {
   override readonly name = "LeaseLostError";
-  /** The lease that is lost. */
+  /** The ID of the lost lease. */
   readonly leaseId: bigint;
-  /** How it was lost. */
+  /** Why the lease was lost. */
   readonly reason: LeaseLostReason;
 
   constructor(leaseId: bigint, reason: LeaseLostReason, cause?: unknown) {
-    super(`lease ${leaseId.toString(16).padStart(16, "0")} is lost: ${reason}`, {
+    super(`lease ${leaseId.toString(16).padStart(16, "0")} was lost: ${reason}`, {
       code: "LeaseLost",
       grpcStatus: Code.OK,
       outcome: "not-applied",
@@ -194,10 +198,10 @@ export class LeaseLostError extends EtcdError {
   }
 }
 
-/** A guard failed. `current` is the key as the same transaction saw it, if it was `ifRevision` or `ifAbsent`. */
+/** A conditional write failed. For `ifRevision` and `ifAbsent`, `current` is the key as read by the same transaction. */
 export class ConflictError extends EtcdError {
   override readonly name = "ConflictError";
-  /** The key as it is; undefined if it does not exist, or if more than one key was guarded. */
+  /** The key's current entry. Undefined if the key does not exist or the condition covered several keys. */
   readonly current?: KeyValue<Uint8Array>;
 
   constructor(
@@ -210,14 +214,14 @@ export class ConflictError extends EtcdError {
   }
 }
 
-/** A watch with `overflow: "error"` was read too slowly; a new watch from `resumeRevision` loses nothing. */
+/** A watch with `overflow: "error"` was consumed too slowly. A new watch from `resumeRevision` misses no events. */
 export class SlowConsumerError extends EtcdError {
   override readonly name = "SlowConsumerError";
-  /** Where a new watch has to begin. */
+  /** The revision at which to start a new watch. */
   readonly resumeRevision: bigint;
 
   constructor(resumeRevision: bigint) {
-    super(`the watch was read too slowly; resume from revision ${resumeRevision}`, {
+    super(`the watch was consumed too slowly; resume from revision ${resumeRevision}`, {
       code: "SlowConsumer",
       grpcStatus: Code.OK,
       outcome: "not-applied",
@@ -226,10 +230,10 @@ export class SlowConsumerError extends EtcdError {
   }
 }
 
-/** Errors of codecs whose words do not quote the value. */
+/** Codec errors whose messages are known not to quote the value. */
 const discreet = new WeakSet<object>();
 
-/** For a codec of this package that cannot read a value: `why` must not quote it. */
+/** Creates a decoding error for a built-in codec. `why` must not quote the value. */
 export function unreadable(why: string): TypeError {
   const error = new TypeError(why);
   discreet.add(error);
@@ -237,19 +241,19 @@ export function unreadable(why: string): TypeError {
 }
 
 /**
- * A value that its codec could not read. Says where it is and not what it is; `cause` is the codec's own error. What is wrong is in the
- * text if `json` found it, and otherwise in the cause alone, which may quote the value.
+ * A codec could not decode a value. The message identifies the key but never includes the value. `cause` is the codec's own error, which
+ * may quote the value. Only errors from the `json` codec are repeated in the message.
  */
 export class DecodeError extends EtcdError {
   override readonly name = "DecodeError";
-  /** The key whose value it is, as UTF-8 text. */
+  /** The key, decoded as UTF-8. */
   readonly key: string;
   /** The revision that wrote the value. */
   readonly modRevision: bigint;
 
   constructor({ key, modRevision }: Pick<DecodeError, "key" | "modRevision">, cause: unknown) {
     const why = cause instanceof Error && discreet.has(cause) ? `: ${cause.message}` : "";
-    super(`the value of ${JSON.stringify(key)} at revision ${modRevision} cannot be decoded${why}`, {
+    super(`failed to decode the value of ${JSON.stringify(key)} at revision ${modRevision}${why}`, {
       code: "Decode",
       grpcStatus: Code.OK,
       outcome: "applied",
@@ -260,46 +264,48 @@ export class DecodeError extends EtcdError {
   }
 }
 
-/** The server is older than what was asked of it, and did nothing; another member may well know the method. */
+/** The server does not implement the method and did nothing. Another member, running a newer version, may support it. */
 export class UnsupportedError extends EtcdError {
   override readonly name = "UnsupportedError";
   /** The method's path, such as `/etcdserverpb.Auth/AuthStatus`. */
   readonly method: string;
 
-  /** The outcome is "not-applied" unless an earlier attempt left it open. */
+  /** The outcome is "not-applied" unless an earlier attempt's outcome is unknown. */
   constructor(
     method: string,
     facts: Omit<EtcdErrorFacts, "code" | "outcome"> & Partial<Pick<EtcdErrorFacts, "outcome">>,
-    message = `the server does not know ${method}`,
+    message = `the server does not support ${method}`,
   ) {
     super(message, { outcome: "not-applied", ...facts, code: "Unsupported" });
     this.method = method;
   }
 }
 
-/** The server does not know which revision it had at a time: it is compacted, or older than the first time that was kept. */
+/** The server cannot map a time to a revision, because that history has been compacted or predates the first recorded timestamp. */
 export class TimeUnknownError extends EtcdError {
   override readonly name = "TimeUnknownError";
-  /** The first time that is known; absent if there is none. */
+  /** The earliest available timestamp, if any. */
   readonly earliest?: Date;
 
   constructor(asked: Date, earliest: Date | undefined) {
     const known =
-      earliest === undefined ? "no revision has a time" : `the first time that is known is ${earliest.toISOString()}`;
-    const text = `the store as of ${asked.toISOString()} is not known: ${known}`;
+      earliest === undefined
+        ? "no revision has a timestamp"
+        : `the earliest available timestamp is ${earliest.toISOString()}`;
+    const text = `cannot determine the revision at ${asked.toISOString()}: ${known}`;
     super(text, { code: "TimeUnknown", grpcStatus: Code.OK, outcome: "not-applied" });
     if (earliest !== undefined) this.earliest = earliest;
   }
 }
 
 /**
- * A snapshot that did not arrive whole: its digest does not fit (code "SnapshotCorrupt") or its stream broke (the code
- * of that failure). The data of the cluster is untouched; where `retryable` is true, a new download may succeed. It
- * begins anew, since no server sends the rest of a snapshot.
+ * A snapshot download failed, either because the digest did not match (code "SnapshotCorrupt") or because the stream broke (the code of
+ * that failure). The cluster's data is unaffected. If `retryable` is true, a new download may succeed. It must start from the beginning,
+ * because servers cannot resume a snapshot.
  */
 export class SnapshotError extends EtcdError {
   override readonly name = "SnapshotError";
-  /** How far it came. */
+  /** The number of bytes received before the failure. */
   readonly receivedBytes: number;
 
   constructor(message: string, receivedBytes: number, facts: Omit<EtcdErrorFacts, "outcome">) {
@@ -308,37 +314,37 @@ export class SnapshotError extends EtcdError {
   }
 }
 
-/** Which class the errors of a code are of, for those that have one of their own. */
+/** Maps error codes to their EtcdError subclass, for codes that have one. */
 export interface EtcdErrorClasses {
-  /** History that is gone. */
+  /** The required history has been compacted. */
   readonly Compacted: CompactedError;
-  /** A guard that failed. */
+  /** A conditional write failed. */
   readonly Conflict: ConflictError;
-  /** A value that its codec could not read. */
+  /** A codec could not decode a value. */
   readonly Decode: DecodeError;
-  /** A store with another past than before. */
+  /** The store's history was replaced. */
   readonly HistoryReplaced: HistoryReplacedError;
-  /** A lease that is lost. */
+  /** A lease was lost. */
   readonly LeaseLost: LeaseLostError;
-  /** A watch that was read too slowly. */
+  /** A watch was consumed too slowly. */
   readonly SlowConsumer: SlowConsumerError;
-  /** A snapshot that did not arrive whole. */
+  /** A snapshot was incomplete or corrupt. */
   readonly SnapshotCorrupt: SnapshotError;
-  /** A time whose revision is not known. */
+  /** A time cannot be mapped to a revision. */
   readonly TimeUnknown: TimeUnknownError;
-  /** A method that the server does not know. */
+  /** The server does not implement the method. */
   readonly Unsupported: UnsupportedError;
 }
 
 /**
- * True for an EtcdError of any loaded copy of this package, and of the given code if one is named: the error then has what
- * the class of that code has, such as `compactRevision`.
+ * Whether `error` is an EtcdError with the given code, from any loaded copy of this package. Narrows the type to that code's class, which
+ * exposes fields such as `compactRevision`.
  */
 export function isEtcdError<Code extends keyof EtcdErrorClasses>(
   error: unknown,
   code: Code,
 ): error is EtcdErrorClasses[Code];
-/** True for an EtcdError of any loaded copy of this package, and of the given code if one is named. */
+/** Whether `error` is an EtcdError from any loaded copy of this package and, if `code` is given, has that code. */
 export function isEtcdError(error: unknown, code?: EtcdErrorCode): error is EtcdError;
 export function isEtcdError(error: unknown, code?: EtcdErrorCode): boolean {
   if (typeof error !== "object" || error === null || !(errorBrand in error)) return false;
@@ -346,8 +352,8 @@ export function isEtcdError(error: unknown, code?: EtcdErrorCode): boolean {
 }
 
 /**
- * True if a watch cannot go on because the history that it needs is gone, by a compaction or with the store's whole past: what it
- * kept up to date has to be read again.
+ * Whether a watch failed because the history that it needs was compacted or replaced. Any state maintained from the watch must then be read
+ * again.
  */
 export function isHistoryGone(error: unknown): error is CompactedError | HistoryReplacedError {
   return isEtcdError(error, "Compacted") || isEtcdError(error, "HistoryReplaced");
@@ -357,13 +363,13 @@ const byMessage = new Map<string, StatusName>(
   (Object.keys(status) as StatusName[]).map((name) => [status[name].message, name]),
 );
 
-/** How long a message was and might have been, where gRPC says that it was too long for its receiver. */
+/** Parses the actual and maximum size from gRPC's "message larger than max" error. */
 export function oversizeIn(message: string): { readonly bytes: number; readonly bytesMax: number } | undefined {
   const [, bytes, bytesMax] = /message larger than max \((\d+) vs\.? (\d+)\)/.exec(message) ?? [];
   return bytes === undefined ? undefined : { bytes: Number(bytes), bytesMax: Number(bytesMax) };
 }
 
-/** The name of a server's text in the wire-error table. Texts are compared here and above, and nowhere else. */
+/** Looks up a server message in the status table. This function and `oversizeIn` are the only ones that match on error text. */
 export function statusName(serverMessage: string): StatusName | undefined {
   return byMessage.get(serverMessage);
 }

@@ -1,4 +1,4 @@
-/** Writes to one key that hold only if nobody else has written it meanwhile, and updates that are tried until they do. */
+/** Compare-and-swap writes to one key, and `update`, which retries on conflict. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { linkSignals, sleep } from "../base/abort.js";
 import { keyText } from "../base/keys.js";
@@ -28,7 +28,7 @@ import type { DeleteOptions, DeleteResult, PutResult, UpdateOptions } from "./re
 import { cmp, wireCompares } from "./txn.js";
 import type { UpdateQueues } from "./update-queue.js";
 
-/** Keys with the values of one codec. */
+/** The calls and codec of a key-value view. */
 export interface View<V> {
   readonly calls: Calls;
   readonly codec: Codec<V>;
@@ -38,7 +38,7 @@ type StoredKey = rpc.RangeResponse["kvs"][number];
 
 const attemptsMaxDefault = 100;
 
-/** Rejects with a ConflictError if the key is not at the revision. */
+/** Rejects with a ConflictError unless the key's mod revision equals `revision`. */
 export async function guardedPut<V>(
   { calls, codec }: View<V>,
   { put, revision }: { readonly put: rpc.PutRequest; readonly revision: bigint },
@@ -54,7 +54,7 @@ export async function guardedPut<V>(
   throw conflict(currentIn(answer));
 }
 
-/** Rejects with a ConflictError if the key is not at the revision. */
+/** Rejects with a ConflictError unless the key's mod revision equals `revision`. */
 export async function guardedDelete<V>(
   { calls, codec }: View<V>,
   { key, revision }: { readonly key: Key; readonly revision: bigint },
@@ -73,16 +73,16 @@ interface Update<V> {
 }
 
 /**
- * Waits for the client's earlier updates of the key, reads it, and writes the result of `change` if the key is still unchanged. After a
- * conflict it backs off and starts again. A write without a response is not repeated: its error reports an unknown outcome, since an
- * equal value in the store may be another client's.
+ * Waits for the client's earlier updates of the key, reads it, and writes the result of `change` if the key is still unchanged. On
+ * conflict, backs off and starts again. A write whose response is lost is not retried and fails with an unknown outcome, because an equal
+ * value in the store could have come from another client.
  */
 export async function update<V>(
   { calls, codec }: View<V>,
   { key, change, queues }: Update<V>,
   { maxAttempts = attemptsMaxDefault, lease, ...given }: UpdateOptions,
 ): Promise<KeyValue<V> | undefined> {
-  checkKey(key, "update changes one key, not a range");
+  checkKey(key, "update() takes a single key, not a range");
   const { settings, closing } = calls.context;
   const totalMs = given.timeoutMs ?? settings.timeoutMs;
   const endMs = settings.clock.now() + totalMs;
@@ -94,7 +94,7 @@ export async function update<V>(
   const stop = linkSignals(closing, given.signal);
   try {
     for (let attempts = 1; ; attempts++) {
-      // Also after a conflict: on a busy key, the value that the failed guard returned is outdated by the end of the backoff.
+      // Read again even after a conflict: on a busy key, the value returned by the failed transaction is stale after the backoff.
       const [current] = (await readRange(calls, rangeRequest(key, {}), bounds(), "update")).kvs;
       const old = current === undefined ? undefined : keyValueOf(current, codec);
       const next = await slot.run(() => change(old?.value));
@@ -116,7 +116,7 @@ export async function update<V>(
   }
 }
 
-/** The key as this put has left it. */
+/** Computes the key's entry after the put. */
 function stored(put: rpc.PutRequest, before: StoredKey | undefined, revision: bigint): StoredKey {
   return {
     key: put.key,
@@ -128,7 +128,7 @@ function stored(put: rpc.PutRequest, before: StoredKey | undefined, revision: bi
   };
 }
 
-/** Checks and writes in one transaction. The answer is that to the write, or the key as it is if the guard failed. */
+/** Compares and writes in one transaction. Returns the write's response or, if the compare failed, a read of the key. */
 async function guarded(
   calls: Calls,
   wanted: {
@@ -156,8 +156,8 @@ function currentIn(answer: rpc.ResponseOp["response"]): StoredKey | undefined {
 
 function conflict(current: StoredKey | undefined, attempts = 1): ConflictError {
   const kv = current === undefined ? undefined : keyValueOf(current, bytes);
-  if (attempts === 1) return new ConflictError("the key is not as the guard demands", kv);
-  return new ConflictError(`the key was changed by others in each of ${attempts} attempts`, kv, {
+  if (attempts === 1) return new ConflictError("the key does not satisfy the ifRevision or ifAbsent condition", kv);
+  return new ConflictError(`the key was modified concurrently in each of ${attempts} attempts`, kv, {
     attempts,
     retryable: true,
   });

@@ -1,5 +1,5 @@
 /**
- * The public face of the SDK.
+ * The public API of the SDK.
  *
  * @module litecd
  */

@@ -1,46 +1,40 @@
-/**
- * A key with its value, and what every answer says of the store. What identifies or orders is `bigint`; sizes, counts and seconds are
- * `number`.
- */
+/** The `KeyValue` and `Header` types. IDs and revisions are `bigint`, while sizes, counts and seconds are `number`. */
 import type { Bytes } from "./bytes.js";
 
-/** A revision: a bigint, a whole number, or decimal digits. */
+/** A revision, given as a bigint, an integer or a decimal string. */
 export type RevisionInput = bigint | number | `${bigint}`;
 
-/** What every answer says of the server that gave it. */
+/** The header included in every response. */
 export interface Header {
-  /** The cluster that answered. */
+  /** The ID of the responding cluster. */
   readonly clusterId: bigint;
-  /** The member that answered. */
+  /** The ID of the responding member. */
   readonly memberId: bigint;
-  /** The store's revision when it answered; for a write, the revision that the write made. */
+  /** The store's revision at the time of the response. For a write, this is the revision that the write created. */
   readonly revision: bigint;
   /** The member's Raft term. */
   readonly raftTerm: bigint;
-  /** Who leads, where the server says so: advice, and no proof. */
+  /** The member ID of the leader, if the server reports it. It is only a hint and may be stale. */
   readonly leaderId?: bigint;
 }
 
-/**
- * A key, its value, and the revisions that made it. `V` is what the codec makes of values: text unless `as` chose
- * another.
- */
+/** A key with its value and revision metadata. `V` is the decoded value type, which is string unless `as` selected another codec. */
 export interface KeyValue<V> {
-  /** The key as UTF-8 text; `keyBytes` is exact for keys that are not. */
+  /** The key, decoded as UTF-8. Use `keyBytes` for keys that are not valid UTF-8. */
   readonly key: string;
-  /** The key as it is stored. */
+  /** The raw bytes of the key. */
   readonly keyBytes: Bytes;
   /**
-   * A value that its codec cannot decode throws a DecodeError here, when it is read: it spoils neither the list it is
-   * in nor the news that a write was applied.
+   * The decoded value. If the codec cannot decode it, accessing this property throws a DecodeError. One bad value therefore does not fail a
+   * whole list or hide the success of a write.
    */
   readonly value: V;
-  /** The revision that created the key. One that was deleted and put again has a new one. */
+  /** The revision that created the key. Deleting and recreating the key resets it. */
   readonly createRevision: bigint;
-  /** The revision that last wrote the key: what `ifRevision` compares with. */
+  /** The revision that last modified the key. `ifRevision` compares against this value. */
   readonly modRevision: bigint;
-  /** How often the key was written since it was created; 1 after the first time. */
+  /** The number of writes to the key since it was created, starting at 1. */
   readonly version: number;
-  /** The lease the key is bound to, if any. */
+  /** The ID of the lease that the key is attached to, if any. */
   readonly lease?: bigint;
 }

@@ -1,4 +1,4 @@
-/** Reading and writing keys, with values that pass a codec. */
+/** Implements `Kv`: reads and writes keys, converting values with a codec. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { refuseNarrowedDelete } from "../base/key-range.js";
 import { toldTo } from "../base/option-names.js";
@@ -66,18 +66,18 @@ import type {
 } from "./watch/types.js";
 import { startWatch } from "./watch/watch.js";
 
-/** What all views of one client share. */
+/** State shared by all views of one client. */
 export interface SharedByViews {
   readonly leases: Leases;
   readonly spareLeases: SpareLeases;
   readonly updates: UpdateQueues;
 }
 
-/** The keys of a client or of a namespace, with the values of one codec. */
+/** A view of the keys of a client or namespace, with one codec. */
 export class KvView<V> implements Kv<V> {
   protected readonly calls: Calls;
   private readonly codec: Codec<V>;
-  /** A function, so that printing a view does not print all of this. */
+  /** A function, so that printing a view does not print the shared state. */
   private readonly shared: () => SharedByViews;
 
   constructor(calls: Calls, codec: Codec<V>, shared: SharedByViews) {
@@ -90,14 +90,14 @@ export class KvView<V> implements Kv<V> {
     return { leases: this.shared().leases, prefix: fullKey(this.calls, new Uint8Array()) };
   }
 
-  /** For functions that are built on a client, and find an option that they do not know. */
+  /** The logger for unknown-option warnings from functions that take a client as an argument. */
   get [toldTo](): (entry: LogEntry) => void {
     return this.calls.context.settings.log;
   }
 
   async get(key: Key, options: ReadOptions = {}): Promise<KeyValue<V> | undefined> {
     known.get.checkWithRange(key, options, this);
-    checkKey(key, "get reads one key; list reads a range");
+    checkKey(key, "get() takes a single key; use list() to read a range");
     return this.one(key, options, "get");
   }
 
@@ -163,7 +163,7 @@ export class KvView<V> implements Kv<V> {
     known.delete.checkWithRange(range, options, this);
     const { ifRevision: revision } = options;
     if (revision !== undefined) {
-      checkKey(range, "ifRevision guards one key, not a range");
+      checkKey(range, "ifRevision requires a single key, not a range");
       return guardedDelete({ calls: this.calls, codec: this.codec }, { key: range, revision }, options);
     }
     const response = await this.calls.unary(kvMethods.deleteRange, deleteRequest(range, options), options);
@@ -179,7 +179,7 @@ export class KvView<V> implements Kv<V> {
     names.spec.check(spec, this);
     names.options.checkArguments(options, extra);
     names.options.check(options, this);
-    // Without leases at first, so that nothing is granted for a transaction that is not valid.
+    // Build the request without leases first, so that no lease is granted for an invalid transaction.
     const request = txnRequest(spec, () => 0n);
     const ttls = ttlsIn([...spec.then, ...(spec.else ?? [])]);
     if (ttls.size === 0) return this.commit(spec, request, options);
@@ -198,7 +198,7 @@ export class KvView<V> implements Kv<V> {
     const { response, doubt } = await underLeases(leasesIn(spec), options, (bound) =>
       this.calls.timed(kvMethods.txn, request, bound),
     );
-    // An inner guard may have failed because an earlier attempt was applied. For the outer one `calls` has settled that.
+    // A nested compare may have failed because an earlier attempt was applied. `calls` resolves this only for the outer compare.
     if (doubt !== undefined && response.succeeded && anyGuardFailed(response)) throw doubt;
     rememberTxn(this.calls, request, response);
     return txnResultOf<T, E, V>(response, this.codec);
@@ -292,10 +292,11 @@ function edgeOf({ by = "key", ...options }: EdgeOptions, order: NonNullable<Sort
   return { ...options, limit: 1, sort: { by, order } };
 }
 
-/** The modification revision that the key must have, 0n if it must not exist; undefined if the put is not guarded. */
+/** Returns the mod revision that the key must have: 0n if it must not exist, or undefined for an unconditional put. */
 function guardOf({ ifRevision, ifAbsent }: PutOptions): bigint | undefined {
-  // Falsy values ask for nothing, as in `{ ifAbsent: isNew && true }`.
+  // Any falsy value means no condition, as in `{ ifAbsent: isNew && true }`.
   if (Boolean(ifAbsent) && ifAbsent !== true) throw new TypeError("ifAbsent must be true or false");
-  if (ifRevision !== undefined && ifAbsent === true) throw new TypeError("ifRevision and ifAbsent exclude each other");
+  if (ifRevision !== undefined && ifAbsent === true)
+    throw new TypeError("ifRevision and ifAbsent are mutually exclusive");
   return ifAbsent === true ? 0n : ifRevision;
 }

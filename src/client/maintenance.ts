@@ -1,4 +1,4 @@
-/** Calls about single members: status, hashes, alarms, defragmentation, snapshots, moving the leader, downgrades. */
+/** Implements `client.maintenance`: status, hashes, alarms, defragmentation, snapshots, leadership transfer and downgrades. */
 import { createHash, randomUUID } from "node:crypto";
 import { ReadableStream } from "node:stream/web";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
@@ -92,7 +92,7 @@ export class MaintenanceCalls implements Maintenance {
     return new Download(this.calls, options);
   }
 
-  /** Goes to the leader, the only member that can do this, unless another one is named. */
+  /** Targets the leader by default, because only the leader can transfer leadership. */
   async moveLeader(memberId: bigint, options: CallOptions = {}): Promise<void> {
     await this.calls.unary(
       maintenanceMethods.moveLeader,
@@ -102,7 +102,7 @@ export class MaintenanceCalls implements Maintenance {
   }
 }
 
-/** Any member may be asked, since all agree on the cluster's version. */
+/** These calls can go to any member, since all members agree on the cluster version. */
 function downgrades(calls: Calls): Downgrade {
   const send = async (request: rpc.DowngradeRequest, options?: CallOptions): Promise<string> =>
     (await calls.unary(maintenanceMethods.downgrade, request, options)).version;
@@ -124,7 +124,7 @@ function alarmOf(memberId: bigint, alarm: rpc.AlarmType): Alarm[] {
   }
 }
 
-/** What a download tells besides its bytes; filled in while it runs. */
+/** Snapshot metadata, filled in during the download. */
 interface SnapshotFacts {
   sizeBytes: number;
   sha256: string;
@@ -160,7 +160,7 @@ class Download implements SnapshotDownload {
 
   async save(file: string): Promise<SavedSnapshot> {
     const facts: SnapshotFacts = { sizeBytes: 0, sha256: "", version: "" };
-    // Drafts have names of their own, so that several downloads may save to one file: the last to end replaces it.
+    // Temporary files have unique names, so that concurrent downloads can save to the same path. The last to finish wins.
     await writeWhole(file, `.${randomUUID()}.part`, async (draft) => {
       for await (const part of this.run(facts)) await draft.write(part);
     });
@@ -173,17 +173,17 @@ class Download implements SnapshotDownload {
   }
 }
 
-/** The last bytes of a snapshot, which are the SHA-256 of all before. */
+/** Length of the trailing SHA-256 digest, which covers all preceding bytes of a snapshot. */
 const digestBytes = 32;
 
-/** Yields all bytes of a snapshot, the digest included. Rejects at the end if that does not match. */
+/** Yields all bytes of a snapshot, including the digest. Rejects at the end if the digest does not match. */
 export async function* verifiedSnapshot(
   responses: AsyncIterable<rpc.SnapshotResponse>,
   facts: SnapshotFacts = { sizeBytes: 0, sha256: "", version: "" },
   onProgress?: SnapshotOptions["onProgress"],
 ): AsyncGenerator<Bytes> {
   const hash = createHash("sha256");
-  /** The last bytes seen, which are hashed only when more follow. */
+  /** The last bytes received. They may be the digest, so they are hashed only once more data arrives. */
   let tail = Buffer.alloc(0);
   try {
     for await (const { blob, remainingBytes, version } of responses) {
@@ -204,20 +204,20 @@ export async function* verifiedSnapshot(
   facts.sha256 = digest.toString("hex");
 }
 
-/** The error for a download that stopped midway. One that never began has failed like any other call. */
+/** Wraps the error of an interrupted download in a SnapshotError. If no data was received, returns the error unchanged. */
 function brokenOff(error: unknown, receivedBytes: number): unknown {
   if (!isEtcdError(error) || receivedBytes === 0) return error;
   const { code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
   const facts = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
   return new SnapshotError(
-    `the snapshot broke off after ${receivedBytes} bytes: ${error.message}`,
+    `the snapshot download was interrupted after ${receivedBytes} bytes: ${error.message}`,
     receivedBytes,
     facts,
   );
 }
 
 function corrupt(receivedBytes: number): SnapshotError {
-  return new SnapshotError(`the ${receivedBytes} bytes of the snapshot do not match its SHA-256`, receivedBytes, {
+  return new SnapshotError(`the snapshot (${receivedBytes} bytes) does not match its SHA-256`, receivedBytes, {
     code: "SnapshotCorrupt",
     grpcStatus: Code.DATA_LOSS,
     retryable: true,

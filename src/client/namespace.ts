@@ -1,7 +1,7 @@
 /**
- * Namespaces: the keys under a prefix as a store of their own. The prefix is added to requests and taken off answers in the calls
- * themselves, so everything that is built on calls (reads, transactions, watches, leases, the raw client) stays in the namespace
- * without any code for it. Revisions, leases, members, users and permissions are those of the whole store.
+ * Namespaces, which present the keys under a prefix as a separate key space. The call layer adds the prefix to requests and strips it from
+ * responses, so reads, transactions, watches, leases and the raw client need no namespace code of their own. Revisions, leases, members,
+ * users and permissions remain global.
  */
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
@@ -14,17 +14,17 @@ import { EtcdError } from "./errors.js";
 import { concat, rangeInside, startsWith } from "./ranges.js";
 import type { Method } from "./transport/transport.js";
 
-/** How the messages of one method enter and leave a namespace. Answers come fresh from the decoder, and are changed in place. */
+/** Adds and strips the prefix in one method's messages. Responses are freshly decoded, so they are modified in place. */
 export interface Border<Req, Res> {
   readonly enter?: (request: Req, prefix: Bytes) => Req;
   readonly leave?: (response: Res, prefix: Bytes) => void;
 }
 
-/** Calls that see nothing but the keys under a prefix. */
+/** Calls restricted to the keys under a prefix. */
 export class NamespacedCalls extends Calls {
   readonly prefix: Bytes;
 
-  /** A namespace in the store, or in the namespace, of `outer`. Everything but the prefix is shared with that. */
+  /** Creates a namespace nested in `outer`, and shares everything except the prefix with it. */
   constructor(outer: Calls, prefix: Key) {
     super(outer.context);
     const own = keyBytes(prefix);
@@ -70,30 +70,30 @@ export class NamespacedCalls extends Calls {
     leaveEvents(response, this.prefix);
   }
 
-  /** Adds the prefix when the call is made, so that an invalid key is refused before anything is sent. */
+  /** Adds the prefix while the request is built, so that an invalid key is rejected before anything is sent. */
   private entering<Req, Res>(method: Method<Req, Res>): Method<Req, Res> {
     const { enter } = borderOf<Req, Res>(method);
     if (enter === undefined) return method;
     return { ...method, fromPartial: (partial) => enter(method.fromPartial(partial), this.prefix) };
   }
 
-  /** Takes the prefix off when the call is over: settling one in doubt takes reads, which have the whole keys. */
+  /** Strips the prefix only after the call has finished, because resolving a lost response needs the full keys. */
   private leaving<Req, Res>(method: Method<Req, Res>, response: Res): void {
     borderOf(method).leave?.(response, this.prefix);
   }
 }
 
-/** The key as the store has it, with the prefix of the namespace if `calls` has one. */
+/** Returns the key as stored, including the namespace prefix of `calls` if it has one. */
 export function fullKey(calls: Calls, key: Bytes): Bytes {
   return calls instanceof NamespacedCalls ? concat(calls.prefix, key) : key;
 }
 
 export function borderOf<Req, Res>({ path }: Pick<Method<Req, Res>, "path">): Border<Req, Res> {
-  // Each border stands under the path of the method whose messages it has the types of.
+  // The cast is safe because each entry is registered under the path of the method whose message types it handles.
   return (borders.get(path) ?? {}) as unknown as Border<Req, Res>;
 }
 
-/** An empty key would name the prefix itself, which no answer could show. */
+/** An empty key would map to the prefix itself, which a response could not represent. */
 function refuseEmpty(key: Bytes): void {
   if (key.length > 0) return;
   const { code, message } = status.EmptyKey;
@@ -137,7 +137,7 @@ function enterBranch(request: rpc.RequestOp["request"], prefix: Bytes): rpc.Requ
   }
 }
 
-/** Servers read an empty key of a watch as the smallest one there is. */
+/** Servers treat an empty watch key as the smallest possible key. */
 export function enterWatch(create: rpc.WatchCreateRequest, prefix: Bytes): rpc.WatchCreateRequest {
   return enterRange({ ...create, key: create.key.length > 0 ? create.key : Uint8Array.of(0) }, prefix);
 }
@@ -148,10 +148,10 @@ function enterLeader<T extends { leader?: { name: Bytes; key: Bytes } | undefine
   return { ...request, leader: { ...leader, name: concat(prefix, leader.name), key: concat(prefix, leader.key) } };
 }
 
-/** Takes the prefix off a key. A key without it is a fault of the server, which was asked for nothing else. */
+/** Strips the prefix from a key. A key without the prefix is a server bug, since only prefixed keys were requested. */
 function leaveBytes(key: Bytes, prefix: Bytes): Bytes {
   if (startsWith(key, prefix)) return key.subarray(prefix.length);
-  throw new TypeError("the server answered with a key outside of the namespace");
+  throw new TypeError("the server returned a key outside the namespace");
 }
 
 function leaveKv(kv: wire.KeyValue | undefined, prefix: Bytes): void {
@@ -187,18 +187,18 @@ export function leaveEvents({ events }: rpc.WatchResponse, prefix: Bytes): void 
   }
 }
 
-/** Leaves out the lease's keys in other namespaces. */
+/** Omits the lease's keys that are outside the namespace. */
 function leaveLease(response: rpc.LeaseTimeToLiveResponse, prefix: Bytes): void {
   const own = response.keys.filter((key) => startsWith(key, prefix));
   response.keys = own.map((key) => key.subarray(prefix.length));
 }
 
 function border<Req, Res>(method: Method<Req, Res>, crossing: Border<Req, Res>): [string, Border<never, never>] {
-  // As in `borderOf`.
+  // See the cast in `borderOf`.
   return [method.path, crossing as unknown as Border<never, never>];
 }
 
-/** By path, every method whose messages hold keys, except those on permissions, which are the whole store's. */
+/** Every method whose messages contain keys, by path. Permission methods are excluded because permissions are global. */
 const borders = new Map<string, Border<never, never>>([
   border(kvMethods.range, { enter: enterRange, leave: ({ kvs }, prefix) => leaveKvs(kvs, prefix) }),
   border(kvMethods.put, { enter: enterKey, leave: ({ prevKv }, prefix) => leaveKv(prevKv, prefix) }),

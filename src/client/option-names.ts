@@ -1,4 +1,4 @@
-/** The names of the options of a client's functions, kept in step with their types by the compiler. */
+/** The valid option names of each client method, for detecting unknown options. The compiler checks them against the option types. */
 import { optionNames } from "../base/option-names.js";
 import type { Cluster, Maintenance, SnapshotOptions } from "./admin-types.js";
 import type { CallOptions } from "./calls/options.js";
@@ -32,29 +32,29 @@ const read = [...call, "revision", "at", "minRevision", "consistency"] as const;
 const edge = [...read, "by", "keysOnly"] as const;
 const watch = [...call, "previous", "only", "progress", "highWaterMark", "overflow", "maxDisconnectedMs"] as const;
 
-/** A key that is to go, and would stay. */
-const noTtl = { ttl: "grant a lease, with keepAlive: false, and pass it as lease" };
+/** Ignoring `ttl` on these methods would store a key that never expires. */
+const noTtl = { ttl: "grant a lease with keepAlive: false and pass it as { lease }" };
 
 /** Fields of etcd's request. Ignoring one would remove the key's lease or overwrite its value. */
 const etcdPut = { ignoreLease: 'pass { lease: "keep" }', ignoreValue: "use bind()" };
 
-const withTtl = "for an expiry, pass { ttl } in seconds";
-const withLease = `for an expiry, ${noTtl.ttl}`;
-const withBinding = "for an expiry, pass a lease as the second argument";
-const withIfRevision = "for a condition, pass { ifRevision }, or use txn()";
-const withCompare = "for a condition, add a comparison such as cmp.absent(key) to the `if` of the transaction";
-const withTtlOnPut = "for an expiry, pass { ttl } in seconds to op.put()";
+const withTtl = "to set an expiry, pass { ttl } in seconds";
+const withLease = `to set an expiry, ${noTtl.ttl}`;
+const withBinding = "to set an expiry, pass a lease as the second argument";
+const withIfRevision = "for a conditional write, pass { ifRevision } or use txn()";
+const withCompare = "for a conditional write, add a comparison such as cmp.absent(key) to the transaction's `if`";
+const withTtlOnPut = "to set an expiry, pass { ttl } in seconds to op.put()";
 
 const txnSpec = optionNames<TxnSpec<readonly Op[], readonly Op[]>>()("txn()", ["if", "then", "else"]);
 const txnOptions = optionNames<CallOptions>()("txn()", call);
 
-/** By function. */
+/** Option validators, by method. */
 export const known = {
   call: optionNames<CallOptions>()("the call", call),
   get: optionNames<ReadOptions>()("get()", read),
   list: optionNames<ListOptions>()("list()", [...read, "limit", "sort", "keysOnly", "modRevision", "createRevision"]),
   sort: optionNames<Sort>()("sort", ["by", "order"]),
-  span: optionNames<Span>()("a span of revisions", ["min", "max"]),
+  span: optionNames<Span>()("a revision range", ["min", "max"]),
   scan: optionNames<ScanOptions>()("scan()", [...read, "pageSize", "keysOnly"]),
   first: optionNames<EdgeOptions>()("first()", edge),
   last: optionNames<EdgeOptions>()("last()", edge),
@@ -65,7 +65,7 @@ export const known = {
     etcdPut,
   ).forWrite({
     expiry: withTtl,
-    condition: "for a condition, pass { ifAbsent: true } or { ifRevision }, or use txn()",
+    condition: "for a conditional write, pass { ifAbsent: true } or { ifRevision }, or use txn()",
   }),
   bind: optionNames<BindOptions>()("bind()", [...call, "ifRevision", "previous"], noTtl).forWrite({
     expiry: withBinding,
@@ -76,13 +76,13 @@ export const known = {
   }),
   update: optionNames<UpdateOptions>()("update()", [...bounds, "maxAttempts", "lease"], noTtl).forWrite({
     expiry: withLease,
-    condition: "for a condition, return undefined from the callback to leave the key unchanged",
+    condition: "for a conditional write, return undefined from the callback to leave the key unchanged",
   }),
   watch: optionNames<WatchOptions>()("watch()", [...watch, "from"]),
   rawWatch: optionNames<RawWatchOptions>()("raw.watch()", [...call, "maxDisconnectedMs"]),
   follow: optionNames<FollowOptions>()("follow()", [...watch, "onCompacted", "pageSize"]),
   history: optionNames<HistoryOptions>()("history()", bounds),
-  /** An expiry among a transaction's options is harmless if its puts have one already, or if it has no puts. */
+  /** An expiry in a transaction's options is harmless if its puts already have one or it has no puts. */
   txn: { spec: txnSpec.forWrite({ condition: withCompare }), options: txnOptions.forWrite({ condition: withCompare }) },
   txnWithoutExpiry: {
     spec: txnSpec.forWrite({ expiry: withTtlOnPut, condition: withCompare }),
@@ -114,15 +114,15 @@ export const known = {
   opDelete: optionNames<OpDeleteOptions>()("op.delete()", ["previous"]).forWrite({ condition: withCompare }),
 };
 
-/** The option names that apply to this transaction. */
+/** Returns the option validators that apply to this transaction. */
 export function txnOptionNames(spec: TxnSpec<readonly Op[], readonly Op[]>): typeof known.txn {
-  // `then` may be missing or misspelt here, which the check of the names reports.
+  // `then` may be missing or misspelled here. The option check reports that afterwards.
   const puts = putsIn([spec.then ?? [], spec.else ?? []].flat());
   const hasExpiry = puts.some(({ options }) => options.ttl !== undefined || options.lease !== undefined);
   return puts.length === 0 || hasExpiry ? known.txn : known.txnWithoutExpiry;
 }
 
-/** Of a client, and of what its options consist of. */
+/** Validators for the options of `createClient` and their nested objects. */
 export const knownOfClient = {
   client: optionNames<ClientOptions>()("createClient()", [
     "endpoints",
@@ -153,7 +153,7 @@ export const knownOfClient = {
   retry: optionNames<NonNullable<ClientOptions["retry"]>>()("retry", ["maxAttempts", "baseMs", "maxMs"]),
 };
 
-/** What functions take that make a single call of their own kind: of members, users, leases, and the raw ones. */
+/** The combined options of the methods that map to a single RPC: cluster, auth, lease, maintenance and raw calls. */
 type PlainOptions = CallOptions &
   Last<Leases["grant"]> &
   Last<Leases["timeToLive"]> &
@@ -172,7 +172,7 @@ export const knownOfPlainCalls = optionNames<PlainOptions>()("the call", [
   "onProgress",
 ]);
 
-/** The options of a bind without a `lease` that only repeats its argument, as when a program shares them with its puts. */
+/** Drops a `lease` option that only repeats the lease argument of `bind`, as when an application reuses its put options. */
 export function withoutLease<T extends object>(options: T, lease: unknown): T {
   return Reflect.get(Object(options), "lease") === lease ? { ...options, lease: undefined } : options;
 }

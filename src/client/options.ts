@@ -1,107 +1,111 @@
-/** The options of a client, with the defaults and their reasons. What a single call takes is in `calls/options.ts`. */
+/** Client options and their defaults. See `calls/options.ts` for per-call options. */
 import { type Bytes, kindOf } from "./bytes.js";
 import { endpointsIn, type SrvResolver } from "./transport/endpoint-forms.js";
 import type { GrpcInterceptor, LogEntry, TlsOptions, Transport } from "./transport/transport.js";
 
 /**
- * Where calls go. "leader-writes": writes to the leader, reads in turn. "nearest": writes to the leader, reads to the
- * endpoint with the shortest round trip. "spread": all in turn. "pinned": all on the first endpoint that works.
+ * The policy for routing calls to endpoints.
+ *
+ * - "leader-writes": writes go to the leader, and reads are distributed round-robin.
+ * - "nearest": writes go to the leader, and reads go to the endpoint with the lowest latency.
+ * - "spread": all calls are distributed round-robin.
+ * - "pinned": all calls go to the first working endpoint.
  */
 export type Routing = "leader-writes" | "spread" | "nearest" | "pinned";
-/** A value, or a function that is asked each time one is needed. */
+/** A value, or a function that is called each time the value is needed. */
 export type Provider<T extends string> = T | (() => T | Promise<T>);
 
-/** Milliseconds that only grow; the wall clock plays no part in the client. */
+/** A monotonic clock. The client does not use the wall clock to measure time. */
 export interface MonotonicClock {
-  /** Milliseconds since any fixed moment. */
+  /** Returns the milliseconds elapsed since an arbitrary fixed point. */
   now(): number;
 }
 
-/** A login by name and password. The client fetches the token, and a new one when that has expired. */
+/** Authentication with a username and password. The client fetches a token and replaces it when it expires. */
 export interface PasswordAuth {
-  /** A user of the cluster. */
+  /** The name of the user. */
   readonly username: string;
-  /** The user's password, or a function that knows it. */
+  /** The password, or a function that returns it. */
   readonly password: Provider<string>;
 }
-/** A login with a token from elsewhere, such as a JWT. */
+/** Authentication with an externally issued token, such as a JWT. */
 export interface TokenAuth {
-  /** The token, or a function that knows it and is asked again when the server refuses the last one. */
+  /** The token, or a function that returns it. The function is called again when the server rejects the token. */
   readonly token: Provider<string>;
 }
 
-/** How reads, and writes that surely were not applied, are repeated within the call's deadline. */
+/** The retry policy for reads and for writes that were definitely not applied. Retries stop at the call's deadline. */
 export interface RetryPolicy {
-  /** Most attempts at one call; 1000 if absent, which leaves it to the deadline. */
+  /** The maximum number of attempts per call. Defaults to 1000, so the deadline is normally the effective limit. */
   readonly maxAttempts: number;
   /**
-   * Longest first pause between attempts, in milliseconds; 25 if absent. It doubles with each, and a random part of it
-   * is waited.
+   * The initial backoff limit, in milliseconds. Defaults to 25. The limit doubles after each backoff, and the actual delay is a random
+   * fraction of it.
    */
   readonly baseMs: number;
-  /** Longest pause of all, in milliseconds; 1000 if absent. */
+  /** The maximum backoff, in milliseconds. Defaults to 1000. */
   readonly maxMs: number;
 }
 
-/** What `createClient` takes. All but `endpoints` may be left out. */
+/** Options of `createClient`. Only `endpoints` is required. */
 export interface ClientOptions {
   /**
-   * Where the members are: `host:port`, `http://…`, `https://…`, `unix:…`, `unixs:…`, or
-   * `etcd+srv://domain?service=name` for what DNS says; several may also be joined by commas. A user, a password, a
-   * query or a fragment in one is read past: see `auth`.
+   * The addresses of the members: `host:port`, `http://…`, `https://…`, `unix:…`, `unixs:…`, or `etcd+srv://domain?service=name` for DNS
+   * SRV discovery. One string can hold several, separated by commas. Credentials, query and fragment in an endpoint URL are ignored. Pass
+   * credentials in `auth`.
    */
   readonly endpoints: string | readonly string[];
-  /** Certificates, and whom to trust. An `https://` endpoint uses TLS without it, too. */
+  /** The client certificate and trusted CAs. An `https://` endpoint uses TLS even without this option. */
   readonly tls?: TlsOptions | undefined;
-  /** Who the client is. If absent it has no user, which is enough where authentication is off. */
+  /** The client's credentials. Not needed if authentication is disabled. */
   readonly auth?: PasswordAuth | TokenAuth | undefined;
   /**
-   * Where calls go; "leader-writes" by default. That needs several endpoints, each with a member of its own: one that
-   * several members share, as behind a proxy, is used in turn.
+   * The routing policy. Defaults to "leader-writes". Routing to the leader requires one endpoint per member. Endpoints shared by several
+   * members, as behind a proxy, are used round-robin.
    */
   readonly routing?: Routing | undefined;
-  /** Ask members that know no leader to refuse at once; true by default, for calls that need a leader. */
+  /** Whether a member without a leader should immediately reject calls that need one. Defaults to true. */
   readonly requireLeader?: boolean | undefined;
   /**
-   * Time for every call that sets none of its own. By default a call has 8 s, which lets a server's own "request timed out" arrive, and
-   * which count anew as long as a large request or answer moves on a slow line.
+   * The default timeout of a call, in milliseconds. If unset, calls have 8 s, which is long enough to receive the server's own "request
+   * timed out" error. That built-in timeout also restarts while a large request or response is making progress on a slow connection.
    */
   readonly timeoutMs?: number | undefined;
-  /** An attempt to connect is given up after this; 3 s by default. */
+  /** The timeout of a connection attempt, in milliseconds. Defaults to 3000. */
   readonly connectTimeoutMs?: number | undefined;
-  /** Take the endpoints from the member list this often, as `sync()` does. Off by default. */
+  /** The interval at which to call `sync()`, which refreshes the endpoints from the member list. Disabled by default. */
   readonly syncIntervalMs?: number | undefined;
-  /** Looks up the SRV records of `etcd+srv://` endpoints; Node's own resolver if absent. */
+  /** Resolves the SRV records of `etcd+srv://` endpoints. Defaults to Node's DNS resolver. */
   readonly resolveSrv?: SrvResolver | undefined;
-  /** Pings by which a dead connection is noticed. If absent, one every 10 s with 5 s for the answer; none if false. */
+  /** Keepalive pings, which detect dead connections. Defaults to a ping every 10 s with a 5 s timeout. `false` disables them. */
   readonly keepAlive?:
     | {
-        /** Milliseconds between pings. Servers hang up on clients that ping more often than every 5 s. */
+        /** The ping interval, in milliseconds. Servers disconnect clients that ping more often than every 5 s. */
         readonly timeMs: number;
-        /** Milliseconds that an answer may take. */
+        /** The timeout for a ping acknowledgement, in milliseconds. */
         readonly timeoutMs: number;
       }
     | false
     | undefined;
-  /** How failed attempts are repeated; each part that is left out has its default. */
+  /** The retry policy. Omitted fields use their defaults. */
   readonly retry?: { readonly [Part in keyof RetryPolicy]?: RetryPolicy[Part] | undefined } | undefined;
-  /** Largest request that the client will send, in bytes; 2 MiB by default. etcd accepts 1.5 MiB unless told otherwise. */
+  /** The maximum size of a request, in bytes. Defaults to 2 MiB. By default, etcd accepts up to 1.5 MiB. */
   readonly requestBytesMax?: number | undefined;
-  /** Largest message that the client will take in, in bytes: an answer, or a part of a stream. No limit by default. */
+  /** The maximum size of a response or stream message, in bytes. Unlimited by default. */
   readonly responseBytesMax?: number | undefined;
-  /** Begin every key with this, and show none of it: the client sees no other part of the store. */
+  /** A prefix that is added to every key sent and stripped from every key returned. The client sees no keys outside it. */
   readonly namespace?: string | Bytes | undefined;
-  /** What measures time, for tests; `performance` if absent. */
+  /** The clock used to measure time, for tests. Defaults to `performance`. */
   readonly clock?: MonotonicClock | undefined;
-  /** How to reach an endpoint: gRPC of this package by default, or over the library `@grpc/grpc-js`, or your own way. */
+  /** The transport: the built-in gRPC implementation (the default), "grpc-js" for `@grpc/grpc-js`, or a custom one. */
   readonly transport?: Transport | "grpc-js" | undefined;
-  /** Passed to `@grpc/grpc-js`, outermost first, which then makes the calls. A `transport` of your own does not know them. */
+  /** Interceptors for `@grpc/grpc-js`, outermost first. If any are given, calls use that library. A custom `transport` ignores them. */
   readonly interceptors?: readonly GrpcInterceptor[] | undefined;
-  /** Called with what the client has to say; it says nothing if absent. */
+  /** Receives the client's log entries. By default, nothing is logged. */
   readonly log?: ((entry: LogEntry) => void) | undefined;
 }
 
-/** Options with every default filled in. */
+/** Client options with all defaults applied. */
 export interface Settings {
   readonly endpoints: readonly string[];
   readonly tls: TlsOptions | undefined;
@@ -111,7 +115,7 @@ export interface Settings {
   readonly resolveSrv: SrvResolver | undefined;
   readonly requireLeader: boolean;
   readonly timeoutMs: number;
-  /** Whether nobody has set `timeoutMs`, so that a call may take longer while something moves. */
+  /** True if `timeoutMs` was not set, in which case a call's deadline is extended while data is being transferred. */
   readonly isPatient: boolean;
   readonly connectTimeoutMs: number;
   readonly keepAlive: { readonly timeMs: number; readonly timeoutMs: number } | false;
@@ -123,21 +127,21 @@ export interface Settings {
   readonly log: (entry: LogEntry) => void;
 }
 
-/** Where etcdctl looks for a server that nobody has named. */
+/** The default endpoint of etcdctl. */
 export const endpointDefault = "127.0.0.1:2379";
-/** etcd gives a request 5 s and two elections, 7 s in all. A little more time lets its own answer arrive. */
+/** etcd's request timeout is 5 s plus two election timeouts, 7 s in total. One more second lets its error arrive. */
 const timeoutMsDefault = 8_000;
 const connectTimeoutMsDefault = 3_000;
 /** Servers close connections that ping more often than every 5 s. */
 const keepAliveDefault = { timeMs: 10_000, timeoutMs: 5_000 };
-/** The deadline bounds the attempts. Their number matters only with a server that refuses without delay. */
+/** The deadline normally limits retries. `maxAttempts` matters only if a server rejects requests without delay. */
 const retryDefault: RetryPolicy = { maxAttempts: 1_000, baseMs: 25, maxMs: 1_000 };
 const requestBytesMaxDefault = 2 * 1024 * 1024;
 
-/** The log of a client without one. */
+/** The default logger, which discards all entries. */
 export const silent = (): void => {};
 
-/** Throws a TypeError if no endpoint is named. */
+/** Applies the defaults. Throws a TypeError if there is no endpoint. */
 export function settingsOf(options: ClientOptions): Settings {
   const endpoints = endpointList(options.endpoints);
   return {
@@ -169,15 +173,15 @@ function retryOf({ maxAttempts, baseMs, maxMs }: NonNullable<ClientOptions["retr
   };
 }
 
-/** The endpoints one by one, each once. Throws a TypeError if there is none, and for what is not text. */
+/** Splits and deduplicates the endpoints. Throws a TypeError if there are none or one is not a string. */
 export function endpointList(endpoints: string | readonly string[]): readonly string[] {
   const given: readonly unknown[] = Array.isArray(endpoints) ? endpoints : [endpoints];
   for (const each of given) {
     if (typeof each === "string") continue;
-    const advice = each === undefined ? ": is a variable not set?" : "";
-    throw new TypeError(`endpoints is "host:port", or a list of such texts, and not ${kindOf(each)}${advice}`);
+    const advice = each === undefined ? " (is a variable unset?)" : "";
+    throw new TypeError(`endpoints must be a "host:port" string or an array of them, not ${kindOf(each)}${advice}`);
   }
   const list = [...new Set(endpointsIn(typeof endpoints === "string" ? [endpoints] : endpoints))];
-  if (list.length === 0) throw new TypeError("a client needs at least one endpoint");
+  if (list.length === 0) throw new TypeError("at least one endpoint is required");
   return list;
 }

@@ -1,26 +1,26 @@
-/** Key ranges as etcd's messages have them: a first key and an end, where an end of one zero byte means no end. */
+/** Key ranges and their wire form: a start key and a range end, where a single zero byte means no upper bound. */
 import { rangeObjectInterval } from "../base/key-range.js";
 import { type Interval, isEmpty, type KeyText, prefixEnd } from "../base/keys.js";
 import { type Bytes, isBytes, type Key, keyBytes, kindOf } from "./bytes.js";
 
 /**
- * One key, everything under a prefix, `from <= key < to` (no upper end without `to`), or everything. A prefix with bounds selects the
- * keys that satisfy both, which may be none. Any other field is a TypeError.
+ * A range of keys: a single key, `{ prefix }`, `{ from, to }` for `from <= key < to` (unbounded without `to`), or `{ all: true }`. A prefix
+ * combined with bounds selects their intersection, which may be empty. Any other field causes a TypeError.
  */
 export type KeyRange =
   | Key
   | {
-      /** What the keys begin with. */
+      /** The prefix of the keys. */
       readonly prefix: Key;
-      /** Inclusive lower bound: a whole key, including the prefix. None if absent. */
+      /** The inclusive lower bound, as a full key including the prefix. Unbounded if absent. */
       readonly from?: Key | undefined;
-      /** Exclusive upper bound: a whole key, including the prefix. None if absent. */
+      /** The exclusive upper bound, as a full key including the prefix. Unbounded if absent. */
       readonly to?: Key | undefined;
     }
   | {
-      /** Inclusive lower bound. */
+      /** The inclusive lower bound. */
       readonly from: Key;
-      /** Exclusive upper bound. None if absent. */
+      /** The exclusive upper bound. Unbounded if absent. */
       readonly to?: Key;
     }
   | { readonly all: true };
@@ -34,11 +34,11 @@ export interface WireRange {
 const none = new Uint8Array(0);
 const zero = Uint8Array.of(0);
 
-/** Throws a TypeError for what is not a range. */
+/** Converts a range to its wire form. Throws a TypeError if it is invalid. */
 export function wireRange(range: KeyRange): WireRange {
   if (isSingleKey(range)) return { key: keyBytes(range), rangeEnd: none };
   const interval = checkedInterval(range);
-  // Servers refuse an empty key; the smallest possible one is a zero byte.
+  // Servers reject an empty key, so use the smallest possible key, a zero byte.
   const start = interval.start === "" ? "\0" : interval.start;
   const { end } = interval;
   if (isEmpty({ start, end }))
@@ -47,8 +47,9 @@ export function wireRange(range: KeyRange): WireRange {
 }
 
 /**
- * A range without keys. Its own bounds cannot be sent: an empty end means a single key, and a zero byte means no end. It lies inside
- * the prefix, or else just after the start, where etcd allows it to a user who has permission for those keys.
+ * Returns a wire range that matches no keys. The original bounds cannot be sent, because an empty end means a single key and a zero byte
+ * means no upper bound. The result lies inside the prefix, or else just after the start, so that etcd's permission check accepts it for a
+ * user with access to those keys.
  */
 function emptyRange(prefix: Bytes, start: KeyText): WireRange {
   const point = keyAfter(prefix.length > 0 ? prefix : bytesOf(start));
@@ -59,12 +60,12 @@ function bytesOf(key: KeyText): Bytes {
   return new Uint8Array(Buffer.from(key, "latin1"));
 }
 
-/** True if the range names exactly one key. */
+/** Whether the range is a single key. */
 export function isSingleKey(range: KeyRange): range is Key {
   return typeof range === "string" || isBytes(range);
 }
 
-/** Throws a TypeError for what is not a key, with the text `isRange` if it is a range. */
+/** Throws a TypeError unless `key` is a single key. `isRange` is the message used if it is a valid range. */
 export function checkKey(key: KeyRange, isRange: string): asserts key is Key {
   if (isSingleKey(key)) return;
   checkedInterval(key);
@@ -73,16 +74,16 @@ export function checkKey(key: KeyRange, isRange: string): asserts key is Key {
 
 function checkedInterval(range: Exclude<KeyRange, Key>): Interval {
   if (typeof range === "object" && range !== null) return rangeObjectInterval(range, keyBytes);
-  throw new TypeError(`a range is a key, { prefix }, { from, to } or { all: true }, and not ${kindOf(range)}`);
+  throw new TypeError(`a range must be a key, { prefix }, { from, to } or { all: true }, not ${kindOf(range)}`);
 }
 
-/** The range of a namespace as a range of the whole store. All its keys begin with `prefix`. */
+/** Maps a range within a namespace to the store's key space by adding `prefix`. */
 export function rangeInside(prefix: Bytes, { key, rangeEnd }: WireRange): WireRange {
   const end = rangeEnd.length === 0 ? none : isNoEnd(rangeEnd) ? prefixEnd(prefix) : concat(prefix, rangeEnd);
   return { key: concat(prefix, key), rangeEnd: end };
 }
 
-/** The smallest key that is greater than this one. */
+/** Returns the smallest key greater than `key`. */
 export function keyAfter(key: Bytes): Bytes {
   return concat(key, zero);
 }
@@ -98,12 +99,12 @@ export function concat(first: Bytes, second: Bytes): Bytes {
   return joined;
 }
 
-/** Whether one end of a range comes before another one. */
+/** Whether range end `one` sorts before range end `other`. */
 export function isBelowEnd(one: Bytes, other: Bytes): boolean {
   return !isNoEnd(one) && (isNoEnd(other) || isBelow(one, other));
 }
 
-/** Compares bytes, by which servers order keys. */
+/** Compares keys bytewise, as servers do. */
 function isBelow(one: Bytes, other: Bytes): boolean {
   const differs = other.findIndex((byte, index) => one[index] !== byte);
   return differs >= 0 && (differs >= one.length || (one[differs] ?? 0) < (other[differs] ?? 0));

@@ -1,4 +1,4 @@
-/** The types of the raw client: etcd's calls on etcd's own messages. What a request leaves out is empty, as in protobuf. */
+/** Types of the raw client, which exposes etcd's RPCs with their protobuf messages. Omitted request fields take their protobuf defaults. */
 import type * as election from "../../proto/gen/etcd/election.js";
 import type * as health from "../../proto/gen/etcd/health.js";
 import type * as lock from "../../proto/gen/etcd/lock.js";
@@ -7,7 +7,7 @@ import type * as times from "../../proto/gen/litecd/times.js";
 import type { CallOptions } from "./calls/options.js";
 
 /**
- * What is generated for a method with one request and one answer.
+ * The generated definition of a unary RPC.
  *
  * @internal
  */
@@ -16,13 +16,13 @@ interface UnaryDefinition {
   readonly responseStream: false;
 }
 /**
- * What is generated for a message.
+ * The generated decoder of a message type.
  *
  * @internal
  */
 type Decodes<Message> = { decode(bytes: Uint8Array): Message };
 /**
- * A call with one answer. What the request leaves out is empty, as in protobuf.
+ * A unary RPC. Omitted request fields take their protobuf defaults.
  *
  * @internal
  */
@@ -33,32 +33,35 @@ type RawUnary<Method> = Method extends {
   ? (request: rpc.DeepPartial<Req>, options?: CallOptions) => Promise<Res>
   : never;
 
-/** Every unary RPC of a generated service, by its generated name. */
+/** All unary RPCs of a generated service, under their generated names. */
 export type RawUnaries<Service extends { readonly methods: object }> = {
   readonly [Name in keyof Service["methods"] as Service["methods"][Name] extends UnaryDefinition
     ? Name
     : never]: RawUnary<Service["methods"][Name]>;
 };
 
-/** What a raw watch takes besides its create request. */
+/** Options of a raw watch. */
 export interface RawWatchOptions extends CallOptions {
-  /** Give up when no server could be reached for so long; for ever if absent. */
+  /** Fails the watch if no server can be reached for this many milliseconds. Unlimited by default. */
   readonly maxDisconnectedMs?: number | undefined;
 }
 
 /**
- * The server's answers to one create request. It resumes by itself after a broken stream: nothing lost, nothing twice,
- * no second `created`; fragments arrive joined. It ends after a `canceled` answer, and rejects when no server can help
- * and with a HistoryReplacedError. One reader.
+ * The responses of one watch, for a single consumer. The watch resumes automatically after a broken stream, without losing or repeating
+ * events and without a second `created` response. Fragments are reassembled. Iteration ends after a `canceled` response. It rejects on an
+ * unrecoverable error, including a HistoryReplacedError.
  */
 export interface RawWatch extends AsyncIterable<rpc.WatchResponse>, AsyncDisposable {
-  /** Asks for a message without events that says how far the watch has come; it arrives among the others. */
+  /**
+   * Requests a progress notification: a response without events that reports the watch's revision. It is delivered in order with the other
+   * responses.
+   */
   requestProgress(): void;
-  /** Ends the watch, and the loop over it. */
+  /** Cancels the watch and ends its iteration. */
   close(): Promise<void>;
 }
 
-/** The calls of etcd's service `KV`. */
+/** The RPCs of etcd's `KV` service. */
 export interface RawKv extends RawUnaries<typeof rpc.KVDefinition> {
   /** Reads a key or a range. */
   range(request: rpc.DeepPartial<rpc.RangeRequest>, options?: CallOptions): Promise<rpc.RangeResponse>;
@@ -69,62 +72,62 @@ export interface RawKv extends RawUnaries<typeof rpc.KVDefinition> {
     request: rpc.DeepPartial<rpc.DeleteRangeRequest>,
     options?: CallOptions,
   ): Promise<rpc.DeleteRangeResponse>;
-  /** Does one list of operations or another, as its guards decide. */
+  /** Evaluates the compares and atomically runs the `success` or `failure` operations. */
   txn(request: rpc.DeepPartial<rpc.TxnRequest>, options?: CallOptions): Promise<rpc.TxnResponse>;
-  /** Removes the history before a revision. */
+  /** Discards the history before a revision. */
   compact(request: rpc.DeepPartial<rpc.CompactionRequest>, options?: CallOptions): Promise<rpc.CompactionResponse>;
-  /** A range in parts, as the server sends them. Rejects with an UnsupportedError where the server does not know the call. */
+  /** Streams a range in chunks. Rejects with an UnsupportedError if the server does not implement RangeStream. */
   rangeStream(
     request: rpc.DeepPartial<rpc.RangeRequest>,
     options?: CallOptions,
   ): AsyncIterable<rpc.RangeStreamResponse>;
 }
-/** The calls of etcd's service `Lease`. */
+/** The RPCs of etcd's `Lease` service. */
 export interface RawLease extends RawUnaries<typeof rpc.LeaseDefinition> {
-  /** Makes a lease. Nothing renews it but `keepAlive`. */
+  /** Grants a lease. It is not renewed automatically: use `keepAlive`. */
   leaseGrant(request: rpc.DeepPartial<rpc.LeaseGrantRequest>, options?: CallOptions): Promise<rpc.LeaseGrantResponse>;
-  /** Ends a lease, and deletes its keys. */
+  /** Revokes a lease and deletes its keys. */
   leaseRevoke(
     request: rpc.DeepPartial<rpc.LeaseRevokeRequest>,
     options?: CallOptions,
   ): Promise<rpc.LeaseRevokeResponse>;
-  /** What is left of a lease; a TTL of -1 if there is none. */
+  /** Returns a lease's remaining TTL, which is -1 if the lease does not exist. */
   leaseTimeToLive(
     request: rpc.DeepPartial<rpc.LeaseTimeToLiveRequest>,
     options?: CallOptions,
   ): Promise<rpc.LeaseTimeToLiveResponse>;
-  /** All leases. */
+  /** Lists all leases. */
   leaseLeases(request: rpc.LeaseLeasesRequest, options?: CallOptions): Promise<rpc.LeaseLeasesResponse>;
   /**
-   * Renews `id` at once and then at a third of its TTL, yielding every answer; ends after an answer with TTL 0 (the
-   * lease is gone) and rejects when it could not be renewed in time.
+   * Renews `id` immediately and then after every third of its TTL, and yields each response. Ends after a response with TTL 0, which means
+   * that the lease does not exist. Rejects if the lease could not be renewed in time.
    */
   keepAlive(id: bigint, options?: CallOptions): AsyncIterable<rpc.LeaseKeepAliveResponse>;
-  /** One renewal. */
+  /** Renews a lease once. */
   keepAliveOnce(id: bigint, options?: CallOptions): Promise<rpc.LeaseKeepAliveResponse>;
 }
-/** The calls of etcd's service `Maintenance`. */
+/** The RPCs of etcd's `Maintenance` service. */
 export interface RawMaintenance extends RawUnaries<typeof rpc.MaintenanceDefinition> {
-  /** Lists, raises or ends alarms. */
+  /** Lists, activates or deactivates alarms. */
   alarm(request: rpc.DeepPartial<rpc.AlarmRequest>, options?: CallOptions): Promise<rpc.AlarmResponse>;
-  /** How one member is. */
+  /** Returns a member's status. */
   status(request: rpc.StatusRequest, options?: CallOptions): Promise<rpc.StatusResponse>;
-  /** Gives free space back to the disk; the member serves nobody meanwhile. */
+  /** Returns unused database space to the file system. The member serves no requests until it has finished. */
   defragment(request: rpc.DefragmentRequest, options?: CallOptions): Promise<rpc.DefragmentResponse>;
-  /** A checksum of one member's database file. */
+  /** Returns a checksum of a member's database file. */
   hash(request: rpc.HashRequest, options?: CallOptions): Promise<rpc.HashResponse>;
-  /** A checksum of keys and their history, to compare members by. */
+  /** Returns a checksum of the keys and their history, for comparing members. */
   hashKV(request: rpc.DeepPartial<rpc.HashKVRequest>, options?: CallOptions): Promise<rpc.HashKVResponse>;
-  /** Makes another voter the leader; only the present one can. */
+  /** Transfers leadership to another voting member. Must be sent to the current leader. */
   moveLeader(request: rpc.DeepPartial<rpc.MoveLeaderRequest>, options?: CallOptions): Promise<rpc.MoveLeaderResponse>;
-  /** Checks, begins or cancels a downgrade. */
+  /** Validates, starts or cancels a downgrade. */
   downgrade(request: rpc.DeepPartial<rpc.DowngradeRequest>, options?: CallOptions): Promise<rpc.DowngradeResponse>;
-  /** The database in parts, as the server sends it; the last 32 bytes are a digest of all before. */
+  /** Streams a snapshot of the database in chunks. The last 32 bytes are a digest of all preceding bytes. */
   snapshot(request?: rpc.SnapshotRequest, options?: CallOptions): AsyncIterable<rpc.SnapshotResponse>;
 }
-/** The calls of etcd's service `Election`. */
+/** The RPCs of etcd's `Election` service. */
 export interface RawElection extends RawUnaries<typeof election.ElectionDefinition> {
-  /** Waits to be the leader, under a lease of the caller's. */
+  /** Waits to become the leader, using a lease that the caller provides. */
   campaign(
     request: rpc.DeepPartial<election.CampaignRequest>,
     options?: CallOptions,
@@ -134,31 +137,31 @@ export interface RawElection extends RawUnaries<typeof election.ElectionDefiniti
     request: rpc.DeepPartial<election.ProclaimRequest>,
     options?: CallOptions,
   ): Promise<election.ProclaimResponse>;
-  /** The leader now. */
+  /** Returns the current leader. */
   leader(request: rpc.DeepPartial<election.LeaderRequest>, options?: CallOptions): Promise<election.LeaderResponse>;
-  /** Gives the leadership up. */
+  /** Gives up leadership. */
   resign(request: rpc.DeepPartial<election.ResignRequest>, options?: CallOptions): Promise<election.ResignResponse>;
-  /** The leader as it is, and each one that follows. */
+  /** Streams the current leader and each later one. */
   observe(
     request: rpc.DeepPartial<election.LeaderRequest>,
     options?: CallOptions,
   ): AsyncIterable<election.LeaderResponse>;
 }
-/** The calls of gRPC's service `Health`. */
+/** The RPCs of gRPC's `Health` service. */
 export interface RawHealth extends RawUnaries<typeof health.HealthDefinition> {
-  /** The state now. */
+  /** Returns the current serving status. */
   check(
     request: rpc.DeepPartial<health.HealthCheckRequest>,
     options?: CallOptions,
   ): Promise<health.HealthCheckResponse>;
-  /** The state now, and after every change. */
+  /** Streams the current serving status and each change to it. */
   watch(request?: health.HealthCheckRequest, options?: CallOptions): AsyncIterable<health.HealthCheckResponse>;
 }
-/** The calls of etcd's service `Cluster`. */
+/** The RPCs of etcd's `Cluster` service. */
 export interface RawCluster extends RawUnaries<typeof rpc.ClusterDefinition> {
-  /** Adds a member, as a voter or a learner. */
+  /** Adds a member as a voter or a learner. */
   memberAdd(request: rpc.DeepPartial<rpc.MemberAddRequest>, options?: CallOptions): Promise<rpc.MemberAddResponse>;
-  /** Takes a member out of the cluster. */
+  /** Removes a member from the cluster. */
   memberRemove(
     request: rpc.DeepPartial<rpc.MemberRemoveRequest>,
     options?: CallOptions,
@@ -168,113 +171,113 @@ export interface RawCluster extends RawUnaries<typeof rpc.ClusterDefinition> {
     request: rpc.DeepPartial<rpc.MemberUpdateRequest>,
     options?: CallOptions,
   ): Promise<rpc.MemberUpdateResponse>;
-  /** All members. */
+  /** Lists all members. */
   memberList(request: rpc.DeepPartial<rpc.MemberListRequest>, options?: CallOptions): Promise<rpc.MemberListResponse>;
-  /** Makes a learner a voter. */
+  /** Promotes a learner to a voter. */
   memberPromote(
     request: rpc.DeepPartial<rpc.MemberPromoteRequest>,
     options?: CallOptions,
   ): Promise<rpc.MemberPromoteResponse>;
 }
-/** The calls of etcd's service `Auth`. */
+/** The RPCs of etcd's `Auth` service. */
 export interface RawAuth extends RawUnaries<typeof rpc.AuthDefinition> {
-  /** From now on every call needs a user. */
+  /** Enables authentication, so that every call requires a user. */
   authEnable(request: rpc.AuthEnableRequest, options?: CallOptions): Promise<rpc.AuthEnableResponse>;
-  /** From now on everybody may do everything. */
+  /** Disables authentication, so that every client has full access. */
   authDisable(request: rpc.AuthDisableRequest, options?: CallOptions): Promise<rpc.AuthDisableResponse>;
-  /** Whether authentication is on. */
+  /** Returns whether authentication is enabled. */
   authStatus(request: rpc.AuthStatusRequest, options?: CallOptions): Promise<rpc.AuthStatusResponse>;
-  /** A token for a name and a password. The client fetches its own by itself. */
+  /** Exchanges a username and password for a token. The client fetches its own token automatically. */
   authenticate(
     request: rpc.DeepPartial<rpc.AuthenticateRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthenticateResponse>;
-  /** Makes a user. */
+  /** Creates a user. */
   userAdd(request: rpc.DeepPartial<rpc.AuthUserAddRequest>, options?: CallOptions): Promise<rpc.AuthUserAddResponse>;
-  /** The roles of a user. */
+  /** Returns a user's roles. */
   userGet(request: rpc.DeepPartial<rpc.AuthUserGetRequest>, options?: CallOptions): Promise<rpc.AuthUserGetResponse>;
-  /** The names of all users. */
+  /** Lists the names of all users. */
   userList(request: rpc.AuthUserListRequest, options?: CallOptions): Promise<rpc.AuthUserListResponse>;
   /** Deletes a user. */
   userDelete(
     request: rpc.DeepPartial<rpc.AuthUserDeleteRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthUserDeleteResponse>;
-  /** Sets another password. */
+  /** Changes a user's password. */
   userChangePassword(
     request: rpc.DeepPartial<rpc.AuthUserChangePasswordRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthUserChangePasswordResponse>;
-  /** Gives a user a role. */
+  /** Grants a role to a user. */
   userGrantRole(
     request: rpc.DeepPartial<rpc.AuthUserGrantRoleRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthUserGrantRoleResponse>;
-  /** Takes a role from a user. */
+  /** Revokes a role from a user. */
   userRevokeRole(
     request: rpc.DeepPartial<rpc.AuthUserRevokeRoleRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthUserRevokeRoleResponse>;
-  /** Makes a role. */
+  /** Creates a role. */
   roleAdd(request: rpc.DeepPartial<rpc.AuthRoleAddRequest>, options?: CallOptions): Promise<rpc.AuthRoleAddResponse>;
-  /** The permissions of a role. */
+  /** Returns a role's permissions. */
   roleGet(request: rpc.DeepPartial<rpc.AuthRoleGetRequest>, options?: CallOptions): Promise<rpc.AuthRoleGetResponse>;
-  /** The names of all roles. */
+  /** Lists the names of all roles. */
   roleList(request: rpc.AuthRoleListRequest, options?: CallOptions): Promise<rpc.AuthRoleListResponse>;
-  /** Deletes a role, and takes it from its users. */
+  /** Deletes a role and revokes it from all users. */
   roleDelete(
     request: rpc.DeepPartial<rpc.AuthRoleDeleteRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthRoleDeleteResponse>;
-  /** Allows a role more. */
+  /** Grants a permission to a role. */
   roleGrantPermission(
     request: rpc.DeepPartial<rpc.AuthRoleGrantPermissionRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthRoleGrantPermissionResponse>;
-  /** Takes a permission from a role. */
+  /** Revokes a permission from a role. */
   roleRevokePermission(
     request: rpc.DeepPartial<rpc.AuthRoleRevokePermissionRequest>,
     options?: CallOptions,
   ): Promise<rpc.AuthRoleRevokePermissionResponse>;
 }
-/** The calls of etcd's service `Lock`. */
+/** The RPCs of etcd's `Lock` service. */
 export interface RawLock extends RawUnaries<typeof lock.LockDefinition> {
-  /** Waits until the lock is held, under a lease of the caller's. */
+  /** Waits to acquire the lock, using a lease that the caller provides. */
   lock(request: rpc.DeepPartial<lock.LockRequest>, options?: CallOptions): Promise<lock.LockResponse>;
-  /** Lets others go on. */
+  /** Releases the lock. */
   unlock(request: rpc.DeepPartial<lock.UnlockRequest>, options?: CallOptions): Promise<lock.UnlockResponse>;
 }
-/** The calls of litecd's own service `Times`. They reject with an UnsupportedError where the server is another one. */
+/** The RPCs of litecd's `Times` service. On other servers they reject with an UnsupportedError. */
 export interface RawTimes extends RawUnaries<typeof times.TimesDefinition> {
-  /** Which revision was the newest one at a time. */
+  /** Returns the latest revision at a given time. */
   revisionAt(
     request: rpc.DeepPartial<times.RevisionAtRequest>,
     options?: CallOptions,
   ): Promise<times.RevisionAtResponse>;
-  /** When revisions were made, and through whom. */
+  /** Returns the timestamps and authors of revisions. */
   moments(request: rpc.DeepPartial<times.MomentsRequest>, options?: CallOptions): Promise<times.MomentsResponse>;
 }
 
-/** Every RPC of every service. */
+/** All RPCs, grouped by service. */
 export interface RawClient {
-  /** Keys, and the history of the store. */
+  /** The `KV` service: reads, writes, transactions and compaction. */
   readonly kv: RawKv;
-  /** Leases and their renewal. */
+  /** The `Lease` service: granting, renewing and revoking leases. */
   readonly lease: RawLease;
-  /** The members of the cluster. */
+  /** The `Cluster` service: membership. */
   readonly cluster: RawCluster;
-  /** Calls about one member. */
+  /** The `Maintenance` service: operations on a single member. */
   readonly maintenance: RawMaintenance;
-  /** Users, roles, and whether they are asked for. */
+  /** The `Auth` service: users, roles and authentication. */
   readonly auth: RawAuth;
-  /** Locks that the server keeps. */
+  /** The `Lock` service: server-side locks. */
   readonly lock: RawLock;
-  /** When revisions were made. */
+  /** The `Times` service: revision timestamps. */
   readonly times: RawTimes;
-  /** Elections that the server keeps. */
+  /** The `Election` service: server-side elections. */
   readonly election: RawElection;
-  /** Whether a server serves. */
+  /** The gRPC `Health` service. */
   readonly health: RawHealth;
-  /** One watch, by its create request. */
+  /** Starts a watch from a create request. */
   watch(request: rpc.DeepPartial<rpc.WatchCreateRequest>, options?: RawWatchOptions): RawWatch;
 }

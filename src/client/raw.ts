@@ -1,4 +1,4 @@
-/** The raw client: every RPC on etcd's own messages, made from the table of methods. */
+/** Builds the raw client from the RPC table. It exposes every RPC with etcd's protobuf messages. */
 import { type DeepPartial, type TxnRequest, WatchCreateRequest, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { adviceForOption, refuseStrayArguments } from "../base/write-options.js";
 import type { Calls } from "./calls/call.js";
@@ -75,13 +75,13 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
   };
 }
 
-const condition = "for a condition, use the `compare` of raw.kv.txn()";
+const condition = "for a conditional write, use `compare` in raw.kv.txn()";
 const rawAdvice = {
-  put: { expiry: "for an expiry, grant a lease and pass its id as the request's lease", condition },
+  put: { expiry: "to set an expiry, grant a lease and pass its ID in the request's lease field", condition },
   deleteRange: { condition },
 };
 
-/** Throws a TypeError for an expiry or a condition in the request or the options: the encoder would drop it. */
+/** Throws a TypeError if the request or options contain an expiry or condition field, which the encoder would silently drop. */
 function refuseIgnoredFields(
   method: keyof typeof rawAdvice,
   request: object,
@@ -89,10 +89,10 @@ function refuseIgnoredFields(
   call = `raw.kv.${method}()`,
 ): void {
   refuseStrayArguments(call, rawAdvice[method], [options]);
-  // Requests are often made by spreading a pair that was read.
+  // Requests are often built by spreading a KeyValue that was read earlier, so allow its revision fields.
   const { modRevision: _mod, createRevision: _create, ...own } = request as Record<string, unknown>;
   const fields: Record<string, unknown> = { ...options, ...own };
-  // A range request may be reused for a delete, and has this default.
+  // A range request, whose `revision` defaults to 0n, may be reused for a delete.
   if (fields["revision"] === 0n) delete fields["revision"];
   const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
   for (const name of Object.keys(fields)) {
@@ -101,7 +101,7 @@ function refuseIgnoredFields(
   }
 }
 
-/** The same for the writes of a transaction. */
+/** Applies `refuseIgnoredFields` to every write in a transaction. */
 function refuseIgnoredOperations(txn: DeepPartial<TxnRequest> | undefined): void {
   for (const { request } of [...(txn?.success ?? []), ...(txn?.failure ?? [])]) {
     if (request?.$case === "requestTxn") refuseIgnoredOperations(request.value);
@@ -124,11 +124,11 @@ function unaries<T extends Readonly<Record<string, object>>>(calls: Calls, servi
     const call = async (request: never, options?: CallOptions) => withJson(await calls.unary(method, request, options));
     return [name, call];
   });
-  // Object.fromEntries loses the type of each name's method, which the mapped type has.
+  // `Object.fromEntries` loses the per-method types, so cast to the mapped type.
   return Object.fromEntries(entries) as Unaries<T>;
 }
 
-/** The same messages, ready for JSON.stringify. */
+/** Adds `toJSON` to each message of a stream. */
 async function* written<T extends object>(messages: AsyncIterable<T>): AsyncGenerator<T> {
   for await (const message of messages) yield withJson(message);
 }

@@ -1,161 +1,165 @@
-/** The types of reading and writing keys: what these calls take, and what they find or do. */
+/** Option and result types of reads and writes. */
 import type { CallOptions } from "./calls/options.js";
 import type { Header, KeyValue, RevisionInput } from "./key-value.js";
 import type { Lease } from "./lease/types.js";
 
-/** What `list` found. */
+/** The result of `list`. */
 export interface RangeResult<V> {
-  /** Who answered, and the store's revision at that time, even if an older one was read. */
+  /** The response header. Its `revision` is the store's current revision, even if an older one was read. */
   readonly header: Header;
-  /** The keys, in the order that was asked for. */
+  /** The keys and their values, in the requested order. */
   readonly kvs: KeyValue<V>[];
-  /** Keys in the range, whatever `limit` says. */
+  /** The total number of keys in the range, regardless of `limit`. */
   readonly count: number;
-  /** True if `limit` left keys out. */
+  /** Whether `limit` truncated the result. */
   readonly more: boolean;
 }
 
-/** What became of a put. */
+/** The result of a put. */
 export interface PutResult<V> {
-  /** Its `revision` is the key's new `modRevision`. */
+  /** The response header. Its `revision` is the key's new `modRevision`. */
   readonly header: Header;
-  /** What was replaced; only if `previous` was asked for, and there was something. */
+  /** The replaced entry. Present only if `previous` was requested and the key existed. */
   readonly previous?: KeyValue<V>;
 }
 
-/** What became of a delete. */
+/** The result of a delete. */
 export interface DeleteResult<V> {
-  /** Its `revision` is that of the delete, if there was anything to delete. */
+  /** The response header. If any key was deleted, its `revision` is that of the delete. */
   readonly header: Header;
-  /** How many keys are gone; 0 is no error. */
+  /** The number of keys deleted. 0 is not an error. */
   readonly deleted: number;
-  /** What was deleted; empty unless `previous` was asked for. */
+  /** The deleted entries. Empty unless `previous` was requested. */
   readonly previous: KeyValue<V>[];
 }
 
-/** What every read takes. */
+/** Options accepted by every read. */
 export interface ReadOptions extends CallOptions {
-  /** Read the store as it was then, unless that is compacted; as it is now if absent. */
+  /** Reads the store as of this revision, which must not have been compacted. Defaults to the current revision. */
   readonly revision?: RevisionInput | undefined;
   /**
-   * The same by a time. Rejects with a TimeUnknownError where the server does not know the revision of that time, and with an
-   * UnsupportedError where it keeps no times, as etcd.
+   * Reads the store as of this time. Rejects with a TimeUnknownError if the server cannot map the time to a revision. Rejects with an
+   * UnsupportedError if the server does not record revision timestamps, as with etcd.
    */
   readonly at?: Date | undefined;
-  /** Refuse to answer from a store older than this; any will do if absent. */
+  /** Requires the responding member to have reached this revision. No minimum by default. */
   readonly minRevision?: bigint | undefined;
   /**
-   * "linearizable", the default, sees all that was committed before the call. "serializable" is what one member has:
-   * perhaps old, and to be had without a quorum.
+   * A "linearizable" read (the default) sees every write committed before the call. A "serializable" read uses one member's local state,
+   * which may be stale but is available without a quorum.
    */
   readonly consistency?: "linearizable" | "serializable" | undefined;
 }
 
-/** Revisions from `min` to `max`, both included. */
+/** An inclusive range of revisions. */
 export interface Span {
-  /** No lower end if absent. */
+  /** The lowest revision. Unbounded if absent. */
   readonly min?: bigint | undefined;
-  /** No upper end if absent. */
+  /** The highest revision. Unbounded if absent. */
   readonly max?: bigint | undefined;
 }
 
-/** The order of an answer. */
+/** The sort order of a result. */
 export interface Sort {
-  /** What to compare: the key, its value, its version, or the revision it was created or last modified at. */
+  /** The field to sort by: key, value, version, create revision or mod revision. */
   readonly by: "key" | "value" | "version" | "create" | "mod";
-  /** Ascending or descending; "asc" if absent. */
+  /** The sort direction. Defaults to "asc". */
   readonly order?: "asc" | "desc" | undefined;
 }
 
-/** What `list` takes. */
+/** Options of `list`. */
 export interface ListOptions extends ReadOptions {
-  /** Most keys in the answer; no limit if absent. */
+  /** The maximum number of keys to return. Unlimited by default. */
   readonly limit?: number | undefined;
-  /** By key, ascending, if absent. */
+  /** The sort order. Defaults to ascending by key. */
   readonly sort?: Sort | undefined;
-  /** Leave out the values, which then are empty bytes to the codec; false if absent. */
+  /** Whether to omit the values, in which case the codec receives empty bytes. Defaults to false. */
   readonly keysOnly?: boolean | undefined;
-  /** Only keys that were last modified at these revisions; all if absent. */
+  /** Returns only keys that were last modified within this revision range. */
   readonly modRevision?: Span | undefined;
-  /** Only keys that were created at these revisions; all if absent. */
+  /** Returns only keys that were created within this revision range. */
   readonly createRevision?: Span | undefined;
 }
 
-/** What `scan` takes. `timeoutMs` bounds each wait for a server, not the whole scan: the reader may take its time. */
+/**
+ * Options of `scan`. `timeoutMs` applies to each wait for the server, not to the whole scan, so a slow consumer does not cause a timeout.
+ */
 export interface ScanOptions extends ReadOptions {
-  /** Most keys in a page; pages are smaller where values are large. 512 if absent. */
+  /** The maximum number of keys per page. Defaults to 512. Pages are smaller if values are large. */
   readonly pageSize?: number | undefined;
-  /** Leave out the values, which then are empty bytes to the codec; false if absent. */
+  /** Whether to omit the values, in which case the codec receives empty bytes. Defaults to false. */
   readonly keysOnly?: boolean | undefined;
 }
 
-/** A part of a scan. */
+/** One page of a scan. */
 export interface ScanPage<V> {
-  /** The revision of the whole scan: what is read is the range as it was then. */
+  /** The revision at which the range is read. It is the same for every page. */
   readonly revision: bigint;
-  /** The next keys, in their order. */
+  /** The keys of this page and their values, in key order. */
   readonly kvs: KeyValue<V>[];
 }
 
-/** Reads while it is iterated, a page ahead of nobody; each iteration is a scan of its own, at the revision of its start. */
+/** A lazy scan of a range, which fetches pages as it is iterated. Each iteration is a separate scan at the revision at which it starts. */
 export interface Scan<V> extends AsyncIterable<KeyValue<V>> {
-  /** The same by pages, at least one, so that an empty range tells its revision too. */
+  /** Iterates over pages instead of keys. Yields at least one page, so the revision is available even for an empty range. */
   pages(): AsyncIterable<ScanPage<V>>;
 }
 
-/** Which key of a range: by the order of keys, or by the revision they were created or last modified at. */
+/** Options of `first` and `last`. */
 export interface EdgeOptions extends ReadOptions {
-  /** What decides which is first; "key" if absent. */
+  /** Orders the range by key, create revision or mod revision. Defaults to "key". */
   readonly by?: "key" | "create" | "mod" | undefined;
-  /** Leave out the value, which then is empty bytes to the codec; false if absent. */
+  /** Whether to omit the value, in which case the codec receives empty bytes. Defaults to false. */
   readonly keysOnly?: boolean | undefined;
 }
 
-/** What `put` takes. */
+/** Options of `put`. */
 export interface PutOptions extends CallOptions {
-  /** Bind to a lease; "keep" leaves the key's lease as it is. If absent, the key has none from then on. */
+  /** The lease to attach the key to, or "keep" to leave its lease unchanged. By default, the key is detached from any lease. */
   readonly lease?: Lease | bigint | "keep" | undefined;
   /**
-   * Whole seconds after which the key is deleted, unless it is written again before. The key gets a lease that is not kept alive.
-   * Repeated puts of a key with the same `ttl` alternate between two leases. Excludes `lease`. In a transaction, keys with the same
-   * `ttl` share a lease.
+   * Deletes the key after this many seconds (an integer), unless it is written again first. The key is attached to a lease that is not kept
+   * alive. Repeated puts of a key with the same `ttl` alternate between two leases, and keys with the same `ttl` in a transaction share a
+   * lease. Cannot be combined with `lease`.
    */
   readonly ttl?: number | undefined;
   /**
-   * Only if the key was last modified at this revision (0n: does not exist); else ConflictError. With
-   * `retry: "idempotent"` an attempt without an answer is settled by the key's history: a value like this one, under
-   * the same lease, right after that revision counts as this put's. Writers that compete should differ in either.
+   * Writes only if the key's `modRevision` equals this value (0n means that the key must not exist). Otherwise rejects with a
+   * ConflictError.
+   *
+   * With `retry: "idempotent"`, a lost response is resolved from the key's history. If the next write after this revision has the same
+   * value and lease, it counts as this put. Competing writers should therefore use different values or leases.
    */
   readonly ifRevision?: bigint | undefined;
-  /** Only if the key does not exist, as `ifRevision: 0n`; false if absent. */
+  /** Writes only if the key does not exist, like `ifRevision: 0n`. Defaults to false. */
   readonly ifAbsent?: boolean | undefined;
-  /** Return what is replaced; false if absent. */
+  /** Whether to return the replaced entry. Defaults to false. */
   readonly previous?: boolean | undefined;
 }
 
-/** What `bind` takes. */
+/** Options of `bind`. */
 export interface BindOptions extends CallOptions {
-  /** Only if the key was last modified at this revision; else ConflictError. */
+  /** Changes the lease only if the key's `modRevision` equals this value. Otherwise rejects with a ConflictError. */
   readonly ifRevision?: bigint | undefined;
-  /** Return the key as it was; false if absent. */
+  /** Whether to return the key's previous entry. Defaults to false. */
   readonly previous?: boolean | undefined;
 }
 
-/** What `delete` takes. */
+/** Options of `delete`. */
 export interface DeleteOptions extends CallOptions {
   /**
-   * Only if the key was last modified at this revision; one key only; else ConflictError. If an answer was lost and the
-   * key is gone, the outcome is "unknown" in any case: a key that is gone does not tell who deleted it.
+   * Deletes only if the key's `modRevision` equals this value. Otherwise rejects with a ConflictError. Requires a single key. If a response
+   * is lost and the key no longer exists, the outcome is always "unknown", because history does not record who deleted a key.
    */
   readonly ifRevision?: bigint | undefined;
-  /** Return what is deleted; false if absent. */
+  /** Whether to return the deleted entries. Defaults to false. */
   readonly previous?: boolean | undefined;
 }
 
-/** Options of `update`. `timeoutMs` bounds the whole update, including its wait for this client's earlier updates of the key. */
+/** Options of `update`. `timeoutMs` covers the whole update, including the wait for this client's earlier updates of the key. */
 export interface UpdateOptions extends Omit<CallOptions, "retry"> {
-  /** How often a value is made and tried before the call rejects with a ConflictError. 100 if absent. */
+  /** The maximum number of read-modify-write attempts before the call rejects with a ConflictError. Defaults to 100. */
   readonly maxAttempts?: number | undefined;
-  /** The key's lease from now on. If absent, the key keeps the one that it has. */
+  /** The lease to attach the key to. By default, the key keeps its current lease. */
   readonly lease?: Lease | bigint | undefined;
 }

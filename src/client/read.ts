@@ -1,4 +1,4 @@
-/** Reading a range: in one answer, or, for a scan of any size, in parts that all show the same revision. */
+/** Range reads: either in a single response, or as a paginated scan of any size at one revision. */
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
@@ -21,7 +21,7 @@ import { asOf } from "./times.js";
 import { rememberCount, rememberKeys } from "./watch/past.js";
 import { WatchSession } from "./watch/session.js";
 
-/** Rejects with an EtcdError; a CompactedError for a revision that is gone. */
+/** Rejects with an EtcdError, which is a CompactedError if the revision has been compacted. */
 export async function readRange(
   calls: Calls,
   request: rpc.RangeRequest,
@@ -31,7 +31,7 @@ export async function readRange(
   const response = await readOnce(calls, request, options, called);
   const { minRevision } = options;
   if (minRevision === undefined || (response.header?.revision ?? 0n) >= minRevision) return response;
-  // The member's store may lag behind. A linearizable read waits until it has all that is committed.
+  // The member may be lagging. A linearizable read waits until it has applied all committed entries.
   const fresh = await readOnce(calls, { ...request, serializable: false }, options, called);
   if ((fresh.header?.revision ?? 0n) >= minRevision) return fresh;
   throw new EtcdError(`the store has not reached revision ${minRevision}`, {
@@ -64,7 +64,7 @@ async function readOnce(
 
 const compactRevisionMsMax = 5_000;
 
-/** The revision at which the store is compacted. A refused read does not tell it, but a watch does. 0n if that fails, too. */
+/** Returns the store's compaction revision, or 0n on failure. Uses a watch, because the error of a read does not include it. */
 async function compactRevisionAt(
   calls: Calls,
   request: Pick<rpc.RangeRequest, "key" | "rangeEnd" | "revision">,
@@ -94,26 +94,26 @@ async function compactRevisionAt(
   }
 }
 
-/** One part of a scan, in the order of keys. `kvs` may share memory with the frame they came in. */
+/** One page of a scan, in key order. `kvs` may share memory with the frame that carried them. */
 interface WirePage {
-  /** The same for all parts. */
+  /** The same for all pages. */
   readonly revision: bigint;
   readonly kvs: readonly wire.KeyValue[];
-  /** In the first part, the number of keys in the whole range. */
+  /** In the first page, the number of keys in the whole range. */
   readonly count?: bigint;
 }
 
-/** The size that pages aim at. */
+/** Target size of a page. */
 const pageBytes = 1024 * 1024;
-/** Nothing is known yet of the values' size: at etcd's limit of 1.5 MiB each, this comes to 24 MiB. */
+/** The first page is small because value sizes are not yet known. At etcd's limit of 1.5 MiB per value, it is 24 MiB. */
 const firstPageKeys = 16;
-/** More would be faster, but cost more memory where large values follow small ones. */
+/** A higher limit would be faster, but would use more memory when large values follow small ones. */
 const pageKeysMaxDefault = 512;
 
-/** By client, the clusters that do not know RangeStream, so that they are not asked for it again. */
+/** For each client, the IDs of clusters that do not implement RangeStream, so that it is not tried again. */
 const withoutStream = new WeakMap<ClientContext, Set<bigint>>();
 
-/** Reads nothing before it is iterated. Each iteration is a scan of its own. */
+/** Creates a lazy scan. Nothing is read until it is iterated, and each iteration is a separate scan. */
 export function startScan<V>(
   view: { readonly calls: Calls; readonly codec: Codec<V> },
   range: KeyRange,
@@ -139,9 +139,9 @@ export function startScan<V>(
 }
 
 /**
- * The parts of a scan; at least one, which tells the revision. The first is a page: it fixes the revision, and says which cluster
- * answers. The rest comes by RangeStream if the server knows it, and by pages if not. After a stream that broke comes a page again,
- * behind the last key: that is a call with a deadline, which is repeated elsewhere, and whose failure is final.
+ * Yields the pages of a scan. There is at least one, so that the revision is always reported. The first page is a unary Range, which pins
+ * the revision and identifies the cluster. The rest is read with RangeStream if the server supports it, and with pagination otherwise. If a
+ * stream breaks, the scan continues after the last key with a unary Range, which has a deadline and failover and whose failure is final.
  */
 async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): AsyncGenerator<WirePage> {
   const { rangeEnd } = wireRange(range);
@@ -152,7 +152,7 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
   let isSlow = false;
   for (;;) {
     const response = await readPage(calls, { ...request, rangeEnd: pageEnd, limit: BigInt(limit) }, options);
-    // The header tells the store's revision, which is that of the data only if none was asked for.
+    // The header holds the store's current revision, which is the data's revision only if none was requested.
     const revision = request.revision > 0n ? request.revision : (response.header?.revision ?? 0n);
     if (response.kvs.length > 0 || pageEnd === rangeEnd) yield { revision, kvs: response.kvs, count: response.count };
     if (!response.more && pageEnd === rangeEnd) return;
@@ -162,12 +162,12 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
     if (isSlow) continue;
     for await (const part of streamed(calls, request, { ...options, clusterId: response.header?.clusterId ?? 0n })) {
       if (part === "all") return;
-      // Pages have all the time that their bytes need.
+      // Fall back to pagination, whose deadline can be extended while data is arriving.
       if (part === "too slow") {
         isSlow = true;
         break;
       }
-      // A part of a stream may hold as many small keys as fit into a mebibyte.
+      // A stream message can hold up to 1 MiB of small keys, so split it to respect the page size.
       for (let at = 0; at < part.length; at += keysMax) yield { revision, kvs: part.slice(at, at + keysMax) };
       request = { ...request, key: keyBehind(part, request.key) };
       pageEnd = rangeEnd;
@@ -175,7 +175,7 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
   }
 }
 
-/** A member that lags behind does not have the revision yet. A linearizable read waits until it has. */
+/** Reads one page. If a lagging member does not have the revision yet, retries as a linearizable read, which waits for it. */
 async function readPage(calls: Calls, request: rpc.RangeRequest, options: ScanOptions): Promise<rpc.RangeResponse> {
   try {
     return await readRange(calls, request, options, "scan");
@@ -186,8 +186,8 @@ async function readPage(calls: Calls, request: rpc.RangeRequest, options: ScanOp
 }
 
 /**
- * The parts that the server streams, and "all" behind the last, or "too slow" if one took too long. Ends without that if the server
- * knows no RangeStream, or if the stream broke. Rejects only if the caller gave up or the client is closed.
+ * Yields the chunks of a RangeStream, followed by "all" if the stream completed or "too slow" if a chunk timed out. Ends without either
+ * marker if the server does not support RangeStream or the stream broke. Rejects only if the caller aborted or the client is closed.
  */
 async function* streamed(
   calls: Calls,
@@ -206,7 +206,7 @@ async function* streamed(
       if (done === true) return;
       const { rangeResponse } = value;
       if (rangeResponse !== undefined && rangeResponse.kvs.length > 0) yield rangeResponse.kvs;
-      // Only the last message has a header, by which a whole stream is known from one that was cut off.
+      // Only the last message has a header, which distinguishes a complete stream from a truncated one.
       if (rangeResponse?.header !== undefined) return yield "all";
     }
   } catch (error) {
@@ -219,7 +219,7 @@ async function* streamed(
   }
 }
 
-/** The next answer. The time counts only while the server is waited for, and not while the reader is busy. */
+/** Returns the next response. The timeout runs only while waiting for the server, not while the consumer is busy. */
 async function watched<T>(
   answers: AsyncGenerator<T>,
   stalled: AbortController,
@@ -238,7 +238,7 @@ function keyBehind(kvs: readonly wire.KeyValue[], otherwise: Uint8Array): Uint8A
   return last === undefined ? otherwise : keyAfter(last.key);
 }
 
-/** How many keys make a page if they are as large as these. Grows by steps, since the next ones may be larger. */
+/** Computes the next page's key limit from this page's entry sizes. The limit grows gradually, since later values may be larger. */
 function nextLimit(limit: number, keysMax: number, kvs: readonly wire.KeyValue[]): number {
   if (kvs.length === 0) return limit;
   let bytes = 1;
@@ -247,13 +247,13 @@ function nextLimit(limit: number, keysMax: number, kvs: readonly wire.KeyValue[]
   return Math.max(1, Math.min(fitting, limit * 8, keysMax));
 }
 
-/** So many keys are counted in some milliseconds. */
+/** etcd can count this many keys in a few milliseconds. */
 const countedKeysMax = 50_000;
 
 /**
- * The end of the range for the page after this one, which stopped before `end`. For every page etcd counts all keys of the range,
- * and holds up writers meanwhile: with a million keys, for a tenth of a second in each of two thousand pages. So where there are
- * many, a page's range holds only the keys that begin like those of the page before.
+ * Narrows the range end for the next page, after a page that stopped before `end`. For every page, etcd counts all keys in the range and
+ * blocks writers while it does. With a million keys, that is 100 ms for each of 2,000 pages. For a large range, the next page therefore
+ * covers only the keys that share the previous page's common prefix.
  */
 function nearerEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">, end: Bytes): Bytes {
   const [first, last] = [kvs[0]?.key, kvs.at(-1)?.key];
@@ -263,7 +263,7 @@ function nearerEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">, end
   return isBelowEnd(near, end) ? near : end;
 }
 
-/** The end of the range for the page that begins at `from`, where the last range ended: the common prefix gets a byte shorter. */
+/** Widens the range end once a narrowed range is exhausted at `from`, by shortening the common prefix by one byte. */
 function furtherEnd(from: Bytes, end: Bytes): Bytes {
   const near = prefixEnd(from.subarray(0, -1));
   return isBelowEnd(near, end) ? near : end;

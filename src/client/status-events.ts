@@ -1,43 +1,46 @@
-/** The events of a client, for those that subscribe to them, and the state that they add up to. */
+/** The client's status events and the connection state derived from them. */
 import { onAbort } from "../base/abort.js";
 import type { Endpoint, EndpointsListener } from "./transport/endpoints.js";
 import { type ConnectionEvent, type LogEntry, TransportError } from "./transport/transport.js";
 
-/** "idle" until the first attempt to connect; "disconnected" while every connection that was wanted is down. */
+/**
+ * The client's connection state. It is "idle" until the first connection attempt, and "disconnected" while no connection is open after
+ * that.
+ */
 export type ClientState = "idle" | "connected" | "disconnected" | "closed";
 
-/** Something that happened to a client. */
+/** An event from `client.status()`. */
 export type StatusEvent =
   | {
-      /** An endpoint got its first connection, or lost its last. */
+      /** The first connection to an endpoint opened, or the last one closed. */
       readonly type: "connected" | "disconnected";
-      /** The endpoint it is about. */
+      /** The affected endpoint. */
       readonly endpoint: string;
-      /** Why the connection was lost, if that is known. */
+      /** The reason for the disconnect, if known. */
       readonly cause?: Error;
     }
   | {
       /** An attempt to use an endpoint failed. */
       readonly type: "unhealthy";
-      /** The endpoint it is about. */
+      /** The affected endpoint. */
       readonly endpoint: string;
-      /** Why it cannot be used. */
+      /** The reason for the failure. */
       readonly cause: Error;
-      /** Failures in a row, this one included. */
+      /** The number of consecutive failures, including this one. */
       readonly attempt: number;
     }
   | {
-      /** Another leader, or none that is known. */
+      /** The leader changed or became unknown. */
       readonly type: "leader";
-      /** Who leads; undefined while nobody is known to. */
+      /** The member ID of the leader, or undefined if it is unknown. */
       readonly memberId: bigint | undefined;
-      /** The Raft term of that. */
+      /** The highest Raft term that the client has seen. */
       readonly term: bigint;
     }
   | {
-      /** The client has other endpoints than before. */
+      /** The client's endpoint list changed. */
       readonly type: "endpoints";
-      /** All that it has now. */
+      /** The complete new list. */
       readonly endpoints: readonly string[];
     }
   | {
@@ -45,7 +48,7 @@ export type StatusEvent =
       readonly type: "closed";
     };
 
-/** Events held for a slow listener. Beyond that, the oldest are dropped. */
+/** Maximum events buffered for a slow listener. Beyond this, the oldest are dropped. */
 const heldMax = 256;
 
 export class StatusBoard {
@@ -56,7 +59,7 @@ export class StatusBoard {
     for (const listener of this.listeners) listener.push(event);
   }
 
-  /** Everything from now on; ends after "closed", and when the signal aborts. */
+  /** Yields all later events. Ends after "closed" or when the signal aborts. */
   subscribe(signal: AbortSignal | undefined): AsyncIterableIterator<StatusEvent> {
     const feed = new StatusFeed((gone) => this.listeners.delete(gone), signal);
     if (this.closed) feed.finish({ type: "closed" });
@@ -91,7 +94,7 @@ class StatusFeed implements AsyncIterableIterator<StatusEvent> {
     this.held.push(event);
   }
 
-  /** Ends the feed. Events that are held can still be read. */
+  /** Ends the feed. Buffered events can still be read. */
   finish(last?: StatusEvent): void {
     if (last !== undefined) this.push(last);
     if (this.ended) return;
@@ -119,13 +122,13 @@ class StatusFeed implements AsyncIterableIterator<StatusEvent> {
   }
 }
 
-/** Makes events and the client's state of what connections report. An endpoint may have several. */
+/** Derives status events and the client state from connection events. An endpoint can have several connections. */
 export class Links implements EndpointsListener {
   private readonly board: StatusBoard;
   private readonly up = new Map<Endpoint, number>();
-  /** Failures in a row. */
+  /** Consecutive failures per endpoint. */
   private readonly failed = new WeakMap<Endpoint, number>();
-  /** The refusals that were logged, until there is a connection. */
+  /** The last permanent error logged for each endpoint. Cleared when the endpoint connects. */
   private readonly refusals = new WeakMap<Endpoint, string>();
   private readonly log: (entry: LogEntry) => void;
   private attempted = false;
@@ -165,7 +168,7 @@ export class Links implements EndpointsListener {
       case "failed": {
         const attempt = (this.failed.get(endpoint) ?? 0) + 1;
         this.failed.set(endpoint, attempt);
-        const why = event.cause ?? new Error("the endpoint cannot be reached");
+        const why = event.cause ?? new Error("the endpoint is unreachable");
         this.board.publish({ type: "unhealthy", endpoint: name, cause: why, attempt });
         if (this.wasConnected && why instanceof TransportError && why.lasting) this.logRefusal(endpoint, why);
       }
@@ -173,13 +176,13 @@ export class Links implements EndpointsListener {
   }
 
   /**
-   * Calls and watches go on trying, so nothing fails that would tell of a certificate that has run out. Logged once for each
-   * reason, since somebody has to do something; other outages may pass by themselves.
+   * Logs a permanent connection error, such as an expired certificate, once per distinct message. It needs an operator's attention, but
+   * would otherwise go unnoticed because calls and watches keep retrying.
    */
   private logRefusal(endpoint: Endpoint, cause: TransportError): void {
     if (this.refusals.get(endpoint) === cause.message) return;
     this.refusals.set(endpoint, cause.message);
-    const message = `no connection until this is mended: ${cause.message}`;
+    const message = `cannot connect until this is fixed: ${cause.message}`;
     this.log({ level: "warn", message, endpoint: endpoint.name, cause });
   }
 }

@@ -1,4 +1,4 @@
-/** When revisions were made, and through whom, where the server knows: litecd does, and etcd does not. */
+/** Looks up revision timestamps and authors, which litecd records and etcd does not. */
 import type * as times from "../../proto/gen/litecd/times.js";
 import { findRevision } from "../base/revision-at.js";
 import type { Calls } from "./calls/call.js";
@@ -13,11 +13,11 @@ import { type KeyRange, wireRange } from "./ranges.js";
 import type { ReadOptions } from "./read-write-types.js";
 import type { Moment } from "./watch/types.js";
 
-/** Revisions that a server tells of in one answer. */
+/** Maximum revisions per request. */
 const askedMax = 1000;
 
 export async function revisionAt(calls: Calls, time: Date, options: CallOptions): Promise<bigint> {
-  if (!(time instanceof Date) || Number.isNaN(time.getTime())) throw new TypeError("a time is a valid Date");
+  if (!(time instanceof Date) || Number.isNaN(time.getTime())) throw new TypeError("time must be a valid Date");
   const { revision, earliest, missing, unordered } = await findRevision(
     (request) => told(calls.unary(timesMethods.revisionAt, request, options)),
     { time, isWholeSecond: false },
@@ -26,7 +26,7 @@ export async function revisionAt(calls: Calls, time: Date, options: CallOptions)
   if (revision === 0n) throw new TimeUnknownError(time, earliest);
   const { log } = calls.context.settings;
   for (const message of [missing, unordered]) if (message !== undefined) log({ level: "warn", message });
-  // A result that may be hours off must not pass unnoticed in a program without a logger.
+  // The result may be off by hours, so warn even if the application has no logger.
   if (missing !== undefined && log === silent && !warnedClients.has(calls)) {
     warnedClients.add(calls);
     process.emitWarning(missing, { code: "LITECD_HISTORY_INCOMPLETE" });
@@ -36,11 +36,11 @@ export async function revisionAt(calls: Calls, time: Date, options: CallOptions)
 
 const warnedClients = new WeakSet<Calls>();
 
-/** The options of a read with `at`, as those of a read at the revision of that time. */
+/** Replaces a read's `at` option with the `revision` for that time. */
 export async function asOf<Options extends ReadOptions>(calls: Calls, options: Options): Promise<Options> {
   const { at, revision, ...rest } = options;
   if (at === undefined) return options;
-  if (revision !== undefined) throw new TypeError("at and revision exclude each other: both say of when to read");
+  if (revision !== undefined) throw new TypeError("at and revision are mutually exclusive");
   const bounds: CallOptions = {
     signal: rest.signal,
     timeoutMs: rest.timeoutMs,
@@ -50,7 +50,7 @@ export async function asOf<Options extends ReadOptions>(calls: Calls, options: O
   return { ...(rest as Options), revision: await revisionAt(calls, at, bounds) };
 }
 
-/** By revision. What has changed none of the keys, or is gone, is missing. */
+/** Returns timestamps and authors by revision. Omits revisions that changed no key in the range or have been compacted. */
 export async function momentsOf(
   calls: Calls,
   { range, revisions }: { readonly range: KeyRange; readonly revisions: readonly RevisionInput[] },
@@ -75,7 +75,7 @@ function momentOf({ seconds, milliseconds = 0, uncertain, user, lease }: times.M
   });
 }
 
-/** The same answer; and why there is none, if the server is another one. */
+/** Awaits the response, and replaces an "Unsupported" error with one that explains it. */
 async function told<Response>(answer: Promise<Response>): Promise<Response> {
   try {
     return await answer;
@@ -86,7 +86,7 @@ async function told<Response>(answer: Promise<Response>): Promise<Response> {
     throw new UnsupportedError(
       error.method,
       facts,
-      "this server does not keep the times of its revisions, as litecd does",
+      "this server does not record revision timestamps, which are a litecd feature",
     );
   }
 }

@@ -1,7 +1,7 @@
 /** Finds the puts of a transaction. */
 import type { Op } from "./txn-types.js";
 
-/** The puts among these operations, including those of nested transactions. */
+/** Returns the puts among `operations`, including those in nested transactions. */
 export function putsIn(operations: readonly Op[]): Extract<Op, { kind: "put" }>[] {
   return operations.flatMap((operation) => {
     if (operation.kind === "txn") return putsIn([...operation.spec.then, ...(operation.spec.else ?? [])]);

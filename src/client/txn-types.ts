@@ -1,4 +1,4 @@
-/** The types of transactions: guards, operations, and the results that they lead to. */
+/** Types of transactions: compares, operations and results. */
 import type { Key } from "./bytes.js";
 import type { Header } from "./key-value.js";
 import type { KeyRange } from "./ranges.js";
@@ -11,69 +11,69 @@ import type {
   RangeResult,
 } from "./read-write-types.js";
 
-/** One guard of a transaction, made by `cmp`. */
+/** A condition of a transaction, created with `cmp`. */
 export interface Compare {
-  /** What of the key is compared. */
+  /** The field of the key to compare. */
   readonly target: "version" | "createRevision" | "modRevision" | "value" | "lease";
-  /** How it must compare with the operand. */
+  /** The comparison operator. */
   readonly result: "equal" | "notEqual" | "greater" | "less";
-  /** The key, or the range whose keys must all pass. */
+  /** The key to compare, or a range in which every key must satisfy the comparison. */
   readonly range: KeyRange;
-  /** What it is compared with. */
+  /** The value to compare with. */
   readonly operand: bigint | Key;
 }
 
-/** The right-hand side of a guard on a key, or on every key of a range. */
+/** Completes a compare on a key or range by choosing the operator and operand. */
 export interface Comparison<T> {
-  /** Holds if it is the operand. */
+  /** True if the field equals `operand`. */
   equal(operand: T): Compare;
-  /** Holds if it is not the operand. */
+  /** True if the field does not equal `operand`. */
   notEqual(operand: T): Compare;
-  /** Holds if it is greater than the operand; values are compared byte by byte. */
+  /** True if the field is greater than `operand`. Values are compared bytewise. */
   greater(operand: T): Compare;
-  /** Holds if it is less than the operand; values are compared byte by byte. */
+  /** True if the field is less than `operand`. Values are compared bytewise. */
   less(operand: T): Compare;
 }
 
-/** What an operation does; a get is a "range". */
+/** The kind of an operation. `op.get` has the kind "range". */
 export type OpKind = "range" | "put" | "delete" | "txn";
-/** The options of operations inside a transaction: what concerns the call itself belongs to the transaction. */
+/** Options of `op.get`. Call options such as `signal` belong on the transaction instead. */
 export type OpGetOptions = Omit<ListOptions, "signal" | "timeoutMs" | "target" | "retry" | "minRevision" | "at">;
-/** What `op.put` takes. */
+/** Options of `op.put`. */
 export type OpPutOptions = Pick<PutOptions, "lease" | "ttl" | "previous">;
-/** What `op.delete` takes. */
+/** Options of `op.delete`. */
 export type OpDeleteOptions = Pick<DeleteOptions, "previous">;
 
-/** Made by `op.get`. */
+/** A read operation, created with `op.get`. */
 export interface RangeOp {
   readonly kind: "range";
-  /** What to read. */
+  /** The key or range to read. */
   readonly range: KeyRange;
-  /** How to read it. */
+  /** The read options. */
   readonly options: OpGetOptions;
 }
-/** Made by `op.put` and `op.bind`. */
+/** A write operation, created with `op.put` or `op.bind`. */
 export interface PutOp {
   readonly kind: "put";
-  /** What to write. */
+  /** The key to write. */
   readonly key: Key;
-  /** undefined leaves the value that is there. */
+  /** The new value, or undefined to keep the current value. */
   readonly value: Key | undefined;
-  /** How to write it. */
+  /** The put options. */
   readonly options: OpPutOptions;
 }
-/** Made by `op.delete`. */
+/** A delete operation, created with `op.delete`. */
 export interface DeleteOp {
   readonly kind: "delete";
-  /** What to delete. */
+  /** The key or range to delete. */
   readonly range: KeyRange;
-  /** Whether to return it. */
+  /** The delete options. */
   readonly options: OpDeleteOptions;
 }
-/** Made by `op.txn`: a transaction inside of another. */
+/** A nested transaction, created with `op.txn`. */
 export interface TxnOp<T extends readonly AnyOp[], E extends readonly AnyOp[]> {
   readonly kind: "txn";
-  /** Its guards and operations. */
+  /** The compares and operations of the nested transaction. */
   readonly spec: TxnSpec<T, E>;
 }
 /**
@@ -83,7 +83,7 @@ export interface TxnOp<T extends readonly AnyOp[], E extends readonly AnyOp[]> {
  */
 type AnyOp = RangeOp | PutOp | DeleteOp | TxnOp<readonly AnyOp[], readonly AnyOp[]>;
 /**
- * Which operation belongs to which kind.
+ * Maps each operation kind to its type.
  *
  * @internal
  */
@@ -94,29 +94,29 @@ interface OpOfKind<T extends readonly AnyOp[], E extends readonly AnyOp[]> {
   readonly put: PutOp;
   /** A delete. */
   readonly delete: DeleteOp;
-  /** A transaction inside of another. */
+  /** A nested transaction. */
   readonly txn: TxnOp<T, E>;
 }
 
-/** One operation of a transaction, made by `op`. */
+/** An operation in a transaction, created with `op`. */
 export type Op<
   K extends OpKind = OpKind,
   T extends readonly AnyOp[] = readonly AnyOp[],
   E extends readonly AnyOp[] = readonly AnyOp[],
 > = OpOfKind<T, E>[K];
 
-/** A transaction: what must hold, and what to do if it does or does not. */
+/** A transaction: a list of compares, and the operations to run if they succeed or fail. */
 export interface TxnSpec<T extends readonly Op[], E extends readonly Op[] = []> {
-  /** All must hold; none always holds. */
+  /** The compares, all of which must be true. An empty or missing list is always true. */
   readonly if?: readonly Compare[] | undefined;
-  /** What to do if all guards hold. */
+  /** The operations to run if all compares are true. */
   readonly then: T;
-  /** What to do if one does not hold; nothing if absent. */
+  /** The operations to run if any compare is false. Defaults to none. */
   readonly else?: E | undefined;
 }
 
 /**
- * The tuple of operations decides the tuple of results.
+ * Maps an operation type to its result type.
  *
  * @internal
  */
@@ -130,22 +130,22 @@ type ResultOf<O, V> = O extends RangeOp
         ? TxnResult<T, E, V>
         : never;
 
-/** The results of a list of operations: one for each, in the same order. */
+/** The results of a list of operations, one per operation and in the same order. */
 export type ResultsOf<T extends readonly Op[], V = string> = { -readonly [I in keyof T]: ResultOf<T[I], V> };
 
-/** What became of a transaction. `succeeded` says which branch was taken, and so which results there are. */
+/** The result of a transaction. `succeeded` indicates which branch ran and narrows the type of `results`. */
 export type TxnResult<T extends readonly Op[], E extends readonly Op[], V = string> =
   | {
       readonly succeeded: true;
-      /** Its `revision` is that of the transaction's writes, if it had any. */
+      /** The response header. If the transaction wrote anything, its `revision` is that of the writes. */
       readonly header: Header;
-      /** Those of `then`. */
+      /** The results of the `then` operations. */
       readonly results: ResultsOf<T, V>;
     }
   | {
       readonly succeeded: false;
-      /** Its `revision` is that of the transaction's writes, if it had any. */
+      /** The response header. If the transaction wrote anything, its `revision` is that of the writes. */
       readonly header: Header;
-      /** Those of `else`. */
+      /** The results of the `else` operations. */
       readonly results: ResultsOf<E, V>;
     };

@@ -1,4 +1,4 @@
-/** Transactions: their operations and guards, and how they become etcd's messages and results again. */
+/** The `op` and `cmp` builders, and the conversion of transactions to and from etcd messages. */
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { refuseNarrowedDelete, refuseRangeOptions } from "../base/key-range.js";
 import { type Key, kindOf, valueBytes } from "./bytes.js";
@@ -29,21 +29,21 @@ import type {
   TxnSpec,
 } from "./txn-types.js";
 
-/** Makes the operations of a transaction. */
+/** Builders for the operations of a transaction. */
 export const op = {
   /** Reads a key or a range. */
   get: (range: KeyRange, options: OpGetOptions = {}): Op<"range"> => {
     known.opGet.checkWithRange(range, options);
     return { kind: "range", range, options };
   },
-  /** Writes a key. The value is text or bytes: no codec is applied. */
+  /** Writes a key. The value must be a string or bytes, because no codec is applied. */
   put: withArgumentCheck(known.opPut, 2, (key: Key, value: Key, options: OpPutOptions = {}): Op<"put"> => {
-    // An operation without a value would leave the key's value as it is: this throws instead.
+    // Throw on an undefined value, which would otherwise silently keep the key's current value.
     if (value === undefined) valueBytes(value);
     known.opPut.check(options);
     return { kind: "put", key, value, options };
   }),
-  /** Puts the key under another lease, or none, with the value it has. */
+  /** Attaches the key to another lease, or detaches it, without changing its value. */
   bind: withArgumentCheck(
     known.opBind,
     2,
@@ -58,14 +58,14 @@ export const op = {
     known.opDelete.checkWithRange(range, options);
     return { kind: "delete", range, options };
   }),
-  /** A transaction inside of the transaction, with guards of its own. */
+  /** Runs a nested transaction with its own compares. */
   txn: <const T extends readonly Op[], const E extends readonly Op[] = []>(spec: TxnSpec<T, E>): Op<"txn", T, E> => {
     txnOptionNames(spec).spec.check(spec);
     return { kind: "txn", spec };
   },
 };
 
-/** Makes an operation check its arguments from the position of its options on, without changing its signature. */
+/** Wraps an operation builder to validate its options (at `position`) and any extra arguments, without changing its signature. */
 function withArgumentCheck<Make extends (...given: never[]) => unknown>(
   names: Pick<typeof known.opPut, "checkArguments">,
   position: number,
@@ -79,39 +79,39 @@ function withArgumentCheck<Make extends (...given: never[]) => unknown>(
 }
 
 /**
- * Makes the guards of a transaction. A guard on a range holds if it holds for every key in it; where there is none, and
- * for a key that is not there, numbers are compared with 0 and a guard on the value fails.
+ * Builders for the compares of a transaction. A compare on a range is true if it is true for every key in the range. For a missing key or
+ * an empty range, numeric fields count as 0 and a compare on the value is false.
  */
 export const cmp = {
-  /** How often the key was written since it was created; 0 if it is not there. */
+  /** Compares the number of writes since the key was created, which is 0 for a missing key. */
   version: withoutOptions(
     "version",
     (range: KeyRange): Comparison<RevisionInput> => numberComparison("version", range),
   ),
-  /** The revision that created the key; 0 if it is not there. */
+  /** Compares the revision that created the key, which is 0 for a missing key. */
   createRevision: withoutOptions(
     "createRevision",
     (range: KeyRange): Comparison<RevisionInput> => numberComparison("createRevision", range),
   ),
-  /** The revision that last wrote the key; 0 if it is not there. */
+  /** Compares the revision that last modified the key, which is 0 for a missing key. */
   modRevision: withoutOptions(
     "modRevision",
     (range: KeyRange): Comparison<RevisionInput> => numberComparison("modRevision", range),
   ),
-  /** Of the lease a key is bound to, 0n for none. */
+  /** Compares the ID of the key's lease, which is 0n if it has none. */
   lease: withoutOptions(
     "lease",
     (range: KeyRange): Comparison<Lease | RevisionInput> => numberComparison("lease", range),
   ),
-  /** The value, as text or bytes. */
+  /** Compares the key's value with a string or bytes. */
   value: withoutOptions("value", valueComparison),
-  /** Holds if the key is there. */
+  /** True if the key exists. */
   exists: withoutOptions("exists", (key: Key): Compare => numberComparison("createRevision", key).greater(0n)),
-  /** Holds if the key is not there. */
+  /** True if the key does not exist. */
   absent: withoutOptions("absent", (key: Key): Compare => numberComparison("createRevision", key).equal(0n)),
 };
 
-/** Guards take no options. Makes one throw a TypeError for a second argument that was meant to select keys, such as `{ prefix: true }`. */
+/** Compares take no options. Wraps a builder to throw a TypeError for a second argument that selects keys, such as `{ prefix: true }`. */
 function withoutOptions<Make extends (range: never) => unknown>(name: string, make: Make): Make {
   return ((range: never, stray?: object) => {
     refuseRangeOptions(`cmp.${name}()`, range, stray);
@@ -133,15 +133,15 @@ function numberComparison(target: NumberTarget, range: KeyRange): Comparison<Lea
   return { equal: make("equal"), notEqual: make("notEqual"), greater: make("greater"), less: make("less") };
 }
 
-/** Throws a TypeError for an object that is not a lease: without an id, 0 would be compared. */
+/** Throws a TypeError for an object that is not a lease, which would otherwise be compared as 0. */
 function numberOf(operand: Lease | RevisionInput): bigint {
   if (typeof operand !== "object") return BigInt(operand);
   const id: unknown = operand?.id;
   if (typeof id === "bigint") return id;
-  throw new TypeError(`a guard compares with a number or with a lease, and not with ${kindOf(operand)}`);
+  throw new TypeError(`a comparison operand must be a number or a lease, not ${kindOf(operand)}`);
 }
 
-/** Compares bytes: no codec is applied. */
+/** Compares raw bytes. No codec is applied. */
 function valueComparison(range: KeyRange): Comparison<Key> {
   const make =
     (result: Compare["result"]) =>
@@ -149,7 +149,7 @@ function valueComparison(range: KeyRange): Comparison<Key> {
   return { equal: make("equal"), notEqual: make("notEqual"), greater: make("greater"), less: make("less") };
 }
 
-/** `leaseFor` gives a lease for each `ttl` in the transaction. */
+/** `leaseFor` returns the lease for each `ttl` in the transaction. */
 export function txnRequest(spec: TxnSpec<readonly Op[], readonly Op[]>, leaseFor: LeaseFor): rpc.TxnRequest {
   const requestOf = (operation: Op): rpc.RequestOp => requestOp(operation, leaseFor);
   return {
@@ -163,14 +163,14 @@ export function wireCompares(compares: readonly Compare[]): rpc.Compare[] {
   return compares.map(wireCompare);
 }
 
-/** Whether a guard failed, in the transaction or in an inner one of the branch that ran. */
+/** Whether a compare failed in the transaction, or in a nested transaction of the branch that ran. */
 export function anyGuardFailed({ succeeded, responses }: rpc.TxnResponse): boolean {
   return (
     !succeeded || responses.some(({ response }) => response?.$case === "responseTxn" && anyGuardFailed(response.value))
   );
 }
 
-/** The results of the branch that ran, in the order of its operations. */
+/** Converts the response of the branch that ran to results, in operation order. */
 export function txnResultOf<T extends readonly Op[], E extends readonly Op[], V>(
   response: rpc.TxnResponse,
   codec: Codec<V>,
@@ -189,7 +189,7 @@ function branchResults<T extends readonly Op[], V>(
   header: Header,
 ): ResultsOf<T, V> {
   const results: unknown[] = response.responses.map((item) => resultOf(item, header, codec));
-  // The server answers in the order of the request, which is the order of the tuple type.
+  // Responses are in request order, which is the order of the tuple type.
   return results as ResultsOf<T, V>;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Runs a client's updates of one key one at a time, so that they do not conflict with each other. The queue only saves requests: the guard
- * of each write is what makes an update correct, so an update may safely skip the queue where waiting could deadlock.
+ * Serializes a client's updates of the same key, so that they do not conflict with each other. The queue is only an optimization. Each
+ * write's compare is what makes an update correct, so an update can safely skip the queue where waiting could deadlock.
  */
 import { Code } from "../../proto/status.js";
 import { after } from "../base/timers.js";
@@ -9,16 +9,16 @@ import type { CallOptions } from "./calls/options.js";
 import { CallScope } from "./calls/scope.js";
 import { EtcdError, type EtcdErrorFacts } from "./errors.js";
 
-/** Maximum number of updates that wait for one key. */
+/** Maximum number of queued updates per key. */
 const waitersMaxDefault = 10_000;
 /** A callback that is pending for this long may be waiting for an update that is queued behind it. */
 const callbackMsMax = 250;
 
-/** An update's place in the queue of its key. */
+/** An update's slot in its key's queue. */
 export interface UpdateSlot {
   /** Runs the update's callback. A slow callback loses the slot. */
   run<T>(callback: () => T | Promise<T>): Promise<T>;
-  /** Lets the next update start. Does nothing the second time. */
+  /** Lets the next update start. Idempotent. */
   release(): void;
 }
 
@@ -28,12 +28,12 @@ interface Waiter {
   readonly start: (slot: UpdateSlot) => void;
 }
 
-/** For an update that skips the queue. */
+/** The slot of an update that skips the queue. */
 const noSlot: UpdateSlot = { run: async (callback) => await callback(), release: () => {} };
 
 export class UpdateQueues {
   private readonly context: ClientContext;
-  /** By full key. An entry exists only while an update holds the key's slot. */
+  /** Queues by full key. An entry exists only while an update holds the key's slot. */
   private readonly queues = new Map<string, Set<Waiter>>();
   private readonly waitersMax: number;
   private arrivals = 0;
@@ -76,7 +76,7 @@ export class UpdateQueues {
     await scope.within(new Promise<void>((resolve) => void (wake = resolve)));
     scope.dispose();
     queue.delete(waiter);
-    // A slot that arrived together with the deadline is returned too, so that the caller releases it.
+    // Return a slot that was granted at the same time as the deadline, so that the caller releases it.
     if (slot !== undefined) return slot;
     throw waitFailure(closing, { signal, timeoutMs });
   }

@@ -1,4 +1,4 @@
-/** A copy of a range in memory: reads that no server has to answer, as consistent as the caller wants them. */
+/** An in-memory cache of a key range. Serves reads locally, at the consistency level that the caller chooses. */
 import { onAbort } from "../../base/abort.js";
 import { refuseRangeOptions } from "../../base/key-range.js";
 import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
@@ -31,15 +31,15 @@ const readTimeoutMsDefault = 8_000;
 const waiting = ["signal", "timeoutMs"] as const;
 const known = {
   create: optionNames<CacheOptions>()("createCache()", [...waiting, "keysMax", "bytesMax", "valueBytes", "maxStaleMs"]),
-  read: optionNames<CacheReadOptions>()("the cache's read", [...waiting, "consistency", "minRevision"]),
-  watch: optionNames<CacheWatchOptions>()("the cache's watch()", ["initial", "highWaterMark", "signal"]),
+  read: optionNames<CacheReadOptions>()("a cache read", [...waiting, "consistency", "minRevision"]),
+  watch: optionNames<CacheWatchOptions>()("cache.watch()", ["initial", "highWaterMark", "signal"]),
 };
-/** Status codes of gRPC. */
+/** gRPC status codes. */
 const grpc = { cancelled: 1, deadlineExceeded: 4 } as const;
 
 /**
- * Resolves when the cache has its first content. `kv` may be a client, a namespace of it, or a view with a codec. The
- * caller closes the cache; closing the client ends it too. Rejects as a scan does, or with code "CacheFull".
+ * Creates a cache of `range` and resolves once the initial load is complete. `kv` can be a client, a namespace or a view with a codec. The
+ * caller must close the cache, although closing the client also stops it. Rejects with the same errors as a scan, or with code "CacheFull".
  */
 export async function createCache<V>(kv: Kv<V>, range: KeyRange, options: CacheOptions<V> = {}): Promise<Cache<V>> {
   known.create.checkWithRange(range, options as CacheOptions, kv);
@@ -58,7 +58,7 @@ class RangeCache<V> implements Cache<V> {
   private readonly closer = new AbortController();
   private readonly subscriptions = new Set<Subscription<V>>();
   private running: Promise<void> = Promise.resolve();
-  /** The read of the store's revision that is on its way, and the one that will be sent after its answer. */
+  /** The in-flight read of the store's revision, and the read queued behind it. */
   private asked: Promise<bigint> | undefined;
   private next: Promise<bigint> | undefined;
   private unlisten: () => void = () => {};
@@ -68,7 +68,7 @@ class RangeCache<V> implements Cache<V> {
     this.range = range;
     this.interval = rangeInterval(range);
     // Servers refuse to watch an empty range, so the cache would fail as soon as it was loaded.
-    if (isEmpty(this.interval) || this.interval.end === "\0") throw new RangeError("the range of the cache is empty");
+    if (isEmpty(this.interval) || this.interval.end === "\0") throw new RangeError("the cache range is empty");
     this.options = options;
     this.feed = new Feed({ kv, range, options, onBatch: (batch) => this.publish(batch) });
   }
@@ -117,19 +117,19 @@ class RangeCache<V> implements Cache<V> {
   }
 
   peek(key: Key, stray?: object): KeyValue<V> | undefined {
-    refuseRangeOptions("the cache's peek()", key, stray);
+    refuseRangeOptions("cache.peek()", key, stray);
     this.checkOpen();
     return this.feed.content.get(this.checkedKey(key));
   }
 
   lastGood(key: Key, stray?: object): KeyValue<V> | undefined {
-    refuseRangeOptions("the cache's lastGood()", key, stray);
+    refuseRangeOptions("cache.lastGood()", key, stray);
     this.checkOpen();
     return this.feed.content.lastGood(this.checkedKey(key));
   }
 
   peekList(range: KeyRange = this.range, stray?: object): CacheList<V> {
-    refuseRangeOptions("the cache's peekList()", range, stray);
+    refuseRangeOptions("cache.peekList()", range, stray);
     this.checkOpen();
     const { content } = this.feed;
     return withJson({ revision: content.revision, kvs: content.list(this.checkedRange(range)) });
@@ -144,7 +144,7 @@ class RangeCache<V> implements Cache<V> {
   async catchUp(options: Omit<CacheReadOptions, "consistency" | "minRevision"> = {}): Promise<bigint> {
     known.read.check(options, this.kv);
     this.checkOpen();
-    // The server may have answered the read on its way before this call began; the read after that will do.
+    // The server may have served the in-flight read before this call began, so wait for the next read.
     this.next ??= this.askBehind(this.asked);
     return bounded(this.next, this.boundsOf(options));
   }
@@ -162,7 +162,7 @@ class RangeCache<V> implements Cache<V> {
     this.closer.abort();
   }
 
-  /** Runs until closed. Never rejects: `failure` has the reason, and readers get it. */
+  /** Runs until the cache is closed. Never rejects: an error is stored in `failure` and passed on to readers. */
   private async run(): Promise<void> {
     const { signal } = this.closer;
     try {
@@ -177,7 +177,7 @@ class RangeCache<V> implements Cache<V> {
     for (const subscription of this.subscriptions) subscription.end(failure === undefined ? "end" : { error: failure });
   }
 
-  /** Begins with the next change, even if the iterator is first read later. */
+  /** Subscribes immediately, so no change is missed if the caller starts iterating later. */
   private changes(range: KeyRange, options: CacheWatchOptions): AsyncIterator<CacheBatch<V>> {
     this.checkOpen();
     const subscription = new Subscription<V>(range, options);
@@ -185,12 +185,12 @@ class RangeCache<V> implements Cache<V> {
     this.subscriptions.add(subscription);
     const { signal } = options;
     const giveUp = (): void =>
-      subscription.end({ error: aborted("the changes of the cache: given up", signal?.reason) });
+      subscription.end({ error: aborted("cache.watch(): aborted by the caller", signal?.reason) });
     const unlisten = signal === undefined ? undefined : onAbort(signal, giveUp);
     const leave = (): void => {
       unlisten?.();
       this.subscriptions.delete(subscription);
-      // A step that waits for a change would keep the loop from being left.
+      // A pending `next()` would otherwise block `return()`.
       subscription.end("end");
     };
     const batches = subscription.batches(leave);
@@ -216,11 +216,11 @@ class RangeCache<V> implements Cache<V> {
   private async freshEnough(options: CacheReadOptions): Promise<void> {
     this.checkOpen();
     const { consistency = "linearizable", minRevision = 0n } = options;
-    // Not `staleMs`: a connection that has just gone silent still counts as live, and `maxStaleMs` is a guarantee.
+    // Do not use `staleMs`: a connection that has just gone silent still counts as live, and `maxStaleMs` is a guarantee.
     const tooOld = performance.now() - this.feed.completeAtMs > (this.options.maxStaleMs ?? Number.POSITIVE_INFINITY);
     if (consistency === "linearizable" || tooOld) await this.catchUp(options);
     if (minRevision <= this.revision) return;
-    // Ends the wait, and with it the progress requests, when the caller gives up.
+    // Stops the wait and its progress requests when the caller aborts or times out.
     const given = new AbortController();
     try {
       await bounded(this.feed.reach(minRevision, "revision", given.signal), this.boundsOf(options));
@@ -229,7 +229,7 @@ class RangeCache<V> implements Cache<V> {
     }
   }
 
-  /** Sends a read after the one before it is answered. */
+  /** Sends a revision read once the previous one has settled. */
   private askBehind(before: Promise<bigint> | undefined): Promise<bigint> {
     const turn = before === undefined ? Promise.resolve() : before.then(ignore, ignore);
     const answer = turn.then(() => {
@@ -244,14 +244,14 @@ class RangeCache<V> implements Cache<V> {
     return answer;
   }
 
-  /** Reads one key for the store's revision; the content is complete once it has come that far. */
+  /** Reads one key to get the store's current revision, then waits for the cache to reach that revision. */
   private async ask(): Promise<bigint> {
     const startedMs = performance.now();
     const read = { keysOnly: true, signal: this.closer.signal };
     const { content } = this.feed;
     const before = { reads: content.reads, revision: content.revision };
     const { header } = await this.kv.list(firstKey(this.range), read);
-    // Whatever the content had before, the read has too, unless the store has another history by now.
+    // A linearizable read can only be behind the cache if the store's history has been replaced.
     if (header.revision < before.revision && content.reads === before.reads) this.feed.renew();
     await this.feed.reach(header.revision, "read");
     this.feed.completeAtMs = Math.max(this.feed.completeAtMs, startedMs);
@@ -262,17 +262,17 @@ class RangeCache<V> implements Cache<V> {
     return { timeoutMs: timeoutMs ?? this.options.timeoutMs ?? readTimeoutMsDefault, signal };
   }
 
-  /** Throws a RangeError for a key outside of the cache's range. */
+  /** Throws a RangeError if the key is outside the cache range. */
   private checkedKey(key: Key): KeyText {
     const text = byteKey(key);
-    if (!contains(this.interval, text)) throw new RangeError("the key is outside the range of the cache");
+    if (!contains(this.interval, text)) throw new RangeError("the key is outside the cache range");
     return text;
   }
 
-  /** Throws a RangeError for a range that is not all inside of the cache's. */
+  /** Throws a RangeError unless the range lies entirely within the cache range. */
   private checkedRange(range: KeyRange): Interval {
     const interval = rangeInterval(checked(range));
-    if (!covers(this.interval, interval)) throw new RangeError("the range is not inside the range of the cache");
+    if (!covers(this.interval, interval)) throw new RangeError("the range is not contained in the cache range");
     return interval;
   }
 
@@ -287,15 +287,15 @@ class RangeCache<V> implements Cache<V> {
   }
 }
 
-/** Events. */
+/** Default limit of a subscriber's queue, in events. */
 const highWaterMarkDefault = 65_536;
 
-/** One reader of the cache's changes, with a queue of its own. */
+/** One subscriber to the cache's changes, with its own queue. */
 class Subscription<V> {
   private readonly interval: Interval;
   private readonly eventsMax: number;
   private readonly queue: CacheBatch<V>[] = [];
-  /** Events in the queue. */
+  /** The number of queued events. */
   private held = 0;
   private ending: { readonly error: unknown } | "end" | undefined;
   private wake: () => void = () => {};
@@ -305,18 +305,18 @@ class Subscription<V> {
     this.eventsMax = options.highWaterMark ?? highWaterMarkDefault;
   }
 
-  /** The first batch, which is told even if it is empty. */
+  /** Queues the initial batch, which is delivered even if it is empty. */
   begin(batch: CacheBatch<V>): void {
     this.held += batch.events.length;
     this.queue.push(batch);
   }
 
-  /** Queues the events that are in the range. A reader that is too far behind gets an error instead. */
+  /** Queues the events that are in range. A subscriber that is too far behind gets a `SlowConsumerError` instead. */
   push(batch: CacheBatch<V>): void {
     if (this.ending !== undefined) return;
     const events = batch.events.filter((event) => contains(this.interval, byteKey(keyOf(event))));
     if (events.length === 0) return;
-    // A reader that has kept up gets a batch of any size.
+    // An empty queue accepts a batch of any size.
     if (this.held > 0 && this.held + events.length > this.eventsMax) {
       this.end({ error: new SlowConsumerError(batch.revision) });
       return;
@@ -326,13 +326,13 @@ class Subscription<V> {
     this.wake();
   }
 
-  /** The reader still gets the batches that were pushed. */
+  /** Ends the subscription. Batches that are already queued are still delivered. */
   end(ending: { readonly error: unknown } | "end"): void {
     this.ending ??= ending;
     this.wake();
   }
 
-  /** Read by one loop; `leave` is called when that is done. */
+  /** Yields the batches to a single consumer, and calls `leave` when iteration ends. */
   async *batches(leave: () => void): AsyncGenerator<CacheBatch<V>, undefined> {
     try {
       for (;;) {
@@ -357,16 +357,16 @@ function keyOf<V>(event: WatchEvent<V>): Uint8Array {
   return event.type === "put" ? event.kv.keyBytes : event.keyBytes;
 }
 
-/** For a failed read that other callers wait for too: they get its error themselves. */
+/** Swallows the error of a shared read. The callers that await the read receive the error directly. */
 const ignore = (): void => {};
 
 interface Bounds {
-  /** `Infinity` waits for ever. */
+  /** `Infinity` disables the timeout. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** As the promise, or rejects with code "TimedOut" or "Aborted"; the promise then goes on by itself. */
+/** Waits for `promise`, or rejects with code "TimedOut" or "Aborted". The underlying operation is not cancelled. */
 async function bounded<T>(promise: Promise<T>, bounds: Bounds): Promise<T> {
   try {
     return await within(promise, bounds);
@@ -389,7 +389,7 @@ function within<T>(promise: Promise<T>, { timeoutMs, signal }: Bounds): Promise<
     const timer = after(timeoutMs, () => fail(timedOut(timeoutMs)));
     void promise.then(resolve, reject).finally(done);
     if (signal !== undefined)
-      unlisten = onAbort(signal, () => fail(aborted("the cache was not waited for", signal.reason)));
+      unlisten = onAbort(signal, () => fail(aborted("waiting for the cache: aborted by the caller", signal.reason)));
   });
 }
 
@@ -399,7 +399,7 @@ function aborted(text: string, cause: unknown): EtcdError {
 }
 
 function timedOut(timeoutMs: number): EtcdError {
-  return new EtcdError(`the cache did not get there within ${timeoutMs} ms`, {
+  return new EtcdError(`waiting for the cache: timed out after ${timeoutMs} ms`, {
     code: "TimedOut",
     grpcStatus: grpc.deadlineExceeded,
     outcome: "not-applied",

@@ -1,4 +1,4 @@
-/** What the cache holds: the keys of its range at one revision, in order, within its limits. Synchronous. */
+/** The cache's synchronous in-memory storage: the sorted keys of its range at one revision, with size limits. */
 import { isDeepStrictEqual } from "node:util";
 import { rangeObjectInterval } from "../../base/key-range.js";
 import { type Interval, isEmpty, type KeyText, keyAfter, keyText, lowerBound } from "../../base/keys.js";
@@ -16,17 +16,16 @@ import {
 import type { CacheBatch, CacheOptions } from "./types.js";
 
 const keysMaxDefault = 1_000_000;
-/** The status code of gRPC. */
+/** gRPC status code. */
 const resourceExhausted = 8;
-/** All keys. */
 const everything: Interval = { start: "", end: undefined };
 
 export class Content<V> {
   revision = 0n;
-  /** How often all of it was replaced. */
+  /** The number of times that the whole content has been replaced. */
   reads = 0;
   private map = new SortedMap<KeyValue<V>>();
-  /** The keys whose values cannot be decoded, with the last one that could, if there was one. */
+  /** Maps each key whose current value cannot be decoded to its last decodable entry, if any. */
   private spoilt = new Map<string, KeyValue<V> | undefined>();
   private sizeBytes = 0;
   private readonly options: CacheOptions<V>;
@@ -43,7 +42,7 @@ export class Content<V> {
     return this.map.get(key);
   }
 
-  /** The key with its newest value that can be decoded. */
+  /** Returns the key's most recent entry whose value could be decoded. */
   lastGood(key: string): KeyValue<V> | undefined {
     return this.spoilt.has(key) ? this.spoilt.get(key) : this.map.get(key);
   }
@@ -52,13 +51,13 @@ export class Content<V> {
     return Array.from(this.map.entries(interval), ([, kv]) => kv);
   }
 
-  /** Adds keys to a content that is not in use yet. Throws an EtcdError with code "CacheFull". */
+  /** Adds keys during a load, before this instance is in use. Throws an EtcdError with code "CacheFull" at the limit. */
   fill(kvs: readonly KeyValue<V>[]): void {
     for (const kv of kvs) this.put(kv);
     this.checkLimits();
   }
 
-  /** Applies the changes; returns them with what they replaced. Throws an EtcdError with code "CacheFull". */
+  /** Applies the events and returns them with `previous` set. Throws an EtcdError with code "CacheFull" at the limit. */
   apply({ revision, events }: WatchBatch<V>): CacheBatch<V> {
     const changes = events.map((event) => this.change(event));
     if (revision > this.revision) this.revision = revision;
@@ -66,7 +65,7 @@ export class Content<V> {
     return { revision: this.revision, events: changes, resync: false };
   }
 
-  /** Takes over all that `fresh` holds; returns the difference. */
+  /** Replaces the content with that of `fresh` and returns the difference as events. */
   replace(fresh: Content<V>): CacheBatch<V> {
     const events = [...this.missingIn(fresh), ...this.newIn(fresh)];
     for (const key of fresh.spoilt.keys()) fresh.spoilt.set(key, this.lastGood(key));
@@ -118,7 +117,7 @@ export class Content<V> {
     return previous;
   }
 
-  /** Bytes of key and value; 0 if no limit needs them. */
+  /** Returns the size of the key and value in bytes, or 0 if `bytesMax` is not set. */
   private weight(key: string, kv: KeyValue<V>): number {
     if (this.options.bytesMax === undefined) return 0;
     return key.length + this.valueBytes(kv);
@@ -130,7 +129,7 @@ export class Content<V> {
     if (this.options.valueBytes !== undefined) return this.options.valueBytes(value);
     if (typeof value === "string") return Buffer.byteLength(value);
     if (value instanceof Uint8Array) return value.length;
-    throw new TypeError("a cache with bytesMax needs valueBytes for values that are neither text nor bytes");
+    throw new TypeError("a cache with bytesMax requires valueBytes for values that are not strings or bytes");
   }
 
   private checkLimits(): void {
@@ -144,18 +143,18 @@ function given<V>(previous: KeyValue<V> | undefined): { readonly previous?: KeyV
   return previous === undefined ? {} : { previous };
 }
 
-/** Values are looked at too: in a store with another history, the same revision may have written another one. */
+/** Also compares values, because a store with a different history can hold a different value at the same revision. */
 function isSame<V>(one: KeyValue<V>, other: KeyValue<V>): boolean {
   if (one.modRevision !== other.modRevision || one.version !== other.version) return false;
   return isDeepStrictEqual(readable(one), readable(other));
 }
 
-/** A value that its codec cannot decode is a getter that throws. */
+/** An undecodable value is represented by a getter that throws. */
 function isReadable(kv: KeyValue<unknown>): boolean {
   return Object.getOwnPropertyDescriptor(kv, "value")?.get === undefined;
 }
 
-/** Undefined for a value that its codec cannot decode: reading the value throws. */
+/** Returns the value, or undefined if the codec cannot decode it. */
 function readable<V>(kv: KeyValue<V>): V | undefined {
   try {
     return kv.value;
@@ -170,15 +169,17 @@ function full(what: string): EtcdError {
   return new EtcdError(`the cache would hold ${what}`, facts);
 }
 
-/** A key as text that JavaScript compares as the server compares bytes; UTF-16 would sort some characters elsewhere. */
+/**
+ * Converts a key to a latin1 string, so that string comparison matches the server's byte order. UTF-16 order differs for some characters.
+ */
 export function byteKey(key: Key): KeyText {
   return typeof key === "string" ? Buffer.from(key).toString("latin1") : keyText(keyBytes(key));
 }
 
-/** The range itself, or the bytes of a key that is no Uint8Array. Throws a TypeError for anything else. */
+/** Validates a range, converting a binary key of another type to a Uint8Array. Throws a TypeError if it is invalid. */
 export function checked(range: KeyRange): KeyRange {
   const named: object = typeof range === "object" && range !== null ? range : {};
-  // `{ all: false }` would be everything.
+  // Without this check, `{ all: false }` would select every key.
   const isRange = "all" in named ? named.all === true : "prefix" in named || "from" in named;
   return isRange || typeof range === "string" ? range : keyBytes(range as Key);
 }
@@ -198,15 +199,15 @@ export function covers(outer: Interval, inner: Interval): boolean {
   return outer.end === undefined || (inner.end !== undefined && inner.end <= outer.end);
 }
 
-/** The first key there may be in the range: a user who may read the range may read it. */
+/** Returns the lowest possible key in the range. Any user with read permission on the range can read this key. */
 export function firstKey(range: KeyRange): Key {
   if (typeof range === "string" || range instanceof Uint8Array) return range;
   const { start } = rangeInterval(range);
-  // The smallest key there can be is one zero byte.
+  // The smallest possible key is a single zero byte.
   return start === "" ? "\0" : Buffer.from(start, "latin1");
 }
 
-/** A chunk is split when it has so many entries; large enough that the list of chunks stays short. */
+/** Maximum entries in a chunk before it is split. Large enough to keep the list of chunks short. */
 const chunkLengthMax = 512;
 
 interface Chunk<T> {
@@ -215,12 +216,12 @@ interface Chunk<T> {
 }
 
 /**
- * A map in the order of its keys, in chunks: a lookup is two binary searches, a change moves the entries of one chunk,
- * and a range is read from where it begins.
+ * A sorted map stored in chunks. A lookup takes two binary searches, an update shifts entries within one chunk, and a range scan seeks
+ * directly to its start.
  */
 export class SortedMap<T> {
   size = 0;
-  /** No chunk is empty, and all keys of one come before all keys of the next. */
+  /** Invariant: no chunk is empty, and every key in a chunk sorts before every key in the next chunk. */
   private readonly chunks: Chunk<T>[] = [];
 
   get(key: KeyText): T | undefined {
@@ -230,7 +231,7 @@ export class SortedMap<T> {
     return chunk.keys[at] === key ? chunk.values[at] : undefined;
   }
 
-  /** Returns what it replaces. */
+  /** Returns the previous value. */
   set(key: KeyText, value: T): T | undefined {
     const index = this.chunkAt(key);
     const chunk = this.chunks[index];
@@ -252,7 +253,7 @@ export class SortedMap<T> {
     return undefined;
   }
 
-  /** Returns what was there. */
+  /** Returns the deleted value. */
   delete(key: KeyText): T | undefined {
     const index = this.chunkAt(key);
     const chunk = this.chunks[index];
@@ -266,7 +267,7 @@ export class SortedMap<T> {
     return value;
   }
 
-  /** The entries of a range, in order. The map must not change meanwhile. */
+  /** Yields the entries of a range in order. The map must not be modified during iteration. */
   *entries({ start, end }: Interval): Generator<[KeyText, T]> {
     for (let index = this.chunkAt(start); index < this.chunks.length; index++) {
       const chunk = this.chunks[index];
@@ -279,7 +280,7 @@ export class SortedMap<T> {
     }
   }
 
-  /** Index of the chunk that has the key or would take it; the last one for keys beyond all, 0 if there is none. */
+  /** Returns the index of the chunk where `key` belongs: the last chunk if `key` sorts after all keys, or 0 if the map is empty. */
   private chunkAt(key: KeyText): number {
     let low = 0;
     let high = this.chunks.length - 1;
@@ -293,7 +294,7 @@ export class SortedMap<T> {
   }
 
   private split(index: number, chunk: Chunk<T>): void {
-    // Keys often arrive in order, and then the last chunk is best left full.
+    // Keys often arrive in order, so leave the last chunk full when splitting it.
     const last = index === this.chunks.length - 1;
     const at = last ? chunk.keys.length - 1 : chunk.keys.length >>> 1;
     this.chunks.splice(index + 1, 0, { keys: chunk.keys.splice(at), values: chunk.values.splice(at) });

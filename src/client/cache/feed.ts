@@ -1,7 +1,7 @@
 /**
- * Keeps the cache's content up to date: a scan, then a watch from the revision after it, and both again when history
- * was compacted that the watch had not received yet. `follow` will not do: it names keys by their text and would mix up
- * keys that are no UTF-8, and the cache has to ask its watch for progress.
+ * Keeps the cache up to date: scans the range, watches from the next revision, and starts over if compaction removes events that the watch
+ * has not received. It does not use `follow`, because `follow` indexes keys as strings (so non-UTF-8 keys could collide) and the cache must
+ * send progress requests on its watch.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { onAbort } from "../../base/abort.js";
@@ -9,18 +9,18 @@ import { isEtcdError, isHistoryGone, type KeyRange, type Kv, type Watch } from "
 import { Content } from "./content.js";
 import type { CacheBatch, CacheOptions, CacheState } from "./types.js";
 
-/** Between attempts to read everything again while servers fail. */
+/** Delay between reload attempts while the servers are failing. */
 const retryMs = 250;
-/** How long the answer to a progress request is waited for before it is made again. */
+/** Timeout of a progress request, after which it is sent again. */
 const askAgainMs = 1_000;
-/** A server that has not answered a read for so long is not heard. */
+/** The state becomes "disconnected" if a reload gets no response for this long. */
 const silentMsMax = 2_000;
-/** Between progress requests, for the content to take on what the watch has received. */
+/** Delay between progress requests, so that the cache can apply what the watch has received. */
 const settleMs = 20;
 
 /**
- * What the wait is for. "read": all that a read of the store has seen. While the watch is away, the same revision may have come to
- * stand for something else. "revision": content that is so new.
+ * The condition that a waiter needs. "revision": the content has reached the revision. "read": the content includes everything that a read
+ * of the store returned. This also requires a connected watch, because the store's history may be replaced while the watch is disconnected.
  */
 type Proof = "read" | "revision";
 
@@ -28,11 +28,11 @@ interface FeedParts<V> {
   readonly kv: Kv<V>;
   readonly range: KeyRange;
   readonly options: CacheOptions<V>;
-  /** Called with every change of the content. */
+  /** Called for every change to the content. */
   readonly onBatch: (batch: CacheBatch<V>) => void;
 }
 
-/** A caller that waits for the content to reach a revision. */
+/** A caller waiting for the content to reach a revision. */
 interface Waiter {
   readonly revision: bigint;
   readonly proof: Proof;
@@ -42,7 +42,7 @@ interface Waiter {
 
 export class Feed<V> {
   readonly content: Content<V>;
-  /** When the read began that last showed the content to be complete. */
+  /** Start time of the last read that proved the content to be up to date. */
   completeAtMs = Number.NEGATIVE_INFINITY;
   /** When the watch last delivered events or a progress notification while it was live. */
   liveAtMs = Number.NEGATIVE_INFINITY;
@@ -52,10 +52,10 @@ export class Feed<V> {
   private readonly onBatch: (batch: CacheBatch<V>) => void;
   private readonly waiters = new Set<Waiter>();
   private watch: Watch<V> | undefined;
-  /** While everything is read again: when that began, or a server last answered. Long ago once it has failed. */
+  /** During a reload, the time of its start or of the last response. -Infinity after a failed attempt. */
   private heardAtMs = Number.NEGATIVE_INFINITY;
   private asking = false;
-  /** True while the content is of a history that the store does not have any more. */
+  /** True while the content belongs to a history that the store has lost. */
   private isOutdated = false;
   private over = false;
 
@@ -85,18 +85,18 @@ export class Feed<V> {
     }
   }
 
-  /** The first content. Rejects as the scan does, or with code "CacheFull". */
+  /** Performs the initial load. Rejects with the scan's error, or with code "CacheFull". */
   async load(signal: AbortSignal): Promise<void> {
     this.content.replace(await this.read(signal));
   }
 
-  /** Follows until the signal aborts or the client closes; rejects when it cannot go on. */
+  /** Applies changes until the signal aborts or the client closes. Rejects on an unrecoverable error. */
   async run(signal: AbortSignal): Promise<void> {
     while ((await this.follow(signal)) === "torn") {
       const batch = this.content.replace(await this.readAtLast(signal));
       this.isOutdated = false;
       this.onBatch(batch);
-      this.settle("read anew");
+      this.settle("reloaded");
     }
   }
 
@@ -114,14 +114,14 @@ export class Feed<V> {
     });
   }
 
-  /** A read has shown that the store has lost what the content has: everything is read again. */
+  /** Triggers a full reload, after a read has shown that the store lost revisions that the cache holds. */
   renew(): void {
     this.isOutdated = true;
-    // Its loop then ends; without a watch, everything is being read already.
+    // Closing the watch ends its loop. If there is no watch, a reload is already running.
     void this.watch?.close();
   }
 
-  /** Rejects all waits with the error. */
+  /** Rejects all waiters with `error`. */
   end(error: unknown): void {
     this.over = true;
     for (const waiter of this.waiters) waiter.reject(error);
@@ -148,7 +148,7 @@ export class Feed<V> {
     }
   }
 
-  /** Outages are waited out, since the old content still serves readers. */
+  /** Retries through outages, since readers can still use the old content. */
   private async readAtLast(signal: AbortSignal): Promise<Content<V>> {
     this.heardAtMs = performance.now();
     for (;;) {
@@ -162,7 +162,7 @@ export class Feed<V> {
     }
   }
 
-  /** Reads everything at one revision, and starts again if that is compacted meanwhile. */
+  /** Reads the whole range at one revision, and restarts if that revision is compacted during the scan. */
   private async read(signal: AbortSignal): Promise<Content<V>> {
     for (;;) {
       const startedMs = performance.now();
@@ -176,7 +176,7 @@ export class Feed<V> {
         this.completeAtMs = startedMs;
         return fresh;
       } catch (error) {
-        // The revision of the first page is a future one if the store was restored from an older backup behind it.
+        // FutureRev occurs if the store was restored from an older backup after the first page was read.
         if (!isEtcdError(error, "Compacted") && !isEtcdError(error, "FutureRev")) throw error;
       }
     }
@@ -187,17 +187,17 @@ export class Feed<V> {
     return proof === "revision" || this.state !== "disconnected";
   }
 
-  /** "read anew": the content is fresh, whether or not a watch follows it yet. */
-  private settle(content: "followed" | "read anew" = "followed"): void {
+  /** Resolves satisfied waiters. "reloaded" means that the content is fresh, even if no watch is running yet. */
+  private settle(content: "followed" | "reloaded" = "followed"): void {
     for (const waiter of this.waiters) {
-      const proof = content === "read anew" ? "revision" : waiter.proof;
+      const proof = content === "reloaded" ? "revision" : waiter.proof;
       if (!this.isThere({ revision: waiter.revision, proof })) continue;
       this.waiters.delete(waiter);
       waiter.resolve();
     }
   }
 
-  /** Asks the watch how far it has come for as long as a caller waits for that. One task at a time. */
+  /** Sends progress requests while there are waiters. Only one such loop runs at a time. */
   private async ask(): Promise<void> {
     if (this.asking) return;
     this.asking = true;
@@ -212,7 +212,7 @@ export class Feed<V> {
   }
 }
 
-/** Resolves even without an answer: the caller asks again, and the watch itself tells what is wrong with it. */
+/** Resolves even without a response: the caller retries, and the watch reports its own failures. */
 async function progressOf<V>(watch: Watch<V>): Promise<void> {
   try {
     await watch.requestProgress({ timeoutMs: askAgainMs });

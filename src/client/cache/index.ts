@@ -1,5 +1,5 @@
 /**
- * The public face of `litecd/cache`: a copy of a range in memory that is kept true by a watch.
+ * The public API of `litecd/cache`: an in-memory copy of a key range that a watch keeps up to date.
  *
  * @module litecd/cache
  */

@@ -1,107 +1,119 @@
-/** The words of caching: what a cache may be asked, and what it tells. */
+/** Public types of `litecd/cache`. */
 import type { Key, KeyRange, KeyValue, WatchEvent } from "../index.js";
 
-/** A cache that would pass a limit ends with code "CacheFull": with keys left out, its answers would be lies. */
+/**
+ * Options of `createCache`. The cache never evicts keys, because it would then return wrong results. If a limit is exceeded, it fails with
+ * code "CacheFull".
+ */
 export interface CacheOptions<V = unknown> {
-  /** Most keys held; 1 000 000 if absent. */
+  /** The maximum number of keys. Defaults to 1,000,000. */
   readonly keysMax?: number | undefined;
-  /** Most bytes of keys and values held; no limit if absent. */
+  /** The maximum total size of keys and values, in bytes. Unlimited by default. */
   readonly bytesMax?: number | undefined;
-  /** What a value counts against `bytesMax`. Text counts as UTF-8 and bytes as they are; other values need this. */
+  /** Returns the size of a value, for `bytesMax`. Required unless values are strings (measured as UTF-8) or bytes. */
   readonly valueBytes?: ((value: V) => number) | undefined;
   /**
-   * How old a "serializable" answer may be, in milliseconds. If absent, such an answer is whatever is there. With it, a
-   * read waits for `catchUp` first if the content was not shown to be complete in that time.
+   * The maximum staleness of a "serializable" read, in milliseconds. If the cache has not been confirmed up to date within this time, the
+   * read first waits for `catchUp`. Unlimited by default.
    */
   readonly maxStaleMs?: number | undefined;
-  /** Bounds the wait for the first content, which has no limit if absent, and each wait of a read: 8000 if absent. */
+  /** The timeout in milliseconds for the initial load (unlimited by default) and for each wait in a read (8000 by default). */
   readonly timeoutMs?: number | undefined;
-  /** Ends the cache. */
+  /** Closes the cache when aborted. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * "live": the content follows the server. "catching-up": it is on the way there, after a gap. "disconnected": no server
- * is heard; the content stays and grows old. "closed": it has ended, and `failure` says why if it was not asked to.
+ * The state of a cache.
+ *
+ * - "live": the cache is receiving changes from the server.
+ * - "catching-up": the cache is recovering from a gap.
+ * - "disconnected": no server is responding. The content is still available but grows stale.
+ * - "closed": the cache has stopped. If an error stopped it, `failure` holds that error.
  */
 export type CacheState = "live" | "catching-up" | "disconnected" | "closed";
 
-/** What reads of a cache take. */
+/** Options of a cache read. */
 export interface CacheReadOptions {
   /**
-   * "linearizable", the default: whatever was committed when the read was called is in the answer, as with a read of the
-   * server. "serializable": at once, from what is there.
+   * With "linearizable" (the default), the result includes every write committed before the call, like a read from the server. With
+   * "serializable", the read returns the cached content immediately.
    */
   readonly consistency?: "linearizable" | "serializable" | undefined;
-  /** Wait until the content is at least this new: after a put, its `header.revision` lets one read one's own write. */
+  /** Waits until the cache has reached this revision. Pass the `header.revision` of a put to read your own write. */
   readonly minRevision?: bigint | undefined;
-  /** Milliseconds that the read may wait; the cache's `timeoutMs` if absent. */
+  /** The maximum wait, in milliseconds. Defaults to the cache's `timeoutMs`. */
   readonly timeoutMs?: number | undefined;
-  /** Gives the read up. */
+  /** Aborts the read. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What `list` found. */
+/** The result of `list` and `peekList`. */
 export interface CacheList<V> {
-  /** The revision of the store that this is the content of. */
+  /** The store revision that the result reflects. */
   readonly revision: bigint;
-  /** In the order of the keys' bytes. */
+  /** The keys and their values, sorted by key bytes. */
   readonly kvs: KeyValue<V>[];
 }
 
 /**
- * One or more whole revisions. After a gap that compaction tore, or where the store has another history than before, the difference
- * between before and after arrives as one batch with `resync`: what happened in between is not known, and a delete in it carries the
- * revision by which the key was gone.
+ * The events of one or more complete revisions. If compaction caused a gap or the store's history was replaced, the cache reloads and
+ * delivers the difference as one batch with `resync` set. Such a batch omits intermediate changes, and its deletes carry the revision of
+ * the reload.
  */
 export interface CacheBatch<V> {
-  /** The last revision it covers. */
+  /** The last revision that the batch covers. */
   readonly revision: bigint;
-  /** What happened, in order. */
+  /** The events, in order. */
   readonly events: WatchEvent<V>[];
-  /** Whether it is such a difference. */
+  /** Whether the batch is the difference found by a reload. */
   readonly resync: boolean;
 }
 
-/** What `watch` takes. */
+/** Options of the cache's `watch`. */
 export interface CacheWatchOptions {
-  /** "state": the first batch has all keys there are, as puts. "none", the default, begins with the next change. */
+  /** With "state", the first batch contains all current keys as puts. With "none" (the default), the watch starts at the next change. */
   readonly initial?: "state" | "none" | undefined;
-  /** Events held for a slow reader; beyond, it gets a SlowConsumerError. 65 536 if absent. */
+  /** The maximum number of events buffered for a slow consumer before it gets a SlowConsumerError. Defaults to 65,536. */
   readonly highWaterMark?: number | undefined;
-  /** Ends the loop, which rejects with code "Aborted"; `cause` is the signal's reason. */
+  /** Aborts the iteration, which rejects with code "Aborted" and the signal's reason as `cause`. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Disposing ends it, as does closing its client; reads then reject with code "ClientClosed", or with `failure`. */
+/**
+ * An in-memory copy of a key range. Disposing the cache or closing its client stops it. Reads then reject with code "ClientClosed", or with
+ * `failure` if that is set.
+ */
 export interface Cache<V> extends AsyncDisposable {
-  /** Every change up to here is in the content; none after it is. */
+  /** The revision of the content. The cache includes every change up to this revision and none after it. */
   readonly revision: bigint;
-  /** Whether the content follows the server at this moment. */
+  /** Whether the cache is live, catching up, disconnected or closed. */
   readonly state: CacheState;
   /** 0 while `state` is "live". Otherwise the milliseconds since a server last confirmed that the content was current. */
   readonly staleMs: number;
-  /** Keys held. */
+  /** The number of cached keys. */
   readonly size: number;
-  /** Why it ended, if it did by itself. */
+  /** The error that stopped the cache, if any. */
   readonly failure: Error | undefined;
-  /** One key; undefined if it is not there. A RangeError if it is outside of the cache's range. */
+  /** Reads one key, or returns undefined if it does not exist. Rejects with a RangeError if the key is outside the cache range. */
   get(key: Key, options?: CacheReadOptions): Promise<KeyValue<V> | undefined>;
-  /** The keys of a range; the whole range of the cache if none is named. A RangeError if it is not inside of that. */
+  /** Lists the keys in `range`, which defaults to the cache range. Rejects with a RangeError if `range` extends outside the cache range. */
   list(range?: KeyRange, options?: CacheReadOptions): Promise<CacheList<V>>;
-  /** What is there of one key now, without waiting. */
+  /** Returns the cached entry for a key synchronously, without checking that it is up to date. */
   peek(key: Key): KeyValue<V> | undefined;
   /**
-   * As `peek`, but if the value cannot be decoded, the key with the last one that could: for a configuration that goes on as it was
-   * while somebody mends it. Undefined if this cache has seen none.
+   * Like `peek`, but falls back to the key's last decodable value if the current one cannot be decoded. Use it to keep running on the
+   * previous configuration while a bad value is being fixed. Returns undefined if this cache has seen no decodable value.
    */
   lastGood(key: Key): KeyValue<V> | undefined;
-  /** What is there of a range now, without waiting; the whole range of the cache if none is named. */
+  /**
+   * Returns the cached entries in `range` synchronously, without checking that they are up to date. `range` defaults to the cache range.
+   */
   peekList(range?: KeyRange): CacheList<V>;
-  /** Changes as the content takes them on: no server is asked. Breaking out of the loop ends it. */
+  /** Yields changes as the cache applies them, without opening another watch on the server. Break out of the loop to stop. */
   watch(range?: KeyRange, options?: CacheWatchOptions): AsyncIterable<CacheBatch<V>>;
-  /** Waits until the content has everything that was committed at the time of the call; resolves with its revision. */
+  /** Waits until the cache includes every write committed before the call, and resolves with the cache's revision. */
   catchUp(options?: Omit<CacheReadOptions, "consistency" | "minRevision">): Promise<bigint>;
-  /** Ends the cache. Its reads reject from then on, and its loops end. */
+  /** Closes the cache. Later reads reject, and `watch` loops end. */
   close(): Promise<void>;
 }

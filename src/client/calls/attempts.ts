@@ -1,28 +1,27 @@
 /**
- * A call's way through failures. `Calls` makes one {@link Attempts} for each call that cannot be answered on the quick way.
+ * Endpoint selection, retries and failover for a call. `Calls` creates one {@link Attempts} for each call that does not complete on the
+ * fast path.
  *
- * **Which endpoint.** With several endpoints, writes go to the leader, since any other member would only pass them on, and
- * reads take turns; `routing` and `target` change that. Serializable reads stay with one member, so that they do not go
- * back in time. Endpoints that failed lately, learners, and those that have failed this very call come last. The leader is
- * known from Status and from the headers of answers. It is advice: a wrong one costs a detour and never the call. When the
- * connection to the leader breaks, writes wait up to 3 s for its successor, because a follower would hold them for the dead
- * leader until its own timeout of 7 s.
+ * **Endpoint selection.** With several endpoints, writes go to the leader, since a follower would only forward them, and reads are
+ * distributed round-robin. `routing` and `target` override this. Serializable reads stick to one member so that they are monotonic.
+ * Endpoints that failed recently or during this call, and learners, are tried last. The leader is learned from Status and from response
+ * headers. It is only a hint: a wrong leader costs an extra hop but never fails the call. When the connection to the leader breaks, writes
+ * wait up to 3 s for a new leader, because a follower would forward them to the dead leader and block until its own 7 s timeout.
  *
- * **When it is sent again, and why a write is never applied twice.** `retry.ts` says of each failure what became of the
- * request, and what helps. Reads are repeated anywhere. A write is sent again only on proof that it was not applied: it never
- * left this process, or a server refused it before it acted. A lost answer proves nothing, so the call ends there with the
- * outcome "unknown". Only a caller that allows a second application (`retry: "idempotent"`) has it sent again; from then on
- * every error of the call says "unknown", and `lost-answer.ts` finds out what became of a guarded transaction. Other endpoints
- * are tried at once; when all have failed, a random pause comes first, longer each time. What ends a call is its deadline. A
- * failure that waiting does not mend, such as a wrong certificate, ends it at once if there has been no connection before; later
- * it is an outage like any other, since certificates run out and are renewed.
+ * **Retries, and why a write is never applied twice.** `retry.ts` classifies each failure by its outcome and its remedy. Reads are retried
+ * on any endpoint. A write is retried only if it provably was not applied: either it never left this process, or a server rejected it
+ * before acting on it. A lost response proves nothing, so the call fails with the outcome "unknown". The exception is `retry:
+ * "idempotent"`, with which the caller accepts a duplicate. The write is then retried, every later error of the call has the outcome
+ * "unknown", and `lost-answer.ts` determines the result of a conditional transaction. Other endpoints are tried immediately. Once all have
+ * failed, the call backs off with a growing, jittered delay, and it continues until its deadline. A permanent failure, such as a wrong
+ * certificate, fails the call immediately if the client has never connected. After a successful connection it is treated as a normal
+ * outage, since certificates expire and are renewed.
  *
- * **Which cluster.** An endpoint may lead to another cluster by mistake, and no write may go there, even if it stands first
- * in the list. So all endpoints are asked for their Status before the first write at the latest: the cluster of most of them is the
- * client's. A write is sent only on a connection whose cluster is known, which costs one Status after each reconnect.
- * Answers name their cluster, too, and one of another cluster does not reach the caller, unless it asked that endpoint by
- * name. A client with one endpoint, or with pinned routing, takes the cluster that answers first. Separate stores that
- * share a cluster id are the subject of `store-check.ts`.
+ * **Cluster identity.** A misconfigured endpoint may belong to another cluster and must receive no writes, even if it is listed first. The
+ * client therefore requests Status from all endpoints before the first write, and adopts the cluster that most of them report. A write is
+ * sent only on a connection whose cluster is known, which costs one Status request after each reconnect. Responses also carry the cluster
+ * ID. A response from another cluster is discarded unless the caller targeted that endpoint explicitly. A client with one endpoint, or with
+ * pinned routing, adopts the first cluster that responds. See `store-check.ts` for separate stores that share a cluster ID.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -56,59 +55,59 @@ import { backoffMs, type Judgement, judge } from "./retry.js";
 import type { CallScope } from "./scope.js";
 
 /**
- * How long a write goes from member to member while they say "no leader". They say it at once, so a call to a minority
- * fails fast, and an election that is nearly over is waited out.
+ * Maximum time for which a write is retried across members that report "no leader". Members report it immediately, so a call to a minority
+ * partition fails fast, while an election that is nearly over can still finish.
  */
 const leaderlessMsMax = 600;
-/** An endpoint that has answered nothing for so long after a request is taken for unreachable. */
+/** An endpoint that sends no response at all for this long after a request is considered unreachable. */
 const unansweredMsMin = 1_000;
 
-/** What other parts of the SDK may add to a caller's options. */
+/** Internal options that other parts of the SDK can add to the caller's options. */
 export interface AttemptOptions extends CallOptions {
-  /** Only while this has not aborted may the call be sent; what is under way when it aborts goes on. */
+  /** Prevents new attempts once aborted. An attempt that is already in flight continues. */
   readonly sendWhile?: AbortSignal | undefined;
-  /** The caller's time limit, which an error names, if `timeoutMs` is only the rest of it. */
+  /** The caller's original timeout, for error messages, when `timeoutMs` is only the remaining time. */
   readonly totalMs?: number;
 }
 
-/** The first attempt of a call that was sent on the quick way. */
+/** The first attempt of a call, sent on the fast path. */
 export interface QuickAttempt {
   readonly sentAtMs: number;
   readonly token: string | undefined;
   readonly answersBefore: number;
 }
 
-/** The attempts at one call, or at one stream: `choose`, `prepare`, then `succeeded` or `recover`, and again. */
+/** The retry state of one call or stream. Each attempt calls `choose`, `prepare`, and then `succeeded` or `recover`. */
 export class Attempts {
-  /** The first failure that left it open whether the write was applied, if there was one and the call went on. */
+  /** The first failure after which the write may or may not have been applied, if any. */
   doubt: EtcdError | undefined;
   /** When the last attempt was handed to the transport, on the client's clock. */
   sentAtMs = 0;
   private request: Described;
-  /** Knows the secrets of the client, which printing a watch must not show. */
+  /** Holds the client's credentials, so it is a private field that printing a watch cannot reveal. */
   readonly #context: ClientContext;
   private readonly method: MethodFacts;
   private readonly options: AttemptOptions;
   private readonly target: Target;
   private readonly scope: CallScope;
   private count = 0;
-  /** Endpoints that have failed this call. */
+  /** Endpoints that have failed during this call. */
   private readonly avoid = new Set<Endpoint>();
-  /** Where the next attempt goes, since it is connected. */
+  /** An endpoint that won the connection race and gets the next attempt. */
   private next: Endpoint | undefined;
   private inFlight = false;
   private everSent = false;
-  /** True once an attempt failed in a way that leaves it open whether the write was applied. */
+  /** True once an attempt has failed with the outcome "unknown". */
   private doubtful = false;
   private tokenRefreshed = false;
   private wasHeld = false;
   #token: string | undefined;
-  /** How many answers the endpoint had given before the attempt. */
+  /** The endpoint's response count before the attempt. */
   private answersBefore = 0;
   /** The highest revision that the client had seen before the attempt. */
   private revisionBefore = 0n;
   private pauses = 0;
-  /** When a member first said that there is no leader. */
+  /** When a member first reported that there is no leader. */
   private leaderlessSinceMs: number | undefined;
 
   constructor(context: ClientContext, method: MethodFacts, options: AttemptOptions, scope: CallScope) {
@@ -121,28 +120,28 @@ export class Attempts {
     this.request = { path, called: calledFor(path), requestBytesMax: context.settings.requestBytesMax };
   }
 
-  /** Lets errors speak of the request. */
+  /** Records the request's name and size for error messages. */
   describe<Req>(method: Method<Req, unknown>, message: Req): void {
     const { called = this.request.called } = method;
     this.request = { ...this.request, called, bytes: () => method.encode(message).length };
   }
 
-  /** Aborts when the call is over for its caller or for the client. */
+  /** Aborts when the caller aborts the call or the client closes. */
   get signal(): AbortSignal {
     return this.scope.signal;
   }
 
-  /** Forgets the token of the last attempt, which a server refused. */
+  /** Discards the last attempt's token after a server rejected it. */
   dropToken(): void {
     this.#context.credentials.drop(this.#token);
   }
 
-  /** Replaces the token of the last attempt, which a server left unanswered. */
+  /** Replaces the last attempt's token after a server failed to respond to a request that carried it. */
   renewToken(): void {
     void this.#context.credentials.renew(this.#token);
   }
 
-  /** Sends an attempt. A read of keys without a deadline is cancelled, once, if its token seems to keep it from being answered. */
+  /** Sends an attempt. A range read without a deadline is cancelled, at most once, if its token appears to be blocking the response. */
   send<Req, Res>(connection: Connection, method: Method<Req, Res>, message: Req, wire: WireCall): Promise<Res> {
     const { credentials } = this.#context;
     const isEndlessRead = wire.deadlineMs === undefined && method.path === kvMethods.range.path;
@@ -151,7 +150,7 @@ export class Attempts {
     return unlessHeld(credentials, wire, (bounded) => connection.unary(method, message, bounded));
   }
 
-  /** Counts an attempt that was sent and failed before this object was made; `recover` comes next. */
+  /** Records a failed fast-path attempt as the first attempt. Call `recover` next. */
   adopt({ sentAtMs, token, answersBefore }: QuickAttempt): void {
     this.count = 1;
     this.inFlight = true;
@@ -161,8 +160,8 @@ export class Attempts {
   }
 
   /**
-   * The endpoint to try next. After the loss of a leader this waits for its successor. With "known-only" it does not, for
-   * calls to which a follower that serves now is worth more than a leader that comes late.
+   * Returns the endpoint to try next. After a leader is lost, waits for a new leader unless `leaders` is "known-only", which is for calls
+   * that prefer an available follower to waiting.
    */
   async choose(leaders: "awaited" | "known-only" = "awaited"): Promise<Endpoint> {
     this.checkBounds();
@@ -179,7 +178,7 @@ export class Attempts {
     return this.pick() ?? (await this.findMember());
   }
 
-  /** Connects if needed, and returns what travels with the call. From here on the request counts as sent. */
+  /** Connects if necessary and returns the connection and call options. After this, the request counts as sent. */
   async prepare(endpoint: Endpoint, channel: Channel): Promise<{ connection: Connection; wire: WireCall }> {
     this.count++;
     this.inFlight = false;
@@ -190,7 +189,7 @@ export class Attempts {
     const token = this.#context.token(this.method.path);
     this.#token = token instanceof Promise ? await this.scope.within(token) : token;
     const { stores, statusProbe, settings } = this.#context;
-    // etcd may not respond to a request with another store's token, so the comparison cannot run beside that request.
+    // etcd may not respond to a request that carries another store's token, so the store check must finish first.
     if (this.#token !== undefined && settings.routing !== "pinned" && this.isStoreChecked) {
       stores.countMembersOnce(endpoint);
       if (!stores.isClear) await this.refuseSeparateStores();
@@ -214,10 +213,10 @@ export class Attempts {
     };
   }
 
-  /** Learns from an answer. If it must not reach the caller, throws an error for `recover`. */
+  /** Records a response. Throws an error for `recover` if the response must not reach the caller. */
   succeeded(endpoint: Endpoint, response: unknown): void {
     const header = headerOf(response);
-    // A read that names its endpoint gets the answer whichever cluster that is of.
+    // A read that targets a specific endpoint accepts a response from any cluster.
     if (typeof this.target === "object" && "endpoint" in this.target && this.method.kind !== "write") {
       this.#context.acceptUnchecked(endpoint, header);
       return;
@@ -227,7 +226,7 @@ export class Attempts {
     if (this.method === serializableRange) this.#context.checkReadOrder(endpoint, header);
   }
 
-  /** Waits for comparisons of endpoints in flight, and throws if the endpoints are separate stores. */
+  /** Waits for any running store check, and throws if the endpoints are separate stores. */
   async refuseSeparateStores(): Promise<void> {
     if (!this.isStoreChecked) return;
     const { stores } = this.#context;
@@ -236,13 +235,13 @@ export class Attempts {
     if (refusal !== undefined) throw refusal;
   }
 
-  /** A call that names its endpoint is exempt, and so is the login that it may need. */
+  /** Calls that target a specific endpoint are exempt, as is Authenticate, which such calls may need. */
   private get isStoreChecked(): boolean {
     const isNamed = typeof this.target === "object" && "endpoint" in this.target;
     return !isNamed && this.method.path !== authMethods.authenticate.path;
   }
 
-  /** Returns when it is time for another attempt; throws the caller's EtcdError if there is to be none. */
+  /** Handles a failed attempt. Resolves when the next attempt may start, or throws the EtcdError that ends the call. */
   async recover(endpoint: Endpoint, error: unknown, repeat: "may-repeat" | "never" = "may-repeat"): Promise<void> {
     if (!(error instanceof TransportError)) return this.recoverLogin(error);
     if (error instanceof Overtaken) {
@@ -265,7 +264,7 @@ export class Attempts {
     }
   }
 
-  /** For what was thrown before the call was sent: a login that failed for the moment is repeated like any other read. */
+  /** Handles an error thrown before the request was sent. A transient login failure is retried like any other read. */
   private async recoverLogin(error: unknown): Promise<void> {
     if (!isEtcdError(error)) throw error;
     this.checkBounds();
@@ -292,7 +291,7 @@ export class Attempts {
     return failureOf(this.request, judgement, { outcome, endpoint: endpoint.name, attempts: this.count }, cause);
   }
 
-  /** Does what the judgement advises. False if it comes to nothing, and the call ends. */
+  /** Applies the remedy for a failure. Returns false if the call must fail. */
   private async remedy(judgement: Judgement, endpoint: Endpoint, error: TransportError): Promise<boolean> {
     const { remedy, code } = judgement;
     switch (remedy) {
@@ -317,7 +316,7 @@ export class Attempts {
           if (this.isLeaderlessTooLong()) return false;
         }
         if (code === "NotSupportedForLearner") this.#context.statusProbe.mark(endpoint, "learner");
-        // These refusals do not pass with time: when every endpoint has given one, the call is over.
+        // These errors are permanent, so the call fails once every endpoint has returned one.
         if (isFinal(judgement) && !this.othersLeft(endpoint)) return false;
         await this.goElsewhere(endpoint);
         return true;
@@ -329,7 +328,7 @@ export class Attempts {
     return this.leaderlessMsLeft() <= 0;
   }
 
-  /** Infinity for an endless call, and until a write has met a member without a leader. */
+  /** Returns Infinity for an endless call, and until a member has reported "no leader" to a write. */
   private leaderlessMsLeft(): number {
     if (this.leaderlessSinceMs === undefined || this.scope.endless) return Number.POSITIVE_INFINITY;
     return this.leaderlessSinceMs + leaderlessMsMax - this.#context.settings.clock.now();
@@ -344,7 +343,7 @@ export class Attempts {
     return !this.avoid.has(endpoint) && !this.#context.endpoints.isForeign(endpoint);
   }
 
-  /** Avoids the endpoint from here on. When all have failed, begins a new round after a pause of `pauseMsMax` at most. */
+  /** Excludes the endpoint from this round. Once all have failed, backs off for at most `pauseMsMax` and starts a new round. */
   private async goElsewhere(endpoint: Endpoint, pauseMsMax = Number.POSITIVE_INFINITY): Promise<void> {
     this.avoid.add(endpoint);
     if (this.othersLeft(endpoint)) return;
@@ -359,14 +358,14 @@ export class Attempts {
     this.checkBounds();
   }
 
-  /** Waits within the call's bounds; undefined is nothing to wait for. */
+  /** Waits for `pending`, if given, subject to the call's deadline and signals. */
   private async waitFor(pending: Promise<void> | undefined): Promise<void> {
     if (pending === undefined) return;
     await this.scope.within(pending);
     this.checkBounds();
   }
 
-  /** All that could have answered: a call to a certain endpoint does not fail because of others. */
+  /** Returns the endpoints eligible for this call, so that a targeted call does not report failures of other endpoints. */
   private asked(): readonly Endpoint[] {
     const one = typeof this.target === "object" ? this.pick() : undefined;
     return one === undefined ? this.#context.endpoints.all() : [one];
@@ -382,7 +381,7 @@ export class Attempts {
     }
   }
 
-  /** The endpoint of the member that the target names. Asks all until it is found, or until every one has answered. */
+  /** Finds the endpoint of the target member. Probes all endpoints until the member is found or all have responded. */
   private async findMember(): Promise<Endpoint> {
     const { target } = this;
     const context = this.#context;
@@ -409,7 +408,7 @@ export class Attempts {
     });
   }
 
-  /** Makes sure before a write that the endpoint is of the client's cluster. */
+  /** Verifies, before a write, that the endpoint belongs to the client's cluster. */
   private async verify(endpoint: Endpoint): Promise<void> {
     const { endpoints, statusProbe } = this.#context;
     const probe = statusProbe.verified(endpoint);
@@ -427,7 +426,7 @@ export class Attempts {
     return { outcome, endpoint: endpoint?.name, attempts: this.count };
   }
 
-  /** Throws if the client was closed, the caller gave up, or time ran out, also where `error` says so early. */
+  /** Throws if the client is closed, the caller aborted, or the deadline has passed (or `error` reports it slightly early). */
   private checkBounds(endpoint?: Endpoint, error?: TransportError): void {
     const { request, scope } = this;
     const context = this.#context;
@@ -436,7 +435,7 @@ export class Attempts {
       if (isTimeout(scope.signal.reason)) this.renewAfterTimeout();
       throw givenUp(request, this.facts(endpoint), scope.signal.reason);
     }
-    // Only a request that surely has not been applied may fail with the reason of `sendWhile`.
+    // Only a request that was definitely not applied may fail with the abort reason of `sendWhile`.
     const { sendWhile } = this.options;
     if (sendWhile !== undefined && !this.inFlight && !this.doubtful) throwIfAborted(sendWhile);
     const earlyMs = error?.grpcStatus === Code.DEADLINE_EXCEEDED ? deadlineEarlyMsMax : 0;
@@ -449,22 +448,22 @@ export class Attempts {
     throw timedOut(request, bounds, this.facts(endpoint), causes);
   }
 
-  /** For later calls. This one may have waited for a Status, which carries the token too, and never have been sent. */
+  /** Renews the token for later calls. This call may have timed out unsent, waiting for a Status request that carried the token. */
   private renewAfterTimeout(): void {
     const { credentials, state } = this.#context;
     if (state === "connected" && !queues(this.method.path)) void credentials.renew(this.#token ?? credentials.current);
   }
 
-  /** Whether a timeout is the endpoint's fault: it could not be reached, or has answered nothing since the request. */
+  /** Whether the endpoint caused the timeout: it was unreachable, or has sent no response since the request. */
   private isAtFault(endpoint: Endpoint, error: TransportError): boolean {
-    // An earlier failure tells more than that time ran out, and is kept.
+    // Keep an earlier failure, which is more informative than a timeout.
     if (!error.sent) return endpoint.failure === undefined || error.grpcStatus !== Code.DEADLINE_EXCEEDED;
     const waitedMs = this.#context.settings.clock.now() - this.sentAtMs;
     return waitedMs >= unansweredMsMin && endpoint.answers === this.answersBefore;
   }
 }
 
-/** The reason of `AbortSignal.timeout`. */
+/** Whether `reason` comes from `AbortSignal.timeout`. */
 function isTimeout(reason: unknown): boolean {
   return reason instanceof Error && reason.name === "TimeoutError";
 }
@@ -473,12 +472,12 @@ function isFinal({ code, passing }: Judgement): boolean {
   return code === "NotSupportedForLearner" || !passing;
 }
 
-/** The failure of the Status before a write, as that of the write, which was never sent. */
+/** Converts a failure of the Status request that precedes a write into a failure of the unsent write. */
 function unsentFor({ message, grpcStatus, lasting, cause }: TransportError): TransportError {
   return new TransportError(message, { grpcStatus, sent: false, lasting, cause });
 }
 
-/** Every etcd response but the health check's has a header. */
+/** Returns the response header. Every etcd response has one, except that of the health check. */
 export function headerOf(response: unknown): ResponseHeader | undefined {
   if (typeof response !== "object" || response === null || !("header" in response)) return undefined;
   return response.header as ResponseHeader | undefined;

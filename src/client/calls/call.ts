@@ -1,6 +1,6 @@
 /**
- * Makes calls: picks an endpoint, adds the token and the deadline, and repeats what may be repeated. Nearly every call goes the
- * quick way, on which nothing has to be waited for but the answer. `attempts.ts` has what happens when something fails.
+ * Sends RPCs: picks an endpoint, adds the auth token and deadline, and retries when that is safe. Almost every call takes the fast path,
+ * which waits for nothing but the response. See `attempts.ts` for failure handling.
  */
 import type {
   DeepPartial,
@@ -21,14 +21,14 @@ import { factsOf, kvMethods, serializableRange, waitsWithoutLimit } from "./meth
 import type { CallOptions } from "./options.js";
 import { CallScope } from "./scope.js";
 
-/** The response, when the attempt that got it was sent, and the failure of an earlier one that may have been applied. */
+/** A response, the send time of the successful attempt, and the error of any earlier attempt that may have been applied. */
 export interface Timed<Res> {
   readonly response: Res;
   readonly sentAtMs: number;
   readonly doubt: EtcdError | undefined;
 }
 
-/** All that a caller decides of a call. */
+/** The caller's inputs to a call. */
 interface Request<Req, Res> {
   readonly method: Method<Req, Res>;
   readonly facts: MethodFacts;
@@ -36,15 +36,15 @@ interface Request<Req, Res> {
   readonly options: AttemptOptions;
 }
 
-/** How a call is sent, as far as that is known without waiting. */
+/** The route of a call, as far as it can be determined synchronously. */
 interface Route {
   readonly endpoint: Endpoint;
-  /** Undefined if something else has to come first: connecting, a Status, a login. */
+  /** Undefined if the call must first connect, request Status or log in. */
   readonly connection: Connection | undefined;
   readonly token: string | undefined;
 }
 
-/** What the quick way leaves to `run`: an endpoint, and perhaps the attempt that failed there. */
+/** The state that the fast path hands to `run`: the chosen endpoint and the failed attempt, if any. */
 interface QuickStart {
   readonly endpoint: Endpoint;
   readonly failed?: QuickAttempt & { readonly error: unknown };
@@ -52,16 +52,16 @@ interface QuickStart {
 
 const noOptions: AttemptOptions = {};
 
-/** The calls of one client, or of one namespace in it. */
+/** Sends RPCs for a client or one of its namespaces. */
 export class Calls {
   declare readonly context: ClientContext;
 
   constructor(context: ClientContext) {
-    // It knows the password. What prints objects does not call a getter, and so sees nothing of it, however deep it looks.
+    // The context holds the password. Object inspectors do not call getters, so a getter hides it at any depth.
     Object.defineProperty(this, "context", { get: () => context });
   }
 
-  /** Rejects with an EtcdError. */
+  /** Sends a unary RPC. Rejects with an EtcdError. */
   unary<Req, Res>(
     method: Method<Req, Res>,
     request: DeepPartial<Req>,
@@ -76,7 +76,7 @@ export class Calls {
     }
   }
 
-  /** As `unary`, with what else is known of the answer. */
+  /** Like `unary`, but also returns the send time and any earlier ambiguous failure. */
   async timed<Req, Res>(
     method: Method<Req, Res>,
     request: DeepPartial<Req>,
@@ -85,7 +85,7 @@ export class Calls {
     return this.observed(method, request, options);
   }
 
-  /** A stream of answers; repeated like a unary call until its first answer, never after. */
+  /** Sends a server-streaming RPC. It is retried like a unary RPC until the first response, and never afterwards. */
   async *serverStream<Req, Res>(
     method: Method<Req, Res>,
     request: DeepPartial<Req>,
@@ -129,8 +129,8 @@ export class Calls {
   }
 
   /**
-   * Opens a two-way stream, once: the caller repeats it through `attempts`. The stream breaks some time after its endpoint was
-   * removed from the client.
+   * Makes one attempt to open a bidirectional stream. The caller retries through `attempts`. If the endpoint is removed from the client,
+   * the stream is terminated after a delay.
    */
   async duplex<Req, Res>(
     method: Method<Req, Res>,
@@ -138,14 +138,14 @@ export class Calls {
     endpoint: Endpoint,
     limits: Pick<WireCall, "responseBytesMax"> = {},
   ): Promise<Duplex<Req, Res>> {
-    // Keeps the connection open until the stream is attached, should the endpoint be removed meanwhile.
+    // Keeps the connection open until the stream is attached, even if the endpoint is removed in between.
     endpoint.begin("streams");
     try {
       const { connection, wire } = await attempts.prepare(endpoint, "streams");
       const duplex = new MovableDuplex(connection.duplex(method, { ...wire, ...limits }), (stream) =>
         endpoint.attach(stream),
       );
-      // A transport may miss a signal that aborted before it began to listen.
+      // A transport may miss a signal that aborted before it added its listener.
       if (attempts.signal.aborted) duplex.cancel();
       return duplex;
     } finally {
@@ -153,12 +153,12 @@ export class Calls {
     }
   }
 
-  /** The request for a watch as the server gets it. Watches of several namespaces share a stream, so each adds its prefix here. */
+  /** Maps a watch request to its wire form. Namespaces share one watch stream, so each adds its prefix here. */
   watchOutwards(create: WatchCreateRequest): WatchCreateRequest {
     return create;
   }
 
-  /** Changes a watch's response, in place, to what this view may see. */
+  /** Maps a watch response, in place, to this view's key space. */
   watchInwards(_response: WatchResponse): void {}
 
   private async observed<Req, Res>(
@@ -166,7 +166,7 @@ export class Calls {
     request: DeepPartial<Req>,
     options: AttemptOptions,
   ): Promise<Timed<Res>> {
-    const observed = observedCall(method, options, "one answer");
+    const observed = observedCall(method, options, "unary");
     const message = method.fromPartial(request);
     const whole = { method, facts: factsOf(method, message), message, options: observed?.options ?? options };
     const call = this.run(whole, observed);
@@ -174,8 +174,8 @@ export class Calls {
   }
 
   /**
-   * Sends a call of which all is known. It becomes a series of attempts only if it is not, or if this one fails. Every step is
-   * awaited, so that the stack of an error leads to the caller.
+   * The fast path. Falls back to the retry loop only if no route is ready or the first attempt fails. Every step is awaited, so that error
+   * stack traces include the caller.
    */
   private async sendQuickly<Req, Res>(request: Request<Req, Res>): Promise<Res> {
     const route = this.routeOf(request);
@@ -209,7 +209,7 @@ export class Calls {
     }
   }
 
-  /** Holds back the response to a read while it may be from another store. Throws an EtcdError if it is. */
+  /** Delays a read response until the store check has finished. Throws an EtcdError if the endpoints are separate stores. */
   private async confirmStore<Req, Res>({ facts, options }: Request<Req, Res>, sentAtMs: number): Promise<void> {
     const scope = this.scope(options, "default", sentAtMs);
     try {
@@ -219,7 +219,7 @@ export class Calls {
     }
   }
 
-  /** Undefined if an endpoint cannot be picked at once, or if the call has bounds or a target that need more care. */
+  /** Returns undefined if no endpoint can be picked synchronously, or if the call's signals, timeout or target need the slow path. */
   private routeOf<Req, Res>({ facts, options }: Request<Req, Res>): Route | undefined {
     const { context } = this;
     const { target = "any", signal, sendWhile, timeoutMs = 1 } = options;
@@ -235,12 +235,12 @@ export class Calls {
     const open = connection.isReady() && (facts.kind !== "write" || context.statusProbe.isVerified(endpoint));
     const token = open ? context.token(facts.path) : undefined;
     if (open && typeof token !== "object") return { endpoint, connection, token };
-    // `run` waits for the same login, and reports its failure.
+    // `run` awaits the same login and reports its failure.
     if (typeof token === "object") token.catch(() => {});
     return { endpoint, connection: undefined, token: undefined };
   }
 
-  /** Tries until there is an answer, or until `Attempts` throws the error that ends the call. */
+  /** Retries until a response arrives or `Attempts` throws the final error. */
   private async run<Req, Res>(
     request: Request<Req, Res>,
     observed: ObservedCall | undefined,
@@ -273,7 +273,7 @@ export class Calls {
     }
   }
 
-  /** One attempt; undefined if it failed and there is to be another. */
+  /** Makes one attempt. Returns undefined if it failed and should be retried. */
   private async attempt<Req, Res>(
     { method, facts, message }: Request<Req, Res>,
     attempts: Attempts,
@@ -298,7 +298,7 @@ export class Calls {
     }
   }
 
-  /** Decides the answer of a transaction that was repeated: if its guard failed, the first attempt may have been applied. */
+  /** Resolves the result of a retried transaction. If its compare failed, the first attempt may have been applied. */
   private async settle<Req, Res>(
     { facts, message, options }: Request<Req, Res>,
     response: Res,
@@ -306,7 +306,7 @@ export class Calls {
     scope: CallScope,
   ): Promise<Res> {
     if (facts.path !== kvMethods.txn.path) return response;
-    // Messages of this path have these types.
+    // The path check above guarantees these types.
     const txn = { request: message as TxnRequest, response: response as TxnResponse };
     if (txn.response.succeeded) return response;
     const { retry: _, timeoutMs: __, ...bounds } = options;
@@ -319,14 +319,14 @@ export class Calls {
     return (await settled({ ...txn, doubt, read })) as Res;
   }
 
-  /** Time for the call; undefined if it has no deadline. */
+  /** Returns the call's timeout, or undefined if it has none. */
   private deadlineMs(facts: MethodFacts, { timeoutMs }: CallOptions): number | undefined {
     const fallback = waitsWithoutLimit(facts.path) ? Number.POSITIVE_INFINITY : this.context.settings.timeoutMs;
     const ms = timeoutMs ?? fallback;
     return ms === Number.POSITIVE_INFINITY ? undefined : ms;
   }
 
-  /** The bounds of a call. Streams have no deadline unless the caller sets one. */
+  /** Creates the call's deadline and cancellation scope. Streams have no deadline unless the caller sets one. */
   private scope(options: CallOptions, deadline: "default" | "none", startedMs?: number): CallScope {
     const fallback = deadline === "default" ? this.context.settings.timeoutMs : Number.POSITIVE_INFINITY;
     const { closing } = this.context;
@@ -341,14 +341,14 @@ function responseOf<Res>({ response }: Timed<Res>): Res {
   return response;
 }
 
-/** A two-way stream that its endpoint can end when the client has no more use for that endpoint. */
+/** A bidirectional stream that its endpoint can terminate when the client stops using that endpoint. */
 class MovableDuplex<Req, Res> implements Duplex<Req, Res>, Movable {
   reads = 0;
-  /** Has the token in what was sent. */
+  /** A private field, because the stream's metadata contains the token. */
   readonly #inner: Duplex<Req, Res>;
   private readonly detach: () => void;
 
-  /** `attach` tells the endpoint of the stream, and returns what detaches it. */
+  /** `attach` registers the stream with the endpoint and returns a function that detaches it. */
   constructor(inner: Duplex<Req, Res>, attach: (stream: Movable) => () => void) {
     this.#inner = inner;
     this.detach = attach(this);

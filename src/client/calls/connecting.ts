@@ -1,40 +1,40 @@
 /**
- * Connects for a call. Connections race, and calls never do: while an endpoint takes its time, as one does that hangs, the next one is
- * connected too, and the call goes to whichever is there first.
+ * Connects to an endpoint for a call. If the endpoint is slow or hangs, staggered connections to other endpoints are started, and the call
+ * uses the first that is ready. Only connections are raced, never requests.
  */
 import { Code } from "../../../proto/status.js";
 import { linkSignals, sleep } from "../../base/abort.js";
 import type { Channel, Endpoint } from "../transport/endpoints.js";
 import { TransportError } from "../transport/transport.js";
 
-/** An endpoint that is not connected within this time gets company by the next one. */
+/** Delay before also connecting to the next endpoint. */
 const nextEndpointMs = 250;
 
 const neverSent = { grpcStatus: Code.UNAVAILABLE, sent: false } as const;
 
-/** Says that another endpoint was connected sooner, where the call goes now. */
+/** Signals that another endpoint connected first and that the call should go there. */
 export class Overtaken extends TransportError {
   readonly by: Endpoint;
 
   constructor(by: Endpoint) {
-    super(`${by.name} was connected sooner`, neverSent);
+    super(`${by.name} connected first`, neverSent);
     this.by = by;
   }
 }
 
 interface Connecting {
   readonly channel: Channel;
-  /** The other endpoints that would do, in the order in which they are to be tried. */
+  /** Other eligible endpoints, in the order in which to try them. */
   readonly rivals: readonly Endpoint[];
   readonly timeoutMs: number;
-  /** Whether no time is left for the call itself. */
+  /** Whether the call's deadline has passed. */
   readonly isOver: () => boolean;
   readonly signals: readonly [AbortSignal, AbortSignal | undefined];
 }
 
 /**
- * Resolves when the endpoint is connected, or when the next call on it tells why it is not. Throws a TransportError if it cannot be
- * connected, and {@link Overtaken} if another one was sooner.
+ * Resolves once the endpoint is connected, or once a call on it would report the connection error. Throws a TransportError if the endpoint
+ * cannot be connected, or {@link Overtaken} if another endpoint connected first.
  */
 export async function connectEndpoint(endpoint: Endpoint, connecting: Connecting): Promise<void> {
   const { channel, rivals, timeoutMs, signals } = connecting;
@@ -52,12 +52,12 @@ export async function connectEndpoint(endpoint: Endpoint, connecting: Connecting
     given.dispose();
   }
   if (endpoint.connection(channel).isReady() || !connecting.isOver()) return;
-  // Sending the call would tell why there is no connection, but no time is left for that; an earlier failure may tell.
+  // Sending the call would reveal the connection error, but no time is left. Report an earlier failure if there is one.
   const earlier = endpoint.failure?.cause;
   throw earlier instanceof TransportError ? earlier : new TransportError("no connection", neverSent);
 }
 
-/** The first of them that is connected. Each begins a moment after the one before it. Stays pending if there is none. */
+/** Resolves with the first of `rivals` to connect, staggering their start. Stays pending if none connects. */
 function firstRival(
   rivals: readonly Endpoint[],
   channel: Channel,
@@ -72,7 +72,7 @@ function firstRival(
         const take = (): void => {
           if (connection.isReady()) resolve(rival);
         };
-        // What is wrong with a rival is found out when its turn comes.
+        // Ignore the error here. It is reported if the call later tries this endpoint.
         connection.ready(bounds).then(take, ignored);
       }
     };

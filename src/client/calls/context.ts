@@ -1,4 +1,4 @@
-/** What all calls of a client share: settings, endpoints, credentials, and what is known of the cluster. */
+/** State shared by all calls of a client: settings, endpoints, credentials, and the known cluster topology. */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { sleep } from "../../base/abort.js";
@@ -12,15 +12,15 @@ import type { CallOptions, Target } from "./options.js";
 import { StoreCheck } from "./store-check.js";
 import { type LeaderTracker, StatusProbe } from "./topology.js";
 
-/** All endpoints are asked for an unknown leader at most this often. */
+/** Minimum interval between probes of all endpoints while the leader is unknown. */
 const leaderSearchPauseMs = 500;
-/** While there are calls, distances and learners are looked at again this often. */
+/** Interval for refreshing endpoint latencies and learner status while the client is making calls. */
 const probePauseMs = 5_000;
-/** How long a lost leader's successor is waited for: an election takes one to two seconds with etcd's default timers. */
+/** Maximum wait for a new leader. An election takes one to two seconds with etcd's default timeouts. */
 const successorWaitMsMax = 3_000;
 const successorPauseMs = 100;
 
-/** An answer from another cluster: it must not reach the caller. */
+/** Thrown for a response from another cluster, which must not reach the caller. */
 export class ForeignAnswer extends TransportError {
   constructor(endpoint: Endpoint, expected: bigint | undefined, sent: boolean) {
     const cause = wrongCluster(endpoint, expected);
@@ -40,17 +40,17 @@ export class ClientContext {
   private readonly closer = new AbortController();
   private askedMs = Number.NEGATIVE_INFINITY;
   private probedMs = Number.NEGATIVE_INFINITY;
-  /** Status requests that no call waits for; `close` does. */
+  /** Background Status requests. Only `close` waits for them. */
   private background: Promise<unknown> = Promise.resolve();
-  /** The metadata of calls that add none of their own, without and with the demand for a leader. */
+  /** Cached metadata for calls that add none of their own, with and without the require-leader header. */
   private readonly records: {
     token: string | undefined;
     plain: Record<string, string>;
     leader: Record<string, string>;
   };
-  /** Endpoints that have been reported as being of another cluster. */
+  /** Endpoints already reported as belonging to another cluster. */
   private readonly reportedForeign = new WeakSet<Endpoint>();
-  /** The latest revision that answered a serializable read of this client. */
+  /** The highest revision returned to a serializable read of this client. */
   private revisionRead = 0n;
 
   constructor(parts: Pick<ClientContext, "settings" | "endpoints" | "credentials" | "leader" | "board" | "links">) {
@@ -63,7 +63,7 @@ export class ClientContext {
     this.records = { token: undefined, ...recordsFor(undefined) };
     const onCluster = (endpoint: Endpoint, clusterId: bigint): void => {
       endpoint.clusterId = clusterId;
-      // Until the client's cluster is settled, no endpoint is of another one.
+      // No endpoint counts as foreign until the client has determined its own cluster.
       if (this.statusProbe.isSettled) this.checkCluster(endpoint);
     };
     this.stores = new StoreCheck({ ...parts, closing: this.closing });
@@ -89,14 +89,14 @@ export class ClientContext {
     this.board.close();
   }
 
-  /** The token for a call. Authenticate, which fetches tokens, needs none. */
+  /** Returns the auth token for a call. Authenticate, which issues tokens, needs none. */
   token(path: string): string | undefined | Promise<string | undefined> {
     return path === authMethods.authenticate.path ? undefined : this.credentials.token();
   }
 
   /**
-   * What travels with a call. Equal metadata is the same object, so a transport may cache what it makes of it. Calls
-   * that need a leader demand one by default: a member without one would hold a linearizable read for seven seconds.
+   * Returns the gRPC metadata for a call. Default metadata objects are reused, so a transport can cache their encoding. Calls that need a
+   * leader set require-leader by default, because a member without a leader would block a linearizable read for seven seconds.
    */
   metadata(facts: MethodFacts, token: string | undefined, options: CallOptions): Readonly<Record<string, string>> {
     const { records } = this;
@@ -106,25 +106,28 @@ export class ClientContext {
     return options.metadata === undefined ? record : { ...record, ...options.metadata };
   }
 
-  /** Resolves when enough is known to send the call anywhere; undefined if it is. Never rejects. */
+  /**
+   * Returns a promise for the DNS lookup or Status probe that must precede the call, or undefined if none is needed. The promise never
+   * rejects.
+   */
   preparations(target: Target, { path, kind }: MethodFacts): Promise<void> | undefined {
     const unlisted = this.endpoints.lookedUp();
     if (unlisted !== undefined) return unlisted;
     if (typeof target === "object" && "endpoint" in target) return undefined;
     const { routing } = this.settings;
-    // Status may need a token, and so cannot come before the login.
+    // Status may need a token, so it cannot precede the login.
     if (path === authMethods.authenticate.path) return undefined;
     if (target !== "any") return this.statusProbe.settled();
     if (routing === "pinned") return undefined;
     return kind === "write" || routing !== "spread" ? this.statusProbe.settled() : undefined;
   }
 
-  /** The leader's member id if the call should go there and the leader is known. */
+  /** Returns the leader's member ID if the call should go to the leader and the leader is known. */
   leaderFor(target: Target, facts: MethodFacts): bigint | undefined {
     return this.wantsLeader(target, facts) ? this.leader.leader : undefined;
   }
 
-  /** Resolves when it is known who leads, for a call that should wait for that; undefined if it should not. */
+  /** Returns a promise for leader discovery if the call should wait for it, and undefined otherwise. */
   leaderSearch(target: Target, facts: MethodFacts): Promise<void> | undefined {
     if (!this.wantsLeader(target, facts)) return undefined;
     if (this.leader.awaitsSuccessor) return this.leader.refresh(() => this.awaitSuccessor());
@@ -135,16 +138,16 @@ export class ClientContext {
     return undefined;
   }
 
-  /** How to choose among endpoints that would all do. */
+  /** Returns the load-balancing policy for choosing among eligible endpoints. */
   policyFor(facts: MethodFacts): Preference["policy"] {
     const nearest = this.settings.routing === "nearest" && facts.kind === "read";
     if (nearest || this.statusProbe.hasLearners) this.probeNowAndThen();
     if (nearest) return "nearest";
-    // Serializable reads stay with one member while it works, so that they do not go back in time.
+    // Serializable reads stick to one member while it is healthy, so that they are monotonic.
     return facts === serializableRange && this.settings.routing !== "spread" ? "same" : "turn";
   }
 
-  /** Learns from an answer. Throws a ForeignAnswer if it comes from another cluster. */
+  /** Records a response. Throws a `ForeignAnswer` if it comes from another cluster. */
   accept(endpoint: Endpoint, header: ResponseHeader | undefined, { kind }: MethodFacts): void {
     endpoint.answers++;
     if (endpoint.failure !== undefined) endpoint.failure = undefined;
@@ -159,7 +162,7 @@ export class ClientContext {
     this.leader.observe(endpoint, header);
   }
 
-  /** Learns from an answer that the caller gets whichever cluster it comes from, since it named the endpoint. */
+  /** Records a response without checking its cluster, for a call that targeted the endpoint explicitly. */
   acceptUnchecked(endpoint: Endpoint, header: ResponseHeader | undefined): void {
     endpoint.answers++;
     endpoint.failure = undefined;
@@ -172,10 +175,7 @@ export class ClientContext {
     this.board.publish({ type: "unhealthy", endpoint: endpoint.name, cause, attempt });
   }
 
-  /**
-   * Throws for the answer to a serializable read that is older than an earlier one, if another endpoint may do better: the
-   * reads of a client do not go back in time.
-   */
+  /** Keeps serializable reads monotonic: throws if the response is older than an earlier one and another endpoint is available to try. */
   checkReadOrder(endpoint: Endpoint, header: ResponseHeader | undefined): void {
     if (header === undefined || this.settings.routing === "spread") return;
     if (header.revision >= this.revisionRead) {
@@ -184,21 +184,24 @@ export class ClientContext {
     }
     const others = this.endpoints.all().some((other) => other !== endpoint && other.failure === undefined);
     if (!others) {
-      // Nobody has what was read before: reads go on from here, as after the restore of an older backup.
+      // No other endpoint is available, so continue from this revision, as after a restore from an older backup.
       this.revisionRead = header.revision;
       return;
     }
-    throw new TransportError("the member is behind what was read before", { grpcStatus: Code.UNAVAILABLE, sent: true });
+    throw new TransportError("the member's revision is older than that of a previous read", {
+      grpcStatus: Code.UNAVAILABLE,
+      sent: true,
+    });
   }
 
-  /** After a failed call: other endpoints are preferred for a while. */
+  /** Records a failed call, so that other endpoints are preferred for a while. */
   markFailed(endpoint: Endpoint, cause: Error): void {
     endpoint.failure = { atMs: this.settings.clock.now(), cause };
     endpoint.verified = false;
     this.leader.lose(endpoint.memberId);
   }
 
-  /** Asks every endpoint for its Status, which tells who leads and which member is behind the endpoint. */
+  /** Requests Status from every endpoint to learn the leader and each endpoint's member ID. */
   async askAll(): Promise<void> {
     await this.statusProbe.askAll();
   }
@@ -210,7 +213,7 @@ export class ClientContext {
     return target === "leader" || (target === "any" && leader === "serves" && leads);
   }
 
-  /** True if asking again cannot find the leader: all endpoints are shared, or all members are known and none leads. */
+  /** True if probing again cannot find the leader: all endpoints are shared, or all their members are known and none is the leader. */
   private leaderIsElsewhere(): boolean {
     const all = this.endpoints.all();
     if (all.every(({ shared }) => shared)) return true;
@@ -231,7 +234,7 @@ export class ClientContext {
     this.background = this.leader.refresh(() => this.askAll());
   }
 
-  /** Ends when a new leader is known. If that takes too long, the lost one is forgotten, and any member has to do. */
+  /** Waits until a new leader is known. On timeout, forgets the lost leader so that calls can use any member. */
   private async awaitSuccessor(): Promise<void> {
     const { clock } = this.settings;
     const untilMs = clock.now() + successorWaitMsMax;
@@ -243,8 +246,8 @@ export class ClientContext {
   }
 
   /**
-   * Learns which cluster answered a call. The first answer settles the client's own, unless it is that of a spread read,
-   * which may have gone to any endpoint.
+   * Records the cluster ID of a response. The first response determines the client's cluster, unless it is for a read with "spread"
+   * routing, which may have gone to any endpoint.
    */
   private learnCluster(endpoint: Endpoint, clusterId: bigint, kind: MethodFacts["kind"]): void {
     endpoint.clusterId = clusterId;
@@ -254,7 +257,7 @@ export class ClientContext {
     this.checkCluster(endpoint);
   }
 
-  /** Reports an endpoint once when it turns out to be of another cluster. */
+  /** Reports an endpoint, once, if it belongs to another cluster. */
   private checkCluster(endpoint: Endpoint): void {
     const cause = this.endpoints.reasonAgainst(endpoint);
     if (cause === undefined) {
@@ -269,7 +272,7 @@ export class ClientContext {
   }
 }
 
-/** The API level that this client speaks: servers count clients by it in their metrics. */
+/** The API version of this client. Servers use it as a label in their client metrics. */
 const clientApiVersion = "3.7";
 
 function recordsFor(token: string | undefined): { plain: Record<string, string>; leader: Record<string, string> } {

@@ -1,25 +1,25 @@
-/** The errors that end a call, in the words of the program: what it called, what came of it, and what helps. */
+/** Builds the errors that end a call. Each names the SDK method, what went wrong and, where possible, the fix. */
 import { Code } from "../../../proto/status.js";
 import { CompactedError, EtcdError, type EtcdErrorFacts, oversizeIn, UnsupportedError } from "../errors.js";
 import type { Endpoint } from "../transport/endpoints.js";
 import type { TransportError } from "../transport/transport.js";
 import type { Judgement } from "./retry.js";
 
-/** A request, as far as errors speak of it. */
+/** The details of a request that error messages need. */
 export interface Described {
-  /** Of the RPC. */
+  /** The RPC path. */
   readonly path: string;
-  /** The client's method that the program called. */
+  /** The SDK method that the application called. */
   readonly called: string;
-  /** Counts the bytes of the request; absent for a stream of requests. */
+  /** Returns the encoded size of the request. Absent for request streams. */
   readonly bytes?: () => number;
   readonly requestBytesMax: number;
 }
 
-/** What the errors that end a call say of it. */
+/** Call details attached to every error. */
 export type CallFacts = Pick<EtcdErrorFacts, "outcome" | "endpoint" | "attempts">;
 
-/** What a server or a transport has answered, as the error for the caller. */
+/** Converts a server or transport error to the EtcdError for the caller. */
 export function failureOf(
   request: Described,
   judgement: Judgement,
@@ -35,12 +35,15 @@ export function failureOf(
     cause,
   };
   if (facts.code === "Unsupported") return new UnsupportedError(request.path, facts);
-  // The reader of a range catches this one and throws another with the revisions.
+  // The range reader catches this error and rethrows it with the real revisions.
   if (facts.code === "Compacted") return new CompactedError({ compactRevision: 0n, resumeRevision: 0n }, facts);
   return new EtcdError(textOf(request, judgement, cause) ?? `${known.endpoint}: ${cause.message}`, facts);
 }
 
-/** Where a limit was passed, this says by how much, and which option moves it. Undefined if no server spoke. */
+/**
+ * Returns the error message, adding the size and the relevant option if a limit was exceeded. Returns undefined if there is no server
+ * message.
+ */
 function textOf(
   { bytes, requestBytesMax }: Described,
   { code, serverMessage }: Judgement,
@@ -51,25 +54,25 @@ function textOf(
   if (bytes === undefined || (oversize === undefined && code !== "RequestTooLarge")) return serverMessage || undefined;
   const size = bytes();
   if (!sent) {
-    const own = `the client's option requestBytesMax allows (${requestBytesMax})`;
-    return `the request has ${size} bytes, more than ${own}; ${flagOf.bytes}`;
+    const own = `the client option requestBytesMax (${requestBytesMax})`;
+    return `the request is ${size} bytes, which exceeds ${own}; ${flagOf.bytes}`;
   }
   if (oversize === undefined || oversize.bytes === size) {
-    return `${serverMessage}: it has ${size} bytes; ${flagOf.bytes}`;
+    return `${serverMessage}: the request is ${size} bytes; ${flagOf.bytes}`;
   }
-  const own = `the client's option responseBytesMax allows (${oversize.bytesMax})`;
-  return `the answer has ${oversize.bytes} bytes, more than ${own}`;
+  const own = `the client option responseBytesMax (${oversize.bytesMax})`;
+  return `the response is ${oversize.bytes} bytes, which exceeds ${own}`;
 }
 
-/** What a server takes unless it was told otherwise: more is not known here. */
+/** Hints that name the server's default limits. The client cannot see the configured values. */
 const flagOf = {
-  bytes: "the server's flag --max-request-bytes is 1572864 unless it was set",
-  operations: "the server's flag --max-txn-ops is 128 unless it was set",
+  bytes: "the server flag --max-request-bytes defaults to 1572864",
+  operations: "the server flag --max-txn-ops defaults to 128",
 };
 
 interface TimeoutCauses {
   readonly asked: readonly Endpoint[];
-  /** Why DNS gave no endpoints, if it did not. */
+  /** The DNS error, if the endpoint lookup failed. */
   readonly lookUpFailure: Error | undefined;
   readonly cause: unknown;
 }
@@ -80,7 +83,7 @@ interface TimeLimit {
   readonly everSent: boolean;
 }
 
-/** No answer in time. Names why each endpoint failed last; if several did, `cause` holds all of them. */
+/** Builds a timeout error that lists each endpoint's last failure. If several failed, `cause` is an AggregateError. */
 export function timedOut(
   { called }: Described,
   { timeoutMs, totalMs = timeoutMs, everSent }: TimeLimit,
@@ -91,15 +94,16 @@ export function timedOut(
   const texts = failed.map((failure) => `${failure.name}: ${failure.cause.message}`);
   if (lookUpFailure !== undefined) texts.push(lookUpFailure.message);
   const why = texts.length === 0 ? "" : ` (${texts.join("; ")})`;
-  const text = `${called}: no answer within ${totalMs} ms${why}`;
+  const text = `${called}: timed out after ${totalMs} ms${why}`;
   const causes = failed.map((failure) => failure.cause);
   return new EtcdError(text, {
     ...facts,
-    // A call that began without any time has not tried to connect.
+    // A call that started with no time left never tried to connect.
     code: everSent || timeoutMs <= 0 ? "TimedOut" : "ConnectFailed",
     grpcStatus: Code.DEADLINE_EXCEEDED,
     retryable: true,
-    cause: causes.length > 1 ? new AggregateError(causes, "no endpoint works") : (causes[0] ?? lookUpFailure ?? cause),
+    cause:
+      causes.length > 1 ? new AggregateError(causes, "all endpoints failed") : (causes[0] ?? lookUpFailure ?? cause),
   });
 }
 
@@ -108,21 +112,21 @@ export function clientClosed({ called }: Described, facts: CallFacts, cause: unk
   return new EtcdError(text, { ...facts, code: "ClientClosed", grpcStatus: Code.CANCELLED, cause });
 }
 
-/** `reason` is that of the caller's signal. */
+/** `reason` is the abort reason of the caller's signal. */
 export function givenUp({ called }: Described, facts: CallFacts, reason: unknown): EtcdError {
-  const text = `${called}: given up`;
+  const text = `${called}: aborted by the caller`;
   return new EtcdError(text, { ...facts, code: "Aborted", grpcStatus: Code.CANCELLED, cause: reason });
 }
 
 export function unknownMember(memberId: bigint, facts: CallFacts): EtcdError {
-  return new EtcdError(`no endpoint is member ${memberId.toString(16)}`, {
+  return new EtcdError(`no endpoint belongs to member ${memberId.toString(16)}`, {
     ...facts,
     code: "UnknownMember",
     grpcStatus: Code.OK,
   });
 }
 
-/** The same error for a call whose earlier attempt may have been applied. */
+/** Copies the error with the outcome "unknown", for a call whose earlier attempt may have been applied. */
 export function asUnknown(error: EtcdError): EtcdError {
   const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = error;
   const facts = { grpcStatus, endpoint, attempts, serverMessage, cause, outcome: "unknown" } as const;

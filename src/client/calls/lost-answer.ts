@@ -1,36 +1,36 @@
 /**
- * What became of a guarded transaction whose answer was lost. It can be sent again without being applied twice, because it
- * changes the very key whose revision guards it. If the guard then fails, either the first attempt was applied or another
- * client was faster, and the key's history decides which. A put is recognized by its value and its lease. A deleted key does
- * not tell who deleted it, so for a delete history can at best show that it was not applied.
+ * Determines the result of a conditional transaction whose response was lost. Such a transaction can be retried without being applied
+ * twice, because it modifies the key whose revision it compares. If the compare fails on the retry, either the first attempt was applied or
+ * another client wrote first, and the key's history shows which. A put is identified by its value and lease. History does not record who
+ * deleted a key, so for a delete it can at best prove that the attempt was not applied.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { sameBytes } from "../bytes.js";
 import { EtcdError, isEtcdError } from "../errors.js";
 
-/** How many changes of the key are looked at, from the newest back. */
+/** Maximum number of the key's versions to examine, newest first. */
 const changesMax = 64;
 
 interface LostAnswer {
   readonly request: rpc.TxnRequest;
-  /** The answer to the repeated transaction, whose guard failed. */
+  /** The response to the retried transaction, whose compare failed. */
   readonly response: rpc.TxnResponse;
-  /** Why the outcome of an earlier attempt is unknown. */
+  /** The error of the earlier attempt whose outcome is unknown. */
   readonly doubt: EtcdError;
-  /** A linearizable read, within the bounds of the call. */
+  /** Performs a linearizable read within the call's deadline. */
   readonly read: (request: { key: Uint8Array; revision: bigint }) => Promise<rpc.RangeResponse>;
 }
 
-/** A guard on one key's mod revision, and what the transaction then does to that key. */
+/** A compare on one key's mod revision, and the transaction's write to that key. */
 interface Guarded {
   readonly key: Uint8Array;
-  /** 0n: the key must not exist. */
+  /** 0n means that the key must not exist. */
   readonly revision: bigint;
   readonly write: rpc.PutRequest | rpc.DeleteRangeRequest;
 }
 
-/** The first change of the key since its guard held. */
+/** The first change to the key after the compared revision. */
 interface Change {
   readonly revision: bigint;
   readonly before: KeyValue | undefined;
@@ -38,9 +38,8 @@ interface Change {
 }
 
 /**
- * The caller's answer: that of the repeated transaction if the first attempt was not applied, one made up from the history if
- * it was. Throws the first attempt's error if history does not tell, and an error with the outcome "applied" if the results
- * were only in the lost answer.
+ * Returns the retry's response if the first attempt was not applied, or a response reconstructed from history if it was. Throws the first
+ * attempt's error if history is inconclusive. Throws an error with the outcome "applied" if the results cannot be reconstructed.
  */
 export async function settled(lost: LostAnswer): Promise<rpc.TxnResponse> {
   const guarded = guardedKey(lost.request);
@@ -48,7 +47,7 @@ export async function settled(lost: LostAnswer): Promise<rpc.TxnResponse> {
   const change = await firstChange(guarded, lost);
   if (change === undefined) throw lost.doubt;
   if (isOwn(change, guarded.write)) return ownResponse(lost, guarded, change);
-  // If the key had to be absent, this transaction's key may have come and gone before the present one was made.
+  // If the key had to be absent, the first attempt may have created it and another client may have deleted and recreated it.
   if (guarded.revision === 0n) throw lost.doubt;
   return lost.response;
 }
@@ -78,7 +77,7 @@ function writeTo(key: Uint8Array, { request }: rpc.RequestOp): Guarded["write"] 
   }
 }
 
-/** Undefined if history does not tell, since it is too long or the key was deleted. Throws the doubt if it cannot be read. */
+/** Returns undefined if the history is too long or the key was deleted. Throws the first attempt's error if a read fails. */
 async function firstChange({ key, revision }: Guarded, { read, doubt }: LostAnswer): Promise<Change | undefined> {
   try {
     let after = (await read({ key, revision: 0n })).kvs[0];
@@ -94,12 +93,12 @@ async function firstChange({ key, revision }: Guarded, { read, doubt }: LostAnsw
     return undefined;
   } catch (error) {
     if (!isEtcdError(error)) throw error;
-    // The caller is to learn why there was doubt, not why it could not be removed.
+    // Report the original failure, which matters more to the caller than the failed history read.
     throw doubt;
   }
 }
 
-/** The change that made a key that had to be absent: no later one can be this transaction's. */
+/** Returns the change that created the key. If the key had to be absent, no later change can come from this transaction. */
 async function creation(key: Uint8Array, now: KeyValue, read: LostAnswer["read"]): Promise<Change | undefined> {
   const first = now.version === 1n ? now : (await read({ key, revision: now.createRevision })).kvs[0];
   return first === undefined ? undefined : { revision: first.modRevision, before: undefined, after: first };
@@ -118,10 +117,13 @@ function ownResponse({ request, response, doubt }: LostAnswer, guarded: Guarded,
   if (responses.every((each) => each !== undefined)) return { header, succeeded: true, responses };
   const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = doubt;
   const facts = { code, grpcStatus, endpoint, attempts, serverMessage, cause };
-  throw new EtcdError(`applied, but its results are lost: ${message}`, { ...facts, outcome: "applied" });
+  throw new EtcdError(`the transaction was applied, but its results were lost: ${message}`, {
+    ...facts,
+    outcome: "applied",
+  });
 }
 
-/** Undefined for a result that only the lost answer had. */
+/** Reconstructs one operation's response. Returns undefined if only the lost response contained the result. */
 function responseTo({ request }: rpc.RequestOp, { key }: Guarded, change: Change): rpc.ResponseOp | undefined {
   switch (request?.$case) {
     case undefined:

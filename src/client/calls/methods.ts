@@ -1,4 +1,4 @@
-/** Every RPC as data: its path, how its messages travel, and how it may be repeated. */
+/** The table of all RPCs: each one's path, message encoding and retry classification. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import { encoderWith } from "../../../proto/encoded.js";
 import * as election from "../../../proto/gen/etcd/election.js";
@@ -23,7 +23,7 @@ interface FromPartial<Req> {
   fromPartial(partial: unknown): Req;
 }
 
-/** Writes bytes of every kind as they are. What cannot stand for bytes is a TypeError instead of a broken message. */
+/** Accepts any binary type in a bytes field, and throws a TypeError for invalid input instead of writing a corrupt message. */
 class RequestWriter extends BinaryWriter {
   override bytes(value: Uint8Array): this {
     return super.bytes(value instanceof Uint8Array ? value : valueBytes(value));
@@ -38,7 +38,7 @@ function method<Req, Res>(
   leader: MethodFacts["leader"] = kind === "write" ? "serves" : kind === "read" ? "known" : "irrelevant",
 ): Method<Req, Res> {
   const { path, requestType, responseType } = definition;
-  // The generated `fromPartial` has a type that only a literal can satisfy.
+  // The type of the generated `fromPartial` accepts only object literals.
   const partial = requestType as unknown as FromPartial<Req>;
   return {
     path,
@@ -51,7 +51,7 @@ function method<Req, Res>(
   };
 }
 
-/** The client's methods by the RPCs that they make. Where several make the same, see `named`. */
+/** Maps RPC names to SDK method names, for error messages. See `named` for RPCs that several methods use. */
 const clientMethods: Readonly<Record<string, string>> = {
   Range: "get",
   RangeStream: "scan",
@@ -77,7 +77,7 @@ const clientMethods: Readonly<Record<string, string>> = {
   MoveLeader: "maintenance.moveLeader",
   Downgrade: "maintenance.downgrade",
   Snapshot: "maintenance.snapshot",
-  Authenticate: "the login",
+  Authenticate: "login",
   AuthEnable: "auth.enable",
   AuthDisable: "auth.disable",
   AuthStatus: "auth.status",
@@ -98,13 +98,13 @@ const clientMethods: Readonly<Record<string, string>> = {
   Moments: "moments",
 };
 
-/** What the program has called, by the path of the RPC that this made. */
+/** Returns the name of the SDK method that sends the RPC at `path`. */
 export function calledFor(path: string): string {
   const name = path.slice(path.lastIndexOf("/") + 1);
   return clientMethods[name] ?? name;
 }
 
-/** An RPC that several methods of the client make, by their names. */
+/** Returns one copy of an RPC definition per SDK method that uses it, so that errors name the right method. */
 function named<M extends object, Name extends string>(made: M, names: readonly Name[]): Readonly<Record<Name, M>> {
   return Object.fromEntries(names.map((called) => [called, { ...made, called }])) as Record<Name, M>;
 }
@@ -133,7 +133,7 @@ export const txnAs = named(kvMethods.txn, ["put", "bind", "delete", "update"]);
 export const leaseMethods = {
   leaseGrant: method(lease.leaseGrant, "write"),
   leaseRevoke: method(lease.leaseRevoke, "write"),
-  // Only the leader knows how long a lease has left; followers pass the call on.
+  // Only the leader tracks a lease's remaining TTL. Followers forward the call.
   leaseTimeToLive: method(lease.leaseTimeToLive, "read", "serves"),
   leaseLeases: method(lease.leaseLeases, "read"),
 };
@@ -211,7 +211,7 @@ export const streamMethods = {
   healthWatch: method(methodsOf(health.HealthDefinition).watch, "read", "irrelevant"),
 };
 
-/** RPCs that wait for other clients, or for the disk: no default deadline applies. */
+/** RPCs that wait for other clients or for the disk, and so have no default deadline. */
 const unboundedPaths = new Set([
   lockMethods.lock.path,
   electionMethods.campaign.path,
@@ -222,14 +222,14 @@ export function waitsWithoutLimit(path: string): boolean {
   return unboundedPaths.has(path);
 }
 
-/** Whether the server puts a key for the caller, and then waits until it is the oldest. */
+/** Whether the server puts a key for the caller and then waits until that key is the oldest. */
 export function queues(path: string): boolean {
   return path === lockMethods.lock.path || path === electionMethods.campaign.path;
 }
 
 /**
- * The facts of a call, which depend on its request, too: a transaction that changes nothing is a read, as is listing the
- * alarms, and a serializable read needs no leader.
+ * Classifies a call by its method and request. A transaction without writes is a read, as is listing alarms, and a serializable read needs
+ * no leader.
  */
 export function factsOf<Req, Res>(called: Method<Req, Res>, message: Req): MethodFacts {
   switch (called.path) {
@@ -255,7 +255,7 @@ function factsOfSerializable(path: string): MethodFacts {
   return path === serializableRange.path ? serializableRange : { path, kind: "read", leader: "irrelevant" };
 }
 
-/** Whether any branch, of any depth, puts or deletes. */
+/** Whether any branch, at any nesting depth, contains a put or delete. */
 function changes({ success, failure }: rpc.TxnRequest): boolean {
   return success.some(writes) || failure.some(writes);
 }

@@ -1,36 +1,40 @@
-/** The options that every call takes. */
+/** Options accepted by every call. */
 
-/** Which member answers one call. */
+/** Selects the member that handles a call. */
 export type Target =
   | "any"
   | "leader"
   | {
-      /** One of the client's endpoints, or any other. */
+      /** The endpoint to call. It does not have to be one of the client's endpoints. */
       readonly endpoint: string;
     }
   | {
-      /** From `cluster.members()`. */
+      /** A member ID from `cluster.members()`. */
       readonly memberId: bigint;
     };
 
-/** What every call takes. */
+/** Options accepted by every call. */
 export interface CallOptions {
-  /** Gives the call up; the error then has code "Aborted" and the signal's reason as its cause. */
+  /** Aborts the call, which then rejects with code "Aborted" and the signal's reason as `cause`. */
   readonly signal?: AbortSignal | undefined;
-  /** Time for the whole call, all attempts together; as the client's `timeoutMs` says if absent. `Infinity` waits for ever. */
+  /** The timeout for the whole call including retries, in milliseconds. Defaults to the client's `timeoutMs`. `Infinity` disables it. */
   readonly timeoutMs?: number | undefined;
-  /** Which member to ask; "any" if absent, which leaves it to the client's `routing`. */
+  /** The member to send the call to. Defaults to "any", which follows the client's `routing` option. */
   readonly target?: Target | undefined;
   /**
-   * "safe", the default: reads are repeated, writes only on proof that they were not applied. "idempotent": the caller
-   * vouches that applying the write twice does no harm. A transaction guarded by a mod revision is not applied twice
-   * even so: if its guard fails after a lost answer, the key's history decides whether it was the first attempt that
-   * changed it, where an equal put by someone else counts as that; of a delete the outcome then is "unknown". "none":
-   * one attempt on a working connection.
+   * The retry policy.
+   *
+   * - "safe" (default): retries reads, and retries writes only if they provably were not applied.
+   * - "idempotent": also retries writes whose outcome is unknown. The caller guarantees that a duplicate is harmless.
+   * - "none": makes a single attempt on a working connection.
+   *
+   * Even with "idempotent", a transaction that compares a mod revision is not applied twice. If the compare fails after a lost response,
+   * the client checks the key's history to see whether the first attempt changed the key. An identical put by another client counts as that
+   * attempt. For a delete, the outcome is "unknown".
    */
   readonly retry?: "safe" | "idempotent" | "none" | undefined;
-  /** Ask a member that knows no leader to refuse at once; as the client's option says if absent. */
+  /** Whether a member without a leader should reject the call immediately. Defaults to the client's `requireLeader`. */
   readonly requireLeader?: boolean | undefined;
-  /** Sent along as gRPC metadata, by name. */
+  /** Additional gRPC metadata to send with the call. */
   readonly metadata?: Readonly<Record<string, string>> | undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * What a failed attempt means, and what to do next. A write is repeated only on proof that it was not applied; a text or a
- * code that proves nothing leaves its outcome unknown. Pure.
+ * Pure functions that classify a failed attempt and decide whether to retry. A write is retried only if it provably was not applied. If the
+ * error message and code prove nothing, its outcome is unknown.
  */
 import { Code, type StatusName } from "../../../proto/status.js";
 import { type EtcdErrorCode, type Outcome, statusName } from "../errors.js";
@@ -8,8 +8,12 @@ import type { RetryPolicy } from "../options.js";
 import type { MethodFacts, TransportError } from "../transport/transport.js";
 
 /**
- * "again": after a pause. "elsewhere": preferably another member. "refresh": with a new token. "no-leader": another member,
- * for as long as an election may take.
+ * The action to take after a failure.
+ *
+ * - "again": retry after a backoff.
+ * - "elsewhere": retry, preferably on another member.
+ * - "refresh": retry with a new token.
+ * - "no-leader": retry on another member, for as long as an election may take.
  */
 type Remedy = "stop" | "again" | "elsewhere" | "refresh" | "no-leader";
 
@@ -17,13 +21,13 @@ export interface Judgement {
   readonly code: EtcdErrorCode;
   readonly outcome: Outcome;
   readonly remedy: Remedy;
-  /** Whether the same request may well succeed later. That says nothing of whether it is safe to repeat. */
+  /** Whether the same request may succeed later. This does not imply that retrying it is safe. */
   readonly passing: boolean;
-  /** Empty if the text is the transport's and not a server's. */
+  /** Empty if the error came from the transport rather than from a server. */
   readonly serverMessage: string;
 }
 
-/** Texts after which a write may still be applied. */
+/** Errors after which a write may still be applied. */
 const ambiguous: ReadonlySet<StatusName> = new Set<StatusName>([
   "Stopped",
   "Timeout",
@@ -39,14 +43,14 @@ const ambiguous: ReadonlySet<StatusName> = new Set<StatusName>([
   "NotPrimaryLessor",
   "Corrupt",
   "WatchCanceled",
-  // etcd checks its quota again while it applies a write, and may then answer with this for one that it has applied.
+  // etcd checks its quota again at apply time, and can return this error for a write that it has applied.
   "NoSpace",
 ]);
 
-/** Those of them that another member, or another attempt a moment later, would answer with again. */
+/** Ambiguous errors that would recur on another member or on an immediate retry. */
 const lasting: ReadonlySet<StatusName> = new Set<StatusName>(["Corrupt", "NoSpace"]);
 
-/** Texts that may end the wait for a lock or an election, when the caller's key has been put: see `Circumstances.queues`. */
+/** Errors that can end a wait for a lock or an election after the caller's key was put. See `Circumstances.queues`. */
 const endsOfWaits: ReadonlySet<StatusName> = new Set<StatusName>([
   "Compacted",
   "MutexSessionExpired",
@@ -57,7 +61,7 @@ const endsOfWaits: ReadonlySet<StatusName> = new Set<StatusName>([
   "UserEmpty",
 ]);
 
-/** Codes with which servers refuse before they act. */
+/** gRPC codes with which servers reject a request before acting on it. */
 const refusals: ReadonlySet<number> = new Set([
   Code.INVALID_ARGUMENT,
   Code.NOT_FOUND,
@@ -72,15 +76,15 @@ const refusals: ReadonlySet<number> = new Set([
 interface Circumstances {
   readonly kind: MethodFacts["kind"];
   readonly mode: "safe" | "idempotent" | "none";
-  /** Whether the client can fetch another token. */
+  /** Whether the client can fetch a new token. */
   readonly canRefresh: boolean;
   /** Whether calls carry a token at all. */
   readonly usesTokens: boolean;
-  /** Whether the server first puts a key for the caller and then waits, so that even a refusal may come too late. */
+  /** Whether the server puts a key for the caller before waiting, so that even a rejection can follow a write. */
   readonly queues: boolean;
   /**
-   * Whether there has been a connection before. What a handshake then fails of was right once, and somebody will mend it: a
-   * certificate that has run out is renewed.
+   * Whether the client has connected before. If so, the configuration once worked, and a handshake failure is expected to be temporary (for
+   * example, an expired certificate will be renewed).
    */
   readonly wasConnected: boolean;
 }
@@ -98,7 +102,7 @@ export function judge(failure: TransportError, circumstances: Circumstances): Ju
 }
 
 function unsent(failure: TransportError, { wasConnected }: Circumstances): Judgement {
-  // What is too big to send here is too big to send anywhere.
+  // A request over the client's send limit would fail on every endpoint.
   const local = failure.grpcStatus === Code.RESOURCE_EXHAUSTED;
   return {
     code: local ? "RequestTooLarge" : "ConnectFailed",
@@ -109,7 +113,7 @@ function unsent(failure: TransportError, { wasConnected }: Circumstances): Judge
   };
 }
 
-/** What helps against the refusals that come before anything is applied. */
+/** Remedies for rejections that occur before anything is applied. */
 const remedies: Partial<Record<StatusName, Remedy>> = {
   NoLeader: "no-leader",
   TooManyRequests: "again",
@@ -133,7 +137,8 @@ function named(name: StatusName, failure: TransportError, circumstances: Circums
 }
 
 function afterRefusal(name: StatusName, { mode, canRefresh, usesTokens, queues }: Circumstances): Remedy {
-  // The rights of a certificate are read when a write arrives. If users are changed before it is applied, it is refused whole.
+  // With certificate auth, permissions are read when a write arrives. If the auth revision changes before the write is applied, the whole
+  // write is rejected.
   const isOvertaken = name === "AuthOldRevision" && !usesTokens && !queues;
   const remedy = isOvertaken ? "again" : (remedies[name] ?? "stop");
   if (remedy === "refresh") return canRefresh ? remedy : "stop";
@@ -146,8 +151,8 @@ function repeat(remedy: Remedy, { kind, mode }: Circumstances): Remedy {
 }
 
 /**
- * Whether the failure may pass. CANCELLED without an abort, and DEADLINE_EXCEEDED before the deadline, mean that a server or
- * something on the way gave up.
+ * Whether the failure may be temporary. CANCELLED without an abort, or DEADLINE_EXCEEDED before the deadline, means that a server or an
+ * intermediary abandoned the call.
  */
 function transient(grpcStatus: number): boolean {
   switch (grpcStatus) {
@@ -174,7 +179,7 @@ function codeOf(grpcStatus: number): EtcdErrorCode {
   return "Other";
 }
 
-/** A random time below a limit that doubles with each pause, so that clients that failed together come back apart. */
+/** Exponential backoff with full jitter, so that clients that failed together do not retry together. */
 export function backoffMs(policy: RetryPolicy, pauses: number): number {
   return Math.random() * Math.min(policy.maxMs, policy.baseMs * 2 ** Math.min(pauses, 20));
 }

@@ -1,18 +1,18 @@
-/** The bounds of one call: its deadline on a monotonic clock and the signals that may end it. */
+/** The deadline (on a monotonic clock) and abort signals of one call. */
 import { type LinkedSignal, linkSignals, onAbort, sleep } from "../../base/abort.js";
 import { timerMsMax } from "../../base/timers.js";
 import type { MonotonicClock } from "../options.js";
 
-/** Time for a call. `endless` lifts the limits on attempts and on the time without a leader. */
+/** The time limit of a call. `endless` removes the limits on the number of attempts and on the time without a leader. */
 export interface CallTime {
   readonly timeoutMs: number;
   readonly endless: boolean;
-  /** The call's start on the client's clock; now if absent. */
+  /** The call's start time on the client's clock. Defaults to the current time. */
   readonly startedMs?: number;
 }
 
 export class CallScope {
-  /** Aborts with the caller's signal or when the client closes. */
+  /** Aborts when the caller's signal aborts or the client closes. */
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
   readonly endless: boolean;
@@ -29,12 +29,12 @@ export class CallScope {
     this.signal = this.link.signal;
   }
 
-  /** Milliseconds left; Infinity without a deadline, never negative. */
+  /** Returns the remaining time, which is never negative. Infinity if there is no deadline. */
   remainingMs(): number {
     return Math.max(0, this.timeoutMs - (this.clock.now() - this.startedMs));
   }
 
-  /** The promise's value, or undefined if the call's time or signal ends first. Rejects as the promise does. */
+  /** Settles like `promise`, or resolves with undefined if the deadline passes or the signal aborts first. */
   within<T>(promise: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
       let timer: NodeJS.Timeout | undefined;
@@ -45,7 +45,7 @@ export class CallScope {
         act();
       };
       const leave = (): void => settle(() => resolve(undefined));
-      // The clock decides: timers may be early by a fraction of a millisecond, and last no longer than `timerMsMax`.
+      // Recheck the clock, because timers can fire a fraction of a millisecond early and are capped at `timerMsMax`.
       const arm = (): void => {
         if (this.remainingMs() === 0) leave();
         else timer = setTimeout(arm, Math.min(this.remainingMs(), timerMsMax));

@@ -1,7 +1,7 @@
 /**
- * Refuses endpoints that are separate stores under one cluster id. Responses that the client gets anyway raise a suspicion; only then
- * are further requests sent, and only a proof (base/separate-stores.ts) refuses calls. Since the client cannot know which store is
- * the right one, it refuses all calls that do not name their endpoint.
+ * Detects endpoints that are separate stores with the same cluster ID. Extra requests are sent only after ordinary responses look
+ * inconsistent, and calls are rejected only once the separation is proven (see base/separate-stores.ts). The client cannot tell which store
+ * is the intended one, so it then rejects every call that does not target a specific endpoint.
  */
 import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -11,7 +11,7 @@ import type { Endpoint, Endpoints } from "../transport/endpoints.js";
 import type { MethodFacts } from "../transport/transport.js";
 import { type SamplerParts, StoreSampler } from "./store-sampler.js";
 
-/** A proof is checked again after this time, so that the client recovers when the cluster is repaired. */
+/** A proof is rechecked after this time, so that the client recovers once the cluster is repaired. */
 const proofMsMax = 1_000;
 
 type Pair = readonly [Endpoint, Endpoint];
@@ -27,7 +27,7 @@ interface StoreCheckParts extends SamplerParts {
 }
 
 export class StoreCheck {
-  /** The highest revision in a response. A linearizable call that is sent later cannot get a lower one from the same store. */
+  /** The highest revision seen in a response. The same store cannot return a lower one to a later linearizable call. */
   revision = 0n;
   private revisionFrom: Endpoint | undefined;
   private readonly parts: StoreCheckParts;
@@ -42,19 +42,19 @@ export class StoreCheck {
     this.sampler = new StoreSampler(parts);
   }
 
-  /** Resolves when the comparisons in flight have ended; undefined if there are none. Never rejects. */
+  /** Returns a promise for the comparisons in flight, or undefined if there are none. The promise never rejects. */
   pending(): Promise<void> | undefined {
     const { proof, comparing } = this;
     if (proof !== undefined && this.nowMs() - proof.atMs > proofMsMax) this.compare(proof.pair);
     return comparing.size === 0 ? undefined : Promise.all(comparing.values()).then(() => undefined);
   }
 
-  /** Whether calls need neither wait nor fail. */
+  /** Whether calls can proceed: no comparison is running and no separation has been proven. */
   get isClear(): boolean {
     return this.proof === undefined && this.comparing.size === 0;
   }
 
-  /** The error for a call while two of the client's endpoints are proven to be separate stores. */
+  /** Returns the error that calls get while two endpoints are proven to be separate stores. */
   refusal(): EtcdError | undefined {
     const listed = this.parts.endpoints.all();
     if (this.proof?.pair.some((endpoint) => !listed.includes(endpoint)) === true) this.proof = undefined;
@@ -69,7 +69,7 @@ export class StoreCheck {
     });
   }
 
-  /** Compares an endpoint's first Status with those of the others: equal member ids and different leaders are suspicious. */
+  /** Checks an endpoint's first Status against the others'. An equal member ID or a different leader triggers a comparison. */
   observeStatus(endpoint: Endpoint, status: StatusResponse): void {
     const listed = this.parts.endpoints.all();
     if (status.header === undefined || this.firstStatuses.has(endpoint) || !listed.includes(endpoint)) return;
@@ -82,7 +82,7 @@ export class StoreCheck {
     this.firstStatuses.set(endpoint, status);
   }
 
-  /** `floor` is {@link revision} at the time when the call was sent. */
+  /** `floor` is the value of {@link revision} when the call was sent. */
   observeResponse(endpoint: Endpoint, header: ResponseHeader | undefined, facts: MethodFacts, floor: bigint): void {
     if (header === undefined) return;
     const { revision } = header;
@@ -97,8 +97,9 @@ export class StoreCheck {
   }
 
   /**
-   * For a client in which {@link observeStatus} has had nothing to compare: it sends its first read without any Status, or it has a
-   * token, which only one store accepts. The other endpoints are contacted only if there are more of them than members.
+   * Compares the number of members with the number of endpoints, for cases where {@link observeStatus} has nothing to compare: the first
+   * read is sent without a Status request, or the client has a token that only one store accepts. The other endpoints are contacted only if
+   * there are more endpoints than members.
    */
   countMembersOnce(endpoint: Endpoint): void {
     const listed = this.parts.endpoints.all();
@@ -106,7 +107,7 @@ export class StoreCheck {
     this.hasCountedMembers = true;
     this.track(endpoint.name, async () => {
       const list = await this.sampler.callsOf(endpoint, this.sampler.begin()).memberList(false);
-      // If the connection broke, the read is repeated elsewhere, and so is the count.
+      // If the connection broke, the read is retried on another endpoint, so count again there.
       if (list === undefined && !endpoint.connection("calls").isReady()) this.hasCountedMembers = false;
       const members = list?.members.filter(({ ID }) => ID !== 0n).length ?? 0;
       if (members === 0 || members >= listed.length) return;

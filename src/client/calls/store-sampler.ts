@@ -1,4 +1,6 @@
-/** Sends the requests with which store-check.ts compares endpoints. A store rejects the tokens of other stores, so it may log in. */
+/**
+ * Sends the requests that store-check.ts uses to compare endpoints. Logs in when necessary, because a store rejects other stores' tokens.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "../../../proto/status.js";
 import type { StoreCalls } from "../../base/separate-stores.js";
@@ -9,14 +11,14 @@ import type { Endpoint } from "../transport/endpoints.js";
 import { type Method, TransportError } from "../transport/transport.js";
 import { authMethods, clusterMethods, kvMethods, maintenanceMethods } from "./methods.js";
 
-/** Time limit for a comparison without logins, and so the longest that calls wait for it. */
+/** Timeout of a comparison that needs no login, and therefore the longest that calls wait for it. */
 const compareMsMax = 1_000;
-/** The time that a comparison has from the start of a login. It logs in at most three times. */
+/** Each login resets the comparison's deadline to this value. A comparison logs in at most three times. */
 const loginMsMax = 2_000;
-/** A comparison does not wait long for an endpoint that may be down. */
+/** Connect timeout. It is short because the endpoint may be down. */
 const connectMsMax = 250;
 
-/** The codes for an invalid, missing or outdated token. Given a token from beyond the end of its log, etcd waits instead. */
+/** gRPC codes for an invalid, missing or outdated token. If the token's index is beyond its log, etcd blocks instead of rejecting it. */
 const tokenFailures: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,
   Code.INVALID_ARGUMENT,
@@ -33,13 +35,13 @@ export interface SamplerParts {
 
 interface Comparison {
   untilMs: number;
-  /** Endpoints at which it has tried to log in. */
+  /** Endpoints on which a login has been attempted. */
   readonly tried: Set<Endpoint>;
 }
 
 export class StoreSampler {
   private readonly parts: SamplerParts;
-  /** For endpoints that have rejected the client's token. */
+  /** Per-endpoint tokens, for endpoints that rejected the client's token. */
   private readonly tokens = new WeakMap<Endpoint, string>();
   private hasLoggedIn = false;
 
@@ -58,16 +60,16 @@ export class StoreSampler {
     };
   }
 
-  /** A login is an entry in the log. It is only worth its cost if one of the endpoints rejects the client's token, or did so earlier. */
+  /** Appends a log entry by logging in. This is only worth the cost if an endpoint rejects, or has rejected, the client's token. */
   async advanceLog(pair: readonly [Endpoint, Endpoint], comparison: Comparison): Promise<void> {
     if (this.hasLoggedIn) return void (await this.logIn(pair[0], comparison));
     if (this.parts.credentials.current === undefined) return;
-    // Older versions of etcd check no token for Status and MemberList. `call` logs in if this one is rejected.
+    // Older etcd versions do not check tokens for Status and MemberList, so send a Range. `call` logs in if it is rejected.
     const request = kvMethods.range.fromPartial(tokenCheck);
     for (const endpoint of pair) if (!this.hasLoggedIn) await this.call(endpoint, kvMethods.range, request, comparison);
   }
 
-  /** Undefined if the endpoint is down or refuses, which the client's own calls will report. */
+  /** Returns undefined if the endpoint is down or rejects the request. The client's regular calls report those errors. */
   private async call<Req, Res>(endpoint: Endpoint, method: Method<Req, Res>, request: Req, comparison: Comparison) {
     const send = () => this.send(endpoint, method, request, comparison);
     let result = await send();
@@ -77,7 +79,7 @@ export class StoreSampler {
     return result instanceof TransportError ? undefined : result;
   }
 
-  /** False if there is no password, or if the endpoint does not accept it. */
+  /** Returns false if there is no password or the endpoint rejects it. */
   private async logIn(endpoint: Endpoint, comparison: Comparison): Promise<boolean> {
     const { auth, clock } = this.parts.settings;
     const login = auth === undefined || "username" in auth ? auth : loginBehind(auth.token);
@@ -93,7 +95,7 @@ export class StoreSampler {
     return true;
   }
 
-  /** Undefined if the function that provides it fails or is slow, which the client's own login will report. */
+  /** Returns undefined if the password callback fails or is slow. The client's regular login reports those errors. */
   private async passwordOf({ password }: PasswordAuth): Promise<string | undefined> {
     if (typeof password === "string") return password;
     const provided = Promise.resolve().then(password);

@@ -1,6 +1,6 @@
 /**
- * What the client knows of the cluster: which members are behind its endpoints, which cluster they are of, how far away they
- * are, and who leads. It decides where calls go. No call fails because a Status did, or because a leader is unknown.
+ * Tracks the cluster topology for routing: each endpoint's member, cluster ID and latency, and the current leader. A failed Status request
+ * or an unknown leader never fails a call by itself.
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -12,17 +12,17 @@ import type { Endpoint, Endpoints } from "../transport/endpoints.js";
 import { TransportError } from "../transport/transport.js";
 import { maintenanceMethods } from "./methods.js";
 
-/** Time for one Status, and for the connection it needs. */
+/** Timeout of a Status request, and of connecting for it. */
 const statusTimeoutMs = 1_000;
-/** After the first answer, the others have so much time before the cluster is settled without them. */
+/** Maximum wait for the other endpoints after the first response, before the cluster is chosen without them. */
 const laggardsMs = 500;
-/** The weight of the newest measurement in the average round trip. */
+/** Weight of the latest sample in the moving average of the round-trip time. */
 const newestShare = 0.3;
 
-/** What a member said of itself. */
+/** The result of a Status request to one endpoint. */
 export interface StatusAnswer {
   readonly endpoint: Endpoint;
-  /** Undefined if it did not answer or refused to tell; `failure` then says why. */
+  /** Undefined if the request failed. `failure` then holds the error. */
   readonly status: rpc.StatusResponse | undefined;
   readonly failure: unknown;
 }
@@ -33,21 +33,21 @@ export interface StatusProbeParts {
   readonly credentials: Credentials;
   readonly leader: LeaderTracker;
   readonly closing: AbortSignal;
-  /** Called with the cluster behind an endpoint, which may not be this client's. */
+  /** Called with an endpoint's cluster ID, which may differ from the client's. */
   readonly onCluster: (endpoint: Endpoint, clusterId: bigint) => void;
   readonly onStatus: (endpoint: Endpoint, status: rpc.StatusResponse) => void;
 }
 
-/** Asks endpoints for their Status, and settles by the answers which cluster the client is of. */
+/** Requests Status from the endpoints and uses the responses to determine the client's cluster. */
 export class StatusProbe {
-  /** Whether the client's cluster is certain. Until then it can turn out to be another than that of the first answer. */
+  /** Whether the client's cluster is final. Until then, the cluster ID from the first response is provisional. */
   isSettled = false;
   private readonly parts: StatusProbeParts;
   private settling: Promise<void> | undefined;
-  /** Requests under way. */
+  /** Requests in flight. */
   private readonly pending = new Set<Promise<unknown>>();
   private readonly learners = new Set<Endpoint>();
-  /** Answers that the leader has not been learned from yet. */
+  /** Responses not yet passed to the leader tracker. */
   private readonly answers = new Map<Endpoint, rpc.StatusResponse>();
 
   constructor(parts: StatusProbeParts) {
@@ -55,9 +55,9 @@ export class StatusProbe {
   }
 
   /**
-   * Undefined if the client's cluster is settled, or if there is one endpoint only. Else asks all, and resolves when most agree
-   * and their leader is among them, when all have answered or failed, or when the slow ones have had their time: the cluster of
-   * most is then this client's.
+   * Probes all endpoints and adopts the cluster that most of them report. Resolves when a majority agrees and its leader has responded,
+   * when all endpoints have responded or failed, or after `laggardsMs`. Returns undefined if the cluster is already settled or there is
+   * only one endpoint.
    */
   settled(): Promise<void> | undefined {
     const { endpoints } = this.parts;
@@ -68,41 +68,40 @@ export class StatusProbe {
     return this.settling;
   }
 
-  /** Takes the client's cluster as settled, since a call was answered. */
+  /** Marks the client's cluster as settled after a call received a response. */
   settle(): void {
     this.isSettled = true;
     this.learnLeader();
   }
 
-  /** Whether an endpoint is a learner's. It is avoided, but may be promoted at any time. */
+  /** Whether any endpoint is a learner. Learners are avoided, but can be promoted at any time. */
   get hasLearners(): boolean {
     return this.learners.size > 0;
   }
 
-  /** Notes what the member behind the endpoint has shown to be. */
+  /** Records whether the endpoint's member is a learner. */
   mark(endpoint: Endpoint, kind: "learner" | "voter"): void {
     endpoint.learner = kind === "learner";
     if (endpoint.learner) this.learners.add(endpoint);
     else this.learners.delete(endpoint);
   }
 
-  /** Whether it is known which cluster is behind the endpoint's connection, or there is nothing to compare it with. */
+  /** Whether the cluster of the endpoint's connection is known, or there is no other cluster ID to compare it with. */
   isVerified(endpoint: Endpoint): boolean {
     const { endpoints } = this.parts;
     return endpoint.verified || (endpoints.clusterId === undefined && endpoints.size < 2);
   }
 
-  /** Asks the endpoint for its cluster; undefined if that is verified already. */
+  /** Probes the endpoint for its cluster ID, or returns undefined if it is already verified. */
   verified(endpoint: Endpoint): Promise<StatusAnswer> | undefined {
     return this.isVerified(endpoint) ? undefined : this.ask(endpoint);
   }
 
-  /** Asks every endpoint. */
   askAll(): Promise<StatusAnswer[]> {
     return Promise.all(this.parts.endpoints.all().map((endpoint) => this.ask(endpoint)));
   }
 
-  /** Asks one endpoint. Never rejects. */
+  /** Requests Status from one endpoint. Never rejects. */
   ask(endpoint: Endpoint): Promise<StatusAnswer> {
     const asked = this.answerOf(endpoint);
     this.pending.add(asked);
@@ -110,7 +109,7 @@ export class StatusProbe {
     return asked;
   }
 
-  /** Resolves when no request is under way. */
+  /** Resolves when no request is in flight. */
   async close(): Promise<void> {
     await Promise.all(this.pending);
   }
@@ -139,7 +138,7 @@ export class StatusProbe {
     });
   }
 
-  /** Whether the leader of the highest term is among the members that answered, so that writes can go there. */
+  /** Whether the leader of the highest term has responded, so that writes can be sent to it. */
   private hasLeaderAnswered(): boolean {
     let newest: rpc.StatusResponse | undefined;
     for (const reply of this.answers.values())
@@ -151,7 +150,7 @@ export class StatusProbe {
   private takePrevailing(): void {
     const { endpoints, onCluster } = this.parts;
     if (this.isSettled) return;
-    // A refusal counts as well: a server that does not say which cluster it is of will not say more next time.
+    // A rejection also counts, because a server that withholds its cluster ID would do so again.
     this.isSettled = endpoints.all().some(({ verified }) => verified);
     endpoints.clusterId = endpoints.prevailing()?.clusterId ?? endpoints.clusterId;
     for (const endpoint of endpoints.all()) {
@@ -189,7 +188,7 @@ export class StatusProbe {
     return reply;
   }
 
-  /** Learns who leads from the answers of the client's cluster, once that is settled. */
+  /** Updates the leader from the responses of the client's cluster. Called once the cluster is settled. */
   private learnLeader(): void {
     const { endpoints, leader } = this.parts;
     for (const [endpoint, { header, leader: memberId, raftTerm }] of this.answers) {
@@ -205,11 +204,11 @@ export class StatusProbe {
     if (clusterId !== 0n) this.parts.onCluster(endpoint, clusterId);
   }
 
-  /** A server that refuses has answered, without saying which cluster it is of. */
+  /** A rejection by a server counts as a response without a cluster ID. */
   private learnFailure(endpoint: Endpoint, failure: unknown): void {
     if (this.parts.closing.aborted || !(failure instanceof TransportError)) return;
     if (statusName(failure.message) !== undefined) endpoint.verified = true;
-    // An earlier failure tells more than that time ran out, and is kept.
+    // Keep an earlier failure, which is more informative than a timeout.
     else if (endpoint.failure === undefined || failure.grpcStatus !== Code.DEADLINE_EXCEEDED)
       endpoint.failure = { atMs: this.parts.settings.clock.now(), cause: failure };
   }
@@ -224,13 +223,13 @@ interface LeaderHint {
   readonly term: bigint;
 }
 
-/** Called with every change: another leader, or none that is known. */
+/** Called when the leader changes or becomes unknown. */
 type LeaderListener = (change: { readonly memberId: bigint | undefined; readonly term: bigint }) => void;
 
-/** Who leads, as far as Status and the headers of answers tell. A header of a higher term makes that unknown again. */
+/** Tracks the leader from Status responses and response headers. A header with a higher term invalidates the known leader. */
 export class LeaderTracker {
   private known: LeaderHint | undefined;
-  /** A leader whose connection broke. Other members may name it for an election timeout more. */
+  /** A leader whose connection broke. Other members may keep reporting it for one more election timeout. */
   private lost: LeaderHint | undefined;
   private termMax = 0n;
   private asking: Promise<void> | undefined;
@@ -249,7 +248,7 @@ export class LeaderTracker {
     return this.termMax;
   }
 
-  /** Learns from an answer's header: it names the member behind the endpoint, its term, and in some servers the leader. */
+  /** Records a response header: the endpoint's member ID, its term and, on some servers, the leader. */
   observe(endpoint: Endpoint, header: rpc.ResponseHeader | undefined): void {
     if (header === undefined) return;
     const { memberId, raftTerm, leaderId } = header;
@@ -258,12 +257,15 @@ export class LeaderTracker {
     if (leaderId !== undefined && leaderId !== 0n) this.learn({ memberId: leaderId, term: raftTerm }, memberId);
   }
 
-  /** True while a leader was lost and no successor is known. */
+  /** True from the loss of a leader until a new leader is known. */
   get awaitsSuccessor(): boolean {
     return this.lost !== undefined;
   }
 
-  /** Learns what the member `saidBy` says of the leader; 0n is no leader. Of a lost leader only its own word counts. */
+  /**
+   * Records the leader reported by member `saidBy` (0n means no leader). In its own term, a lost leader is accepted again only on its own
+   * report.
+   */
   learn(hint: LeaderHint, saidBy: bigint): void {
     this.seeTerm(hint.term);
     if (hint.memberId === 0n || hint.term < this.termMax) return;
@@ -274,20 +276,20 @@ export class LeaderTracker {
     this.set(hint);
   }
 
-  /** For a connection that broke: if the member behind it led, its successor is awaited. */
+  /** Records a broken connection to a member. If that member was the leader, starts waiting for a new one. */
   lose(memberId: bigint | undefined): void {
     if (this.known === undefined || this.known.memberId !== memberId) return;
     this.lost = this.known;
     this.set(undefined);
   }
 
-  /** Neither knows a leader nor awaits a successor from here on. */
+  /** Clears the known leader and stops waiting for a new one. */
   forget(): void {
     this.lost = undefined;
     this.set(undefined);
   }
 
-  /** Asks once for all calls that wait. `ask` reports through `learn` and does not reject. */
+  /** Runs one leader lookup for all waiting calls. `ask` must report through `learn` and must not reject. */
   refresh(ask: () => Promise<void>): Promise<void> {
     this.asking ??= ask().finally(() => {
       this.asking = undefined;

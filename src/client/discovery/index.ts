@@ -1,5 +1,5 @@
 /**
- * The public face of `litecd/discovery`: services that say where they are, and clients that find them.
+ * The public API of `litecd/discovery`: service registration and discovery.
  *
  * @module litecd/discovery
  */

@@ -1,41 +1,44 @@
-/** Services that register their addresses, and the list of a service's endpoints. */
+/** Registers service addresses and lists a service's endpoints. */
 import { optionNames } from "../../base/option-names.js";
 import { type Kv, keepRegistered, type Lease, type Registration, type WatchEvent } from "../index.js";
 
-/** What `register` takes. */
+/** Options of `register`. */
 export interface RegisterOptions {
-  /** Seconds after which a service is forgotten that died without a word. 10 if absent. */
+  /** The lease TTL in seconds, after which a crashed service is removed. Defaults to 10. */
   readonly ttl?: number | undefined;
-  /** Anything JSON can say, for those who look the service up. */
+  /** Any JSON-serializable value, passed to clients that look up the service. */
   readonly metadata?: unknown;
-  /** Ends the registration, as disposing does. */
+  /** Ends the registration when aborted, like disposing it. */
   readonly signal?: AbortSignal | undefined;
-  /** Time for the first registration, and for each call after it; the client's default if absent. */
+  /** The timeout in milliseconds for the initial registration and for each later call. Defaults to the client's timeout. */
   readonly timeoutMs?: number | undefined;
 }
 
-/** Disposing withdraws it at once. */
+/** An active service registration. Disposing it deregisters the service immediately. */
 export interface ServiceRegistration extends AsyncDisposable {
-  /** The key that stands for it in the store. */
+  /** The key of the registration. */
   readonly key: string;
-  /** What holds the key now; undefined from the loss of a lease until the service is registered again. */
+  /** The key's current lease. Undefined from the loss of a lease until the service has been registered again. */
   readonly lease: Lease | undefined;
-  /** Aborts when the registration has ended: withdrawn, its client closed, or refused, with the reason. */
+  /**
+   * Aborts when the registration ends because it was closed, its client was closed, or the server rejected it. The abort reason holds the
+   * cause.
+   */
   readonly signal: AbortSignal;
-  /** Withdraws the service, as disposing does. */
+  /** Deregisters the service, like disposing the registration. */
   close(): Promise<void>;
   /** Replaces the metadata. */
   update(metadata: unknown): Promise<void>;
 }
 
 const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "signal", "timeoutMs"]).forWrite({
-  expiry: "for an expiry, pass { ttl } in seconds",
+  expiry: "to set an expiry, pass { ttl } in seconds",
   condition: "a registration always overwrites its key",
 });
 
 /**
- * Puts the service under a lease that is kept alive, and again under a new one when that is lost. Resolves when the
- * service can be found; rejects if it could not be written down.
+ * Registers a service address under a lease that is kept alive, and registers it again if the lease is lost. Resolves once the service can
+ * be discovered, and rejects if the initial registration fails.
  */
 export async function register(
   client: Kv<unknown>,
@@ -43,10 +46,11 @@ export async function register(
   addr: string,
   options: RegisterOptions = {},
 ): Promise<ServiceRegistration> {
-  // Others would look for the service in vain, and nobody would know why.
+  // An invalid address would be stored without error, but discovery would silently skip it.
   if (typeof addr !== "string" || addr === "") {
-    const given = addr === "" ? "empty text" : addr === undefined ? "undefined: is a variable not set?" : typeof addr;
-    throw new TypeError(`the address of a service is text such as "10.0.0.7:8080", and not ${given}`);
+    const given =
+      addr === "" ? "an empty string" : addr === undefined ? "undefined (is a variable unset?)" : typeof addr;
+    throw new TypeError(`the service address must be a string such as "10.0.0.7:8080", not ${given}`);
   }
   known.checkArguments(options);
   known.check(options, client);
@@ -88,22 +92,22 @@ class Registered implements ServiceRegistration {
   }
 }
 
-/** All keys of a service begin with this. */
+/** Returns the prefix of all keys of a service. */
 function servicePrefix(service: string): string {
   return `${service}/`;
 }
 
-/** The key of an endpoint, `service/address`, is that of `naming/endpoints` in etcd's Go client, as is its value. */
+/** Returns `service/address`. The key and value formats match `naming/endpoints` in etcd's Go client. */
 function endpointKey(service: string, addr: string): string {
   return servicePrefix(service) + addr;
 }
 
-/** `Op` 0 is "add", the only one that is ever stored. */
+/** `Op` 0 means "add", the only operation that is ever stored. */
 function endpointValue(addr: string, metadata: unknown): string {
   return JSON.stringify({ Op: 0, Addr: addr, Metadata: metadata ?? null });
 }
 
-/** Undefined for a value that is no endpoint: other programs may keep keys under the same prefix. */
+/** Returns undefined if the value is not an endpoint, since other applications may store keys under the same prefix. */
 function parseEndpoint(value: string): { readonly addr: string; readonly metadata: unknown } | undefined {
   const record = parseRecord(value);
   const { Addr: addr, Metadata: metadata } = record;
@@ -115,31 +119,31 @@ function parseRecord(value: string): Readonly<Record<string, unknown>> {
     const parsed: unknown = JSON.parse(value);
     return typeof parsed === "object" && parsed !== null ? { ...parsed } : {};
   } catch {
-    // A value that is no JSON is no endpoint.
+    // Invalid JSON is not an endpoint.
     return {};
   }
 }
 
 /** One address of a service. */
 export interface ServiceEndpoint {
-  /** The key that stands for it in the store. */
+  /** The key of the registration. */
   readonly key: string;
-  /** As it was registered: `host:port`, or what else the service's clients understand. */
+  /** The registered address: `host:port`, or any other format that the service's clients understand. */
   readonly addr: string;
-  /** Undefined if there is none. */
+  /** The registered metadata, or undefined if there is none. */
   readonly metadata: unknown;
 }
 
 /**
- * All endpoints of a service, in the order of their keys: at once, and again whenever one comes, goes or changes. Lasts
- * over outages and compactions; ends with the client. Rejects with code "Aborted" after the signal, and with the
- * server's refusal.
+ * Yields the full list of a service's endpoints, sorted by key: first the current list, and then again whenever an endpoint is added,
+ * removed or changed. Survives outages and compactions, and ends when the client closes. Rejects with code "Aborted" if the signal aborts,
+ * or with the server's error if the server rejects the request.
  */
 export async function* endpoints(
   client: Pick<Kv, "follow">,
   service: string,
   options: {
-    /** Ends the loop, which rejects with code "Aborted". */
+    /** Aborts the iteration, which rejects with code "Aborted". */
     readonly signal?: AbortSignal | undefined;
   } = {},
 ): AsyncGenerator<readonly ServiceEndpoint[], void, undefined> {

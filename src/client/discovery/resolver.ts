@@ -1,7 +1,7 @@
 /**
- * Lets grpc-js dial `etcd:///service`: a channel's addresses are the endpoints that are registered, and change with
- * them. grpc-js' registry of name resolvers is experimental, and each copy of grpc-js has its own; the resolver is
- * registered with the copy that this package uses.
+ * A grpc-js name resolver for `etcd:///service`, which keeps a channel's addresses in sync with the registered endpoints. The resolver
+ * registry of grpc-js is experimental, and each copy of grpc-js has its own. This resolver is registered with the copy that this package
+ * loads.
  */
 import { experimental, Metadata, status } from "@grpc/grpc-js";
 import { optionNames } from "../../base/option-names.js";
@@ -16,15 +16,16 @@ const known = optionNames<NonNullable<Parameters<typeof registerEtcdResolver>[1]
 ]);
 
 /**
- * From now on `etcd:///service` names a service for every gRPC client of this process. Registering again replaces the
- * client, for channels that are made later. The first endpoint that answers gets all calls unless the channel has another
- * policy: `"grpc.service_config": '{"loadBalancingConfig":[{"round_robin":{}}]}'` spreads them. Addresses are
- * `host:port` or `unix:path`.
+ * Registers a name resolver, so that every grpc-js client in this process can dial `etcd:///service`. Calling it again replaces the client
+ * for channels created afterwards. Addresses must be `host:port` or `unix:path`.
+ *
+ * By default, a channel sends all calls to the first endpoint that responds. To balance the load, set the channel option
+ * `"grpc.service_config": '{"loadBalancingConfig":[{"round_robin":{}}]}'`.
  */
 export function registerEtcdResolver(
   client: Pick<Kv, "follow">,
   options: {
-    /** "etcd" if absent. */
+    /** The URI scheme to register. Defaults to "etcd". */
     readonly scheme?: string | undefined;
   } = {},
 ): void {
@@ -51,7 +52,7 @@ export function registerEtcdResolver(
   experimental.registerResolver(options.scheme ?? "etcd", resolver);
 }
 
-/** Follows one service for one channel. */
+/** Tracks the endpoints of one service for one channel. */
 class Resolution {
   private readonly client: Pick<Kv, "follow">;
   private readonly service: string;
@@ -64,7 +65,7 @@ class Resolution {
     this.listener = listener;
   }
 
-  /** gRPC calls this again and again; only the first call begins to follow. */
+  /** gRPC calls this repeatedly. Only the first call starts the watch. */
   begin(): void {
     if (this.following !== undefined) return;
     this.following = new AbortController();
@@ -76,7 +77,7 @@ class Resolution {
     this.following = undefined;
   }
 
-  /** Runs until ended. Never rejects: a failure goes to the channel, which asks again after a while. */
+  /** Runs until `end` is called. Never rejects: a failure is reported to the channel, which retries after a backoff. */
   private async follow(following: AbortController): Promise<void> {
     const { signal } = following;
     let failure: unknown = new Error("the client is closed");
@@ -85,15 +86,15 @@ class Resolution {
         if (signal.aborted) return;
         const addresses = found.map(({ addr }) => ({ addresses: [subchannel(addr)] }));
         const taken = this.listener(experimental.statusOrFromValue(addresses), {}, null, "");
-        // With no address and no error, some policies let calls wait for ever.
-        if (!taken && addresses.length === 0) this.fail(`${this.service} has no endpoint`);
+        // Given no addresses and no error, some load-balancing policies make calls wait forever.
+        if (!taken && addresses.length === 0) this.fail(`${this.service} has no endpoints`);
       }
     } catch (error) {
       failure = error;
     }
     if (signal.aborted) return;
     this.following = undefined;
-    this.fail(`the endpoints of ${this.service} cannot be followed: ${String(failure)}`);
+    this.fail(`failed to watch the endpoints of ${this.service}: ${String(failure)}`);
   }
 
   private fail(details: string): void {
@@ -102,7 +103,7 @@ class Resolution {
   }
 }
 
-/** An address without a port gets gRPC's default, as in its own resolvers. */
+/** An address without a port uses gRPC's default port, as in the built-in resolvers. */
 function subchannel(addr: string): { readonly path: string } | { readonly host: string; readonly port: number } {
   if (addr.startsWith("unix:")) return { path: addr.slice("unix:".length) };
   const { host, port = 443 } = experimental.splitHostPort(addr) ?? { host: addr };

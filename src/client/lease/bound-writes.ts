@@ -1,6 +1,6 @@
 /**
- * Writes that bind keys to leases which this process holds: they are not sent once the lease is lost, and a lease that
- * the server does not know is lost at once, before its next renewal would tell.
+ * Writes that attach keys to leases held by this process. Such a write is not sent once its lease is lost. If the server returns
+ * LeaseNotFound, the lease is marked as lost immediately instead of at its next renewal.
  */
 import { sharedByCopies } from "../../base/copies.js";
 import { throwIfAborted } from "../../base/stacks.js";
@@ -12,8 +12,8 @@ import type { Op, TxnSpec } from "../txn-types.js";
 import type { Lease } from "./types.js";
 
 /**
- * Makes a write under the leases. Rejects with the LeaseLostError of one that is lost; for a single lease also if it is
- * lost before the write was sent. Of several, a refusal does not tell which one is gone.
+ * Runs a write that uses `leases`. Rejects with a LeaseLostError if any of them is already lost. With a single lease, also rejects if the
+ * lease is lost before the write is sent. With several, LeaseNotFound does not identify the missing lease, so none is marked as lost.
  */
 export async function underLeases<T, O extends CallOptions>(
   leases: readonly Lease[],
@@ -33,17 +33,17 @@ export async function underLeases<T, O extends CallOptions>(
 
 const listeners = sharedByCopies("leaseNotFound", () => new WeakMap<Lease, () => void>());
 
-/** Calls back when a write was refused because the server does not know the lease. */
+/** Registers a callback for when a write under the lease fails with LeaseNotFound. */
 export function onLeaseNotFound(lease: Lease, callback: () => void): void {
   listeners.set(lease, callback);
 }
 
-/** The held leases that these puts bind to, each once. A lease that is named by its id is not held here. */
+/** Returns the distinct `Lease` objects that the puts use. Leases given by ID are not held by this process and are skipped. */
 export function leasesOf(puts: readonly { readonly options: Pick<PutOptions, "lease"> }[]): readonly Lease[] {
   return [...new Set(puts.flatMap(({ options: { lease } }) => (typeof lease === "object" ? [lease] : [])))];
 }
 
-/** The same for all puts of a transaction. */
+/** Like `leasesOf`, for all puts in a transaction, including nested ones. */
 export function leasesIn(transaction: TxnSpec<readonly Op[], readonly Op[]>): readonly Lease[] {
   const operations = [...transaction.then, ...(transaction.else ?? [])];
   const nested = operations.flatMap((operation) => (operation.kind === "txn" ? leasesIn(operation.spec) : []));

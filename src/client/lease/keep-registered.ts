@@ -1,6 +1,6 @@
 /**
- * A key that exists for as long as its process does: put under a lease of its own, and put again under a new lease when
- * that one is lost. One task does all the writing, so that an old value never overwrites a newer one.
+ * `keepRegistered`: keeps a key in the store for the lifetime of the process, and puts it again under a new lease if its lease is lost. A
+ * single task performs all writes, so an old value never overwrites a newer one.
  */
 import { Code } from "../../../proto/status.js";
 import { onAbort, sleep } from "../../base/abort.js";
@@ -13,44 +13,47 @@ import { bytes } from "../codecs.js";
 import { EtcdError, isEtcdError } from "../errors.js";
 import type { Lease, Leases } from "./types.js";
 
-/** What `keepRegistered` takes. */
+/** Options of `keepRegistered`. */
 export interface RegistrationOptions {
-  /** Seconds after which a registration goes whose process died; 10 if absent. */
+  /** The lease TTL in seconds, after which the key of a crashed process is deleted. Defaults to 10. */
   readonly ttl?: number | undefined;
-  /** Ends the registration, as disposing does. */
+  /** Ends the registration when aborted, like disposing it. */
   readonly signal?: AbortSignal | undefined;
-  /** Time for the first registration, and for each call after it; the client's default if absent. */
+  /** The timeout in milliseconds for the initial registration and for each later call. Defaults to the client's timeout. */
   readonly timeoutMs?: number | undefined;
 }
 
-/** A key that is kept. Disposing takes it away; rejects if that could not be done at once (its lease then runs out). */
+/**
+ * A key maintained by `keepRegistered`. Disposing it deletes the key. If that fails, disposing rejects and the key is deleted when its
+ * lease expires.
+ */
 export interface Registration extends AsyncDisposable {
-  /** The key as it was given. */
+  /** The key, as passed to `keepRegistered`. */
   readonly key: Key;
-  /** What holds the key now; undefined from the loss of a lease to the next registration. */
+  /** The key's current lease. Undefined from the loss of a lease until the key has been registered again. */
   readonly lease: Lease | undefined;
   /**
-   * Aborts when the registration has ended: disposed of, the client closed, or refused with the error that is the
-   * reason.
+   * Aborts when the registration ends because it was disposed, its client was closed, or the server rejected it. The abort reason holds the
+   * cause.
    */
   readonly signal: AbortSignal;
-  /** Takes the key away, as disposing does. */
+  /** Deletes the key, like disposing the registration. */
   close(): Promise<void>;
-  /** Registers another value; resolves when it is there, also if a new lease was needed for it. */
+  /** Replaces the value. Resolves once the value is stored, even if that requires a new lease. */
   update(value: Key): Promise<void>;
 }
 
 const ttlDefault = 10;
 const known = optionNames<RegistrationOptions>()("keepRegistered()", ["ttl", "signal", "timeoutMs"]).forWrite({
-  expiry: "for an expiry, pass { ttl } in seconds",
+  expiry: "to set an expiry, pass { ttl } in seconds",
   condition: "a registration always overwrites its key; for exclusive ownership, use lock()",
 });
-/** Between attempts to register again. Each pause is a random part of it, so that processes do not retry in step. */
+/** Maximum delay between attempts to register again. The delay is randomized so that processes do not retry together. */
 const pauseMs = 1_000;
 
 /**
- * Keeps a key in the store for as long as this process lives, under leases of its own. Resolves when the key is there for
- * the first time; rejects if that fails.
+ * Keeps a key in the store for as long as this process runs, under a dedicated lease that is replaced if it is lost. Resolves once the key
+ * is first stored, and rejects if that fails.
  */
 export async function keepRegistered(
   client: Kv<unknown>,
@@ -65,7 +68,7 @@ export async function keepRegistered(
   return registration;
 }
 
-/** A caller of `update` that waits for its value to be put. */
+/** A caller of `update` waiting for its value to be written. */
 interface Waiter {
   readonly version: number;
   resolve(): void;
@@ -81,9 +84,9 @@ class KeptRegistration implements Registration {
   private readonly waiters = new Set<Waiter>();
   private held: Lease | undefined;
   private value: Bytes;
-  /** Counts the values. */
+  /** Incremented for each new value. */
   private version = 1;
-  /** The version that was put last, and its lease. */
+  /** The last version written, and its lease. */
   private done: { readonly version: number; readonly lease: Lease | undefined } = { version: 0, lease: undefined };
   private wake: () => void = () => {};
   private running: Promise<void> = Promise.resolve();
@@ -92,7 +95,7 @@ class KeptRegistration implements Registration {
   constructor(client: Kv<unknown>, entry: { readonly key: Key; readonly value: Key }, options: RegistrationOptions) {
     this.client = client;
     this.key = entry.key;
-    // A key or value that cannot be put is refused here, before a lease is asked for.
+    // Validate the key and value before granting a lease.
     keyBytes(entry.key);
     this.value = valueBytes(entry.value);
     this.options = options;
@@ -131,7 +134,7 @@ class KeptRegistration implements Registration {
   }
 
   async close(): Promise<void> {
-    this.stop(new EtcdError("the registration was withdrawn", { code: "Aborted", grpcStatus: 0, outcome: "applied" }));
+    this.stop(new EtcdError("the registration was closed", { code: "Aborted", grpcStatus: 0, outcome: "applied" }));
     await this.running;
     if (this.withdrawal !== undefined) throw this.withdrawal.error;
   }
@@ -162,7 +165,7 @@ class KeptRegistration implements Registration {
     this.ended.abort(this.closer.signal.reason);
   }
 
-  /** Resolves when there is something to do: the lease was lost, there is a new value, or the registration ends. */
+  /** Resolves when the lease is lost, the value changes or the registration ends. */
   private async idle(): Promise<void> {
     if (this.done.version !== this.version || this.lease === undefined || this.closer.signal.aborted) return;
     let unlink: (() => void) | undefined;
@@ -173,7 +176,7 @@ class KeptRegistration implements Registration {
     unlink?.();
   }
 
-  /** Asks for a lease if there is none, and puts the newest value. Putting it twice does no harm. */
+  /** Grants a lease if necessary and puts the latest value. The put is idempotent. */
   private async settle(): Promise<void> {
     const call = this.call();
     if (this.held === undefined || this.held.signal.aborted) {
@@ -189,7 +192,7 @@ class KeptRegistration implements Registration {
     }
   }
 
-  /** A lease that could not be revoked runs out by itself; disposing then rejects with the error. */
+  /** Revokes the lease. If that fails, the lease is left to expire and `close` rejects with the error. */
   private async withdraw(): Promise<void> {
     try {
       await this.held?.[Symbol.asyncDispose]();
@@ -213,10 +216,10 @@ class KeptRegistration implements Registration {
 
 function givenUp(cause: unknown): EtcdError {
   const facts = { code: "Aborted", grpcStatus: Code.CANCELLED, outcome: "not-applied", cause } as const;
-  return new EtcdError("the registration was given up", facts);
+  return new EtcdError("registration: aborted by the caller", facts);
 }
 
-/** Whether another attempt may do better: not after a refusal, or when the client is closed. */
+/** Whether a retry may succeed. False after a permanent rejection or once the client is closed. */
 function passing(error: unknown): boolean {
   if (!isEtcdError(error) || error.code === "ClientClosed") return false;
   return error.retryable || error.code === "LeaseLost" || error.code === "LeaseNotFound";

@@ -1,13 +1,13 @@
 /**
- * Leases: granting, finding and revoking them, and those that this client holds.
+ * Implements `client.leases` and tracks the leases that this client holds.
  *
- * A held lease is never claimed for longer than the server keeps it:
- * - Its time counts from when the last answered grant or renewal was sent. The server began to count later, on arrival.
- * - It is measured on a monotonic clock, which no change of the wall clock moves, and ends up to a millisecond early.
- * - The clock decides, not a timer: after the process was suspended, `signal` and `state` know of the end before any
- *   timer has fired. An answer that comes after the end does not bring the lease back.
- * - In doubt the lease is "suspect" and claims no time: after a suspension of more than a third of the TTL, or a
- *   revocation whose answer was lost, until a renewal that was sent afterwards is answered.
+ * The client never considers a lease held after the server may have expired it:
+ * - The TTL counts from when the last acknowledged grant or renewal was sent. The server starts counting later, on arrival.
+ * - Time is measured on a monotonic clock, and the lease ends up to one millisecond early.
+ * - `signal` and `state` check the clock instead of relying on a timer, so they are correct immediately after the process resumes from a
+ *   suspension. A response that arrives after the deadline does not revive the lease.
+ * - After a suspension longer than a third of the TTL, or a revocation whose response was lost, the lease is "suspect" and reports no
+ *   remaining time until a later renewal is acknowledged.
  */
 import { status } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
@@ -70,14 +70,14 @@ export class ClientLeases implements Leases {
     await this.calls.unary(leaseMethods.leaseRevoke, { ID: id }, options);
   }
 
-  /** Gives up every held lease as "closed"; they run out on the server. */
+  /** Marks every held lease as lost with the reason "closed". The leases are left to expire on the server. */
   async close(): Promise<void> {
     this.closed = true;
     for (const lease of this.held) lease.lose("closed");
     await this.renewals.close();
   }
 
-  /** The client chooses the id, so that a grant whose answer was lost can be repeated and found again. */
+  /** The client chooses the ID, so that a grant whose response was lost can be retried without creating a second lease. */
   private async grantOnce(
     ttlSeconds: number,
     options: CallOptions & { readonly id?: bigint | undefined },
@@ -90,7 +90,7 @@ export class ClientLeases implements Leases {
       const { response, sentAtMs } = await this.calls.timed(leaseMethods.leaseGrant, request, { ...options, retry });
       return { id: response.ID, ttl: sizeOf(response.TTL), sentAtMs };
     } catch (error) {
-      // Only a repeated grant can have found the lease of its own first attempt.
+      // LeaseExist refers to this call's own lease only if the client chose the ID and the grant was retried.
       if (!own || !isEtcdError(error, "LeaseExist") || error.attempts < 2) throw error;
       const { response, sentAtMs } = await keepAliveOnce(this.calls, this.renewals, id, options);
       if (response.TTL <= 0n) throw error;
@@ -102,7 +102,7 @@ export class ClientLeases implements Leases {
     const lease = new HeldLease({ leases: this, calls: this.calls, renewals: this.renewals }, granted, keepAlive);
     this.held.add(lease);
     onAbort(lease.signal, () => this.held.delete(lease));
-    // The client may have been closed while the answer was on its way.
+    // The client may have been closed while the request was in flight.
     if (this.closed) lease.lose("closed");
     return lease;
   }
@@ -119,13 +119,13 @@ function leaseNotFound(): EtcdError {
 
 interface Granted {
   readonly id: bigint;
-  /** Seconds. */
+  /** In seconds. */
   readonly ttl: number;
-  /** When the request was sent that was answered with this TTL, on the client's clock. */
+  /** The send time, on the client's clock, of the request that returned this TTL. */
   readonly sentAtMs: number;
 }
 
-/** What a lease needs of its client. */
+/** The client components that a lease depends on. */
 interface LeaseParts {
   readonly leases: { revoke(id: bigint, options?: CallOptions): Promise<void> };
   readonly calls: Calls;
@@ -141,7 +141,7 @@ class HeldLease implements Lease {
   private settleLost: (error: LeaseLostError) => void = () => {};
   private renewal: RenewalHandle | undefined;
   private deadlineMs: number;
-  /** Only a renewal that was sent since then can tell whether the lease lives; undefined while there is no doubt. */
+  /** When the lease became suspect, if it is. Only a renewal sent after this time can prove that it is alive. */
   private suspectSinceMs: number | undefined;
   private timer: NodeJS.Timeout | undefined;
   private lastFailure: unknown;
@@ -159,7 +159,7 @@ class HeldLease implements Lease {
     if (keepAlive) this.renew(granted);
   }
 
-  /** Looks at the clock, because a caller may ask before the timer fires. */
+  /** Checks the clock, because the deadline may have passed before the timer fires. */
   get signal(): AbortSignal {
     if (!this.over && this.leftMs() < 1) this.runOut();
     return this.controller.signal;
@@ -199,7 +199,7 @@ class HeldLease implements Lease {
     this.lose("revoked");
   }
 
-  /** Revokes the lease unless it is gone already. One that cannot be revoked is at least not renewed any more. */
+  /** Revokes the lease unless it is already lost. Renewal stops even if the revocation fails. */
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.signal.aborted) return;
     this.release();
@@ -210,13 +210,13 @@ class HeldLease implements Lease {
     }
   }
 
-  /** For JSON.stringify, as in logs. */
+  /** Returns a summary for `JSON.stringify`, for example in logs. */
   toJSON(): object {
     const { id, state, ttl, remainingMs } = this;
     return { id: String(id), state, ttl, remainingMs };
   }
 
-  /** Final: a lost lease is never claimed again. */
+  /** Marks the lease as lost, permanently. */
   lose(reason: LeaseLostReason): void {
     if (this.over) return;
     clearTimeout(this.timer);
@@ -245,13 +245,13 @@ class HeldLease implements Lease {
     });
   }
 
-  /** The lease is suspect until a renewal from here on is answered; asks for one at once if the lease is renewed. */
+  /** Marks the lease as suspect until a later renewal is acknowledged. Renews immediately if keep-alive is on. */
   private doubt(): void {
     this.suspectSinceMs = this.nowMs();
     this.renewal?.now();
   }
 
-  /** An answer without a TTL says that the lease is gone; before its time that means it was revoked. */
+  /** Handles a renewal response. A TTL of 0 before the deadline means that the lease was revoked. */
   private renewed(ttlSeconds: number, sentAtMs: number): void {
     if (this.over) return;
     if (this.leftMs() < 1) return this.runOut();
@@ -263,14 +263,14 @@ class HeldLease implements Lease {
     this.arm();
   }
 
-  /** Timers count whole milliseconds, so the lease ends up to one early rather than late. */
+  /** Timers have millisecond resolution, so round down to expire early rather than late. */
   private arm(): void {
     clearTimeout(this.timer);
     this.timer = setTimeout(() => this.onTimer(), Math.min(Math.floor(this.leftMs()), timerMsMax));
     this.timer.unref();
   }
 
-  /** Timers may fire early, or long before the end if that is further away than a timer can count. */
+  /** Rearms the timer if it fired early or was capped at `timerMsMax`. */
   private onTimer(): void {
     if (this.leftMs() >= 1) return this.arm();
     this.runOut();

@@ -1,7 +1,7 @@
 /**
- * Renews all leases of a client on one stream. A lease has one renewal in flight at most, due at a third of its TTL; a
- * stream that does not answer is left for another endpoint. The stream goes to the leader where that is known, because
- * followers pass renewals on one by one, but never waits for a leader. What a missing answer means is up to the lease.
+ * Renews all of a client's leases on one keep-alive stream. Each lease is renewed after a third of its TTL and has at most one renewal in
+ * flight. An unresponsive stream fails over to another endpoint. The stream goes to the leader if it is known, because followers forward
+ * renewals one at a time, but it never waits for an election. The lease itself decides how to handle a missing response.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -20,45 +20,43 @@ import type { MonotonicClock } from "../options.js";
 import type { Endpoint } from "../transport/endpoints.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
 
-/** A server is given this long to answer a renewal, less for short leases, and more when no server has made it in time. */
+/** Bounds of the renewal timeout, which is shorter for short TTLs and backs off when every endpoint times out. */
 const answerMs = { max: 3_000, min: 500 };
-/** Pause after a refusal that another attempt alone would not mend, such as a lost permission. */
+/** Delay after an error that an immediate retry would not fix, such as a revoked permission. */
 const pauseAfterRefusalMs = 1_000;
 
 export interface RenewalListener {
-  /** `sentAtMs` is when the request was sent: the server cannot have counted the TTL from earlier. */
+  /** `sentAtMs` is the request's send time, which is the earliest that the server can have restarted the TTL. */
   onAnswer(response: LeaseKeepAliveResponse, sentAtMs: number): void;
-  /** A failure that stopped the stream, an EtcdError that says where; renewing goes on. */
+  /** Called with an EtcdError, including the endpoint, when the stream fails. Renewal continues on a new stream. */
   onFailure(error: unknown): void;
-  /** The renewal comes later than it is due, by more than a third of the TTL: this process was suspended. */
+  /** Called if a renewal is more than a third of the TTL overdue, which means that the process was suspended. */
   onLate?(): void;
 }
 
 type KeepAliveDuplex = Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
-/**
- * A gRPC stream and the renewals asked on it: by lease id, in the order of asking, which is the order of the answers.
- */
+/** A gRPC stream and its pending renewals by lease ID. Responses arrive in request order. */
 interface RenewalStream {
   readonly duplex: KeepAliveDuplex;
   readonly asked: Map<bigint, { readonly renewal: Renewal; readonly sentAtMs: number }[]>;
-  /** Why the stream was left, if it did not just break. */
+  /** The reason, if the client abandoned the stream. */
   abandonedFor: TransportError | undefined;
 }
 
-/** One holder's renewals of one lease. */
+/** The renewal state for one holder of a lease. */
 interface Renewal {
   readonly id: bigint;
   readonly listener: RenewalListener;
   ttlMs: number;
   inFlight: boolean;
-  /** To be sent as soon as there is a stream. */
+  /** Whether to send the renewal as soon as a stream is open. */
   due: boolean;
   timer: NodeJS.Timeout | undefined;
 }
 
 export interface RenewalHandle {
-  /** Renews as soon as possible instead of when due. */
+  /** Renews as soon as possible, without waiting for the schedule. */
   now(): void;
   stop(): void;
 }
@@ -67,9 +65,9 @@ export class Renewals {
   private readonly calls: Calls;
   private readonly renewals = new Set<Renewal>();
   private stream: RenewalStream | undefined;
-  /** Streams in a row that were left for an answer that did not come in time. */
+  /** The number of consecutive streams abandoned after a renewal timed out. */
   private lateStreams = 0;
-  /** Aborted when the last lease is gone; undefined while there is none. */
+  /** Aborted when the last lease is removed. Undefined while there are no leases. */
   private idle: AbortController | undefined;
   private readonly runs = new Set<Promise<void>>();
 
@@ -77,7 +75,7 @@ export class Renewals {
     this.calls = calls;
   }
 
-  /** Renews `id` at once and then every third of its TTL, until stopped. */
+  /** Renews `id` immediately and then after every third of its TTL, until stopped. */
   add(id: bigint, listener: RenewalListener): RenewalHandle {
     const renewal = newRenewal(id, answerMs.max, listener);
     const handle = this.enter(renewal);
@@ -85,7 +83,7 @@ export class Renewals {
     return handle;
   }
 
-  /** As `add`, but the first renewal comes a third of the TTL after `sentAtMs`. */
+  /** Like `add`, but the first renewal is sent a third of the TTL after `sentAtMs`. */
   addGranted(id: bigint, granted: { ttlMs: number; sentAtMs: number }, listener: RenewalListener): RenewalHandle {
     const renewal = newRenewal(id, granted.ttlMs, listener);
     const handle = this.enter(renewal);
@@ -140,7 +138,7 @@ export class Renewals {
     }
   }
 
-  /** Opens stream after stream; throws what no further attempt would mend. */
+  /** Reopens the stream after each failure, and throws on a non-retryable error. */
   private async renewUntilRefused(scope: CallScope): Promise<never> {
     let attempts = this.begin(scope);
     for (;;) {
@@ -156,7 +154,7 @@ export class Renewals {
         });
         if (outcome === "broken") throw unavailable("the server ended the keepalive stream");
       } catch (error) {
-        // Further attempts may mend this. If none does in time, this is the cause that the lease's loss names.
+        // A retry may still succeed. If none does in time, this error becomes the cause of the lease's loss.
         if (error instanceof TransportError && !scope.signal.aborted) this.tell(passingFailure(endpoint, error));
         await attempts.recover(endpoint, error);
       }
@@ -171,7 +169,7 @@ export class Renewals {
     return new Attempts(this.calls.context, streamMethods.leaseKeepAlive, { retry: "idempotent" }, scope);
   }
 
-  /** One stream, from its first renewal until it ends, or until it is better to ask the leader itself. */
+  /** Runs one stream until it ends or should move to the leader. */
   private async serve(
     duplex: KeepAliveDuplex,
     endpoint: Endpoint,
@@ -179,7 +177,7 @@ export class Renewals {
   ): Promise<"broken" | "leader elsewhere"> {
     const stream: RenewalStream = { duplex, asked: new Map(), abandonedFor: undefined };
     try {
-      // The last lease may have gone while the stream was opened, and another run may have begun since.
+      // While the stream was opening, the last lease may have been removed and another run started.
       if (!signal.aborted) this.attached(stream);
       for await (const response of duplex) {
         onAnswer(response);
@@ -194,7 +192,7 @@ export class Renewals {
     }
   }
 
-  /** True if the leader is known and reached on another endpoint that is not known to fail. */
+  /** Whether the leader is known to be on a different endpoint that has not failed. */
   private leaderElsewhere(endpoint: Endpoint): boolean {
     const { context } = this.calls;
     const leader = context.leaderFor("any", streamMethods.leaseKeepAlive);
@@ -207,7 +205,7 @@ export class Renewals {
     for (const renewal of this.renewals) if (renewal.due) this.send(renewal);
   }
 
-  /** What was in flight is due again, on the next stream. */
+  /** Requeues the stream's in-flight renewals for the next stream. */
   private detached(stream: RenewalStream): void {
     if (this.stream === stream) this.stream = undefined;
     stream.duplex.cancel();
@@ -232,14 +230,14 @@ export class Renewals {
     const waitMs = this.patienceMs(renewal);
     renewal.timer = setTimeout(() => {
       if (stream.abandonedFor === undefined) this.lateStreams++;
-      stream.abandonedFor ??= unavailable(`no answer to a renewal within ${Math.round(waitMs)} ms`);
+      stream.abandonedFor ??= unavailable(`lease renewal timed out after ${Math.round(waitMs)} ms`);
       stream.duplex.cancel();
     }, waitMs);
   }
 
   /**
-   * How long to wait for an answer. Doubled with each round in which every endpoint was late: then it is the line that is slow, and
-   * an answer waits behind other data, such as the events of a watch.
+   * Returns the renewal timeout. It doubles after each round in which every endpoint timed out, because the client's link is then the
+   * likely bottleneck and responses are queued behind other data such as watch events.
    */
   private patienceMs({ ttlMs }: Renewal): number {
     const rounds = Math.floor(this.lateStreams / Math.max(1, this.calls.context.endpoints.size));
@@ -257,7 +255,7 @@ export class Renewals {
     renewal.inFlight = false;
     clearTimeout(renewal.timer);
     renewal.ttlMs = sizeOf(response.TTL) * 1000;
-    // Without a TTL there is no lease to renew.
+    // A TTL of 0 means that the lease does not exist.
     if (renewal.ttlMs > 0) this.schedule(renewal, sentAtMs);
     renewal.listener.onAnswer(response, sentAtMs);
   }
@@ -300,10 +298,10 @@ export interface Renewed {
   readonly sentAtMs: number;
 }
 
-/** Answers kept for a slow reader. A third of a TTL passes between two, and only the newest is of use. */
+/** Maximum responses buffered for a slow consumer. They arrive a third of a TTL apart, and only the latest matters. */
 const answersMax = 1_024;
 
-/** One renewal for a caller, held lease or not. A response with TTL 0 says that there is no such lease. */
+/** Renews any lease once, whether or not this client holds it. A response with TTL 0 means that the lease does not exist. */
 export async function keepAliveOnce(
   calls: Calls,
   renewals: Renewals,
@@ -315,7 +313,7 @@ export async function keepAliveOnce(
   throw new EtcdError("the client is closed", { code: "ClientClosed", grpcStatus: Code.CANCELLED, outcome: "unknown" });
 }
 
-/** Renews for a caller, with every answer, until the lease is gone or runs out. `timeoutMs` is for the first answer. */
+/** Keeps renewing a lease and yields each response, until the lease is revoked or expires. `timeoutMs` applies to the first response. */
 export async function* keepAliveAnswers(
   calls: Calls,
   renewals: Renewals,
@@ -348,7 +346,7 @@ async function* renewing(
     },
     onFailure: (error) => {
       lastFailure = error;
-      // A refusal ends the renewals of a caller. A held lease goes on trying, because its keys still live.
+      // A non-retryable error ends this iteration. A held lease keeps retrying instead, because its keys still exist.
       if (isEtcdError(error) && !error.retryable) inbox.fail(error);
     },
   };
@@ -367,7 +365,7 @@ async function* renewing(
   }
 }
 
-/** Calls back at a time on a clock, however far away it is. */
+/** A timer for an absolute time on a clock, not limited by `timerMsMax`. */
 class Deadline {
   private readonly clock: MonotonicClock;
   private readonly callback: () => void;
@@ -391,7 +389,7 @@ class Deadline {
 }
 
 function notAnswered(timeoutMs: number, cause: unknown): EtcdError {
-  return new EtcdError(`no renewal was answered within ${timeoutMs} ms`, {
+  return new EtcdError(`lease renewal timed out after ${timeoutMs} ms`, {
     code: "TimedOut",
     grpcStatus: Code.DEADLINE_EXCEEDED,
     outcome: "unknown",
@@ -401,7 +399,7 @@ function notAnswered(timeoutMs: number, cause: unknown): EtcdError {
 }
 
 function aborted(reason: unknown): EtcdError {
-  return new EtcdError("the renewal of the lease: given up", {
+  return new EtcdError("lease renewal: aborted by the caller", {
     code: "Aborted",
     grpcStatus: Code.CANCELLED,
     outcome: "unknown",
@@ -409,7 +407,7 @@ function aborted(reason: unknown): EtcdError {
   });
 }
 
-/** Keeps items for one reader until they are read. When it is full, the oldest item is dropped. */
+/** A bounded queue for a single consumer. When it is full, the oldest item is dropped. */
 export class Inbox<T> implements AsyncIterable<T> {
   private readonly items: T[] = [];
   private readonly itemsMax: number;
@@ -427,13 +425,13 @@ export class Inbox<T> implements AsyncIterable<T> {
     this.wake?.();
   }
 
-  /** The reader's loop ends after the items that were pushed. */
+  /** Ends the iteration after the queued items. */
   end(): void {
     this.ending ??= "end";
     this.wake?.();
   }
 
-  /** The reader gets the error after the items that were pushed. */
+  /** Throws `error` to the consumer after the queued items. */
   fail(error: unknown): void {
     this.ending ??= { error };
     this.wake?.();

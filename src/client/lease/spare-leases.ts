@@ -1,10 +1,10 @@
 /**
  * Reuses the leases of puts with a `ttl`, so that refreshing a key does not leave an empty lease behind each time.
  *
- * The previous lease of a key cannot be revoked safely: any client can read its id and bind another key to it, and etcd has no "revoke if
- * empty". Renewing the key's current lease would prolong the old value if the put then fails. A key therefore alternates between two
- * leases: a put renews the one that is empty and moves the key to it. If another client binds a key to that lease between the check and
- * the renewal, that key expires one `ttl` later, and is never deleted early.
+ * A key's previous lease cannot be revoked safely: any client can read its ID and attach another key to it, and etcd has no "revoke if
+ * empty". Renewing the key's current lease would extend the life of the old value if the put then failed. A key therefore alternates
+ * between two leases: a put renews the empty one and moves the key to it. If another client attaches a key to that lease between the check
+ * and the renewal, that key expires one `ttl` later, but is never deleted early.
  */
 import { createHash } from "node:crypto";
 import type { Bytes } from "../bytes.js";
@@ -15,9 +15,9 @@ import type { CallOptions } from "../calls/options.js";
 import { isEtcdError } from "../errors.js";
 import { keepAliveOnce, type Renewals } from "./renewals.js";
 
-/** Maximum number of leases that a client remembers. Those of the keys that were written longest ago are forgotten first. */
+/** Maximum number of leases tracked per client. Leases of the least recently written keys are evicted first. */
 const leasesMax = 20_000;
-/** Time limit for checking and renewing a lease. After that, the put grants a new one. */
+/** Timeout for checking and renewing a lease, after which the put grants a new one. */
 const reuseMsMax = 1_000;
 
 /** Identifies the writes that may reuse each other's leases: those of the same full keys with the same `ttl`. */
@@ -30,10 +30,10 @@ export function leaseGroup(ttl: number, keys: readonly Bytes[]): string {
 }
 
 export class SpareLeases {
-  /** Without a namespace, which would hide a lease's keys in other namespaces. */
+  /** Has no namespace, because a namespace would hide the lease's keys outside it. */
   private readonly calls: Calls;
   private readonly renewals: Renewals;
-  /** Lease ids by group, both in the order of their last write. The last lease of a group has its keys. */
+  /** Lease IDs by group. Groups and leases are both ordered by last write, and a group's last lease holds its keys. */
   private readonly groups = new Map<string, bigint[]>();
   private count = 0;
 
@@ -42,13 +42,13 @@ export class SpareLeases {
     this.renewals = renewals;
   }
 
-  /** An empty lease that was just renewed, for the caller alone; undefined if the caller has to grant one. */
+  /** Returns a freshly renewed empty lease for the caller's exclusive use, or undefined if the caller must grant one. */
   async take(group: string, { signal, metadata, timeoutMs = Infinity }: CallOptions): Promise<bigint | undefined> {
     const leases = this.groups.get(group) ?? [];
     const ID = leases.length > 1 ? leases.shift() : undefined;
     if (ID === undefined) return undefined;
     this.count--;
-    // Both calls together leave half of the put's time for the grant and the write.
+    // The two calls together use at most half of the put's timeout, leaving the rest for the grant and the write.
     const options = { signal, metadata, timeoutMs: Math.min(reuseMsMax, timeoutMs / 2) / 2 };
     try {
       const { TTL, keys } = await this.calls.unary(leaseMethods.leaseTimeToLive, { ID, keys: true }, options);
@@ -67,7 +67,7 @@ export class SpareLeases {
     }
   }
 
-  /** Records a lease after a write whose outcome is known: "used" if the group's keys are now bound to it. */
+  /** Records a lease after a write with a known outcome. "used" means that the group's keys are attached to it. */
   add(group: string, id: bigint, state: "used" | "empty"): void {
     const leases = this.groups.get(group) ?? [];
     if (state === "used") leases.push(id);

@@ -1,6 +1,6 @@
 /**
- * Puts with a `ttl`: each gets a lease that nobody keeps alive, either a spare one or a new one. A new lease that no key was ever bound to is
- * revoked, so that failing guarded puts leave no leases behind. No other lease is ever revoked.
+ * Puts with a `ttl`. Each uses a spare or newly granted lease that is not kept alive. A new lease that never had a key attached is revoked,
+ * so that failed conditional puts do not leak leases. No other lease is ever revoked.
  */
 import { type Bytes, keyBytes } from "../bytes.js";
 import type { AttemptOptions } from "../calls/attempts.js";
@@ -13,13 +13,13 @@ import { putsIn } from "../txn-puts.js";
 import type { Op } from "../txn-types.js";
 import { leaseGroup, type SpareLeases } from "./spare-leases.js";
 
-/** The id of the lease that was granted for so many seconds. */
+/** Returns the ID of the lease for a TTL in seconds. */
 export type LeaseFor = (ttl: number) => bigint;
 
-/** What the program has called. */
+/** The SDK method that the application called. */
 type Called = keyof typeof grantAs;
 
-/** The keys of a write's puts, by `ttl`. */
+/** The keys that a write puts, grouped by `ttl`. */
 type Ttls = ReadonlyMap<number, readonly Bytes[]>;
 
 export function ttlsIn(operations: readonly Op[]): Ttls {
@@ -41,8 +41,8 @@ interface TtlWrite {
 }
 
 /**
- * Makes a write with a lease for each ttl. `write` returns the ttls whose leases have keys now. `timeoutMs` bounds all calls together. If
- * the outcome of the write is unknown, its leases are neither revoked nor reused, since the write may still be applied.
+ * Runs a write with one lease per TTL. `write` returns the TTLs whose leases it attached keys to. `timeoutMs` covers all calls together. If
+ * the write's outcome is unknown, its leases are neither revoked nor reused, since the write may still be applied.
  */
 export async function underTtls<T>(
   calls: Calls,
@@ -57,7 +57,7 @@ export async function underTtls<T>(
   const leases = new Map<number, { readonly id: bigint; readonly group: string; readonly isNew: boolean }>();
   const leaseFor: LeaseFor = (ttl) => {
     const lease = leases.get(ttl);
-    if (lease === undefined) throw new Error(`no lease was granted for ${ttl} s`);
+    if (lease === undefined) throw new Error(`no lease was granted for a ttl of ${ttl} s`);
     return lease.id;
   };
   const settle = async (used: Ttls): Promise<void> => {
@@ -85,17 +85,17 @@ export async function underTtls<T>(
   }
 }
 
-/** The id is chosen here, so that a grant whose answer was lost can be repeated. */
+/** The client chooses the ID, so that a grant whose response was lost can be retried. */
 async function grant(calls: Calls, called: Called, ttl: number, options: CallOptions): Promise<bigint> {
   const ID = randomLeaseId();
   const retry = options.retry ?? "idempotent";
   try {
     await calls.unary(grantAs[called], { ID, TTL: BigInt(ttl) }, { ...options, retry });
   } catch (error) {
-    // The first attempt has made it.
+    // An earlier attempt created the lease.
     if (isEtcdError(error, "LeaseExist") && error.attempts > 1) return ID;
     if (!isEtcdError(error) || error.outcome === "not-applied") throw error;
-    // Whether there is a lease is in doubt, but not whether the key was written.
+    // The grant's outcome is unknown, but the key was definitely not written.
     const { message, code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
     const facts = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
     throw new EtcdError(message, { ...facts, outcome: "not-applied" });
@@ -107,7 +107,11 @@ async function revoke(calls: Calls, ID: bigint, options: CallOptions): Promise<v
   try {
     await calls.unary(leaseMethods.leaseRevoke, { ID }, options);
   } catch (cause) {
-    calls.context.settings.log({ level: "debug", message: "a lease without keys is left to run out", cause });
+    calls.context.settings.log({
+      level: "debug",
+      message: "failed to revoke an unused lease; leaving it to expire",
+      cause,
+    });
   }
 }
 

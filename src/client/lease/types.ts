@@ -1,82 +1,87 @@
-/** The types of leases: what a client holds, and what it can do with them. */
+/** Public types for leases. */
 import type { Bytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import type { LeaseLostError } from "../errors.js";
 
-/** What the server knows of a lease. */
+/** The server's information about a lease. */
 export interface LeaseInfo {
-  /** The lease it is about. */
+  /** The lease ID. */
   readonly id: bigint;
-  /** Whole seconds left. */
+  /** The remaining TTL, in whole seconds. */
   readonly ttl: number;
-  /** Seconds that it has after each renewal. */
+  /** The granted TTL in seconds, which each renewal restores. */
   readonly grantedTtl: number;
-  /** The keys bound to it; empty unless asked for. */
+  /** The keys attached to the lease. Empty unless requested with `keys: true`. */
   readonly keys: Bytes[];
 }
 
 /**
- * "held": surely alive. "suspect": only a renewal can tell, because this process was suspended for a while, or because
- * a revocation got no answer.
- * "lost": see the signal's reason.
+ * The state of a lease.
+ *
+ * - "held": the lease is guaranteed to be alive.
+ * - "suspect": the state is unknown until the next renewal, because the process was suspended or a revocation got no response.
+ * - "lost": the lease is lost. The abort reason of its `signal` gives the cause.
  */
 export type LeaseState = "held" | "suspect" | "lost";
 
-/** A lease this process holds. Disposing revokes it. */
+/** A lease held by this process. Disposing it revokes the lease. */
 export interface Lease extends AsyncDisposable {
-  /** The same for every client, and shown by `formatId` as etcdctl shows it. */
+  /** The cluster-wide lease ID. Use `formatId` to print it in hexadecimal, like etcdctl. */
   readonly id: bigint;
-  /** Whether the lease can be relied on at this moment. */
+  /** Whether the lease can currently be relied on. */
   readonly state: LeaseState;
-  /** Seconds that it has after each renewal, as the server granted them. */
+  /** The TTL granted by the server, in seconds. */
   readonly ttl: number;
   /**
-   * Aborts with a LeaseLostError no later than the server can let the lease expire. A process that was suspended finds it
-   * aborted when it asks the lease for it; a listener hears of it as soon as timers run again.
+   * Aborts with a LeaseLostError no later than the server can expire the lease. After a process suspension, reading this property returns
+   * an up-to-date signal immediately. Existing listeners fire as soon as timers run again.
    */
   readonly signal: AbortSignal;
-  /** Time for which the lease surely lives, counted from when the last acknowledged renewal was sent; 0 unless held. */
+  /**
+   * The time for which the lease is guaranteed to stay alive, counted from when the last acknowledged renewal was sent. 0 unless `state` is
+   * "held".
+   */
   readonly remainingMs: number;
-  /** Resolves once, when the lease is lost; never rejects. */
+  /** Resolves when the lease is lost. Never rejects. */
   readonly lost: Promise<LeaseLostError>;
-  /** Renews now; resolves with the granted seconds. */
+  /** Renews the lease immediately and resolves with the granted TTL in seconds. */
   refresh(options?: CallOptions): Promise<number>;
-  /** Stops renewing; the lease then runs out by itself. */
+  /** Stops renewing the lease, so that it expires at the end of its TTL. */
   release(): void;
   /**
-   * Ends the lease and deletes its keys. If that fails, the lease is still held and renewed; it is lost if the server
-   * knows no such lease, and "suspect" until the next renewal if the outcome is unknown.
+   * Revokes the lease and deletes its keys. If the call fails, the lease normally stays held and renewed. It becomes "lost" if it does not
+   * exist on the server, and "suspect" until the next renewal if the outcome is unknown.
    */
   revoke(options?: CallOptions): Promise<void>;
 }
 
-/** What a key is bound to: its own lease's end is the key's end. */
+/** The lease to attach a key to: a Lease, a lease ID, or "none" to detach the key. The key is deleted when its lease ends. */
 export type Binding = Lease | bigint | "none";
 
-/** Leases: keys bound to one are deleted when it ends. */
+/** Lease operations. Keys attached to a lease are deleted when it expires or is revoked. */
 export interface Leases {
-  /** A lease that is renewed until it is released, revoked or lost; `keepAlive: false` lets it run out. */
+  /** Grants a lease and keeps it alive until it is released, revoked or lost. With `keepAlive: false`, it expires after its TTL. */
   grant(
     ttlSeconds: number,
     options?: CallOptions & {
-      /** The lease's id; a random one if absent. */
+      /** The lease ID. Defaults to a random ID. */
       readonly id?: bigint | undefined;
-      /** Renew the lease until it ends; true if absent. */
+      /** Whether to renew the lease automatically. Defaults to true. */
       readonly keepAlive?: boolean | undefined;
     },
   ): Promise<Lease>;
-  /** Takes over the renewal of a lease that exists. Rejects with code "LeaseNotFound" if there is none. */
+  /** Starts keeping an existing lease alive. Rejects with code "LeaseNotFound" if it does not exist. */
   attach(id: bigint, options?: CallOptions): Promise<Lease>;
-  /** The ids of all leases in the cluster. */
+  /** Lists the IDs of all leases in the cluster. */
   list(options?: CallOptions): Promise<bigint[]>;
-  /** What is left of a lease; undefined if there is none. */
+  /** Returns a lease's remaining TTL, or undefined if the lease does not exist. */
   timeToLive(
     id: bigint,
     options?: CallOptions & {
-      /** Name the keys bound to it, too; false if absent. */
+      /** Whether to also list the attached keys. Defaults to false. */
       readonly keys?: boolean | undefined;
     },
   ): Promise<LeaseInfo | undefined>;
-  /** Ends a lease of whomever, and deletes its keys. Rejects with code "LeaseNotFound" if there is none. */
+  /** Revokes a lease, whichever client holds it, and deletes its keys. Rejects with code "LeaseNotFound" if it does not exist. */
   revoke(id: bigint, options?: CallOptions): Promise<void>;
 }

@@ -1,6 +1,5 @@
 /**
- * The destination of a mirror: what it has already, what is written to it, in order and each step once, and the
- * checkpoint that says how far a mirror has come.
+ * The destination side of a mirror: compares its keys with the source, applies writes in order and exactly once, and stores the checkpoint.
  */
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -20,14 +19,14 @@ import {
 } from "../index.js";
 import type { MirrorOptions } from "./types.js";
 
-/** Between attempts while the destination fails. */
+/** Delay between attempts while the destination is failing. */
 const retryMs = 500;
-/** Errors that no further attempt mends. The last attempt may have been applied: the next mirror finds out. */
+/** Errors that are not retried. If the last attempt was applied, the next run sees that in the checkpoint. */
 const finalErrors: ReadonlySet<string> = new Set(["ClientClosed", "Corrupt", "NoSpace"]);
 
 interface DestinationParts {
   readonly kv: Kv<Bytes>;
-  /** Names the source and the keys of this mirror, in its checkpoint. */
+  /** Identifies the mirror's source cluster and prefixes in its checkpoint. */
   readonly of: string;
   readonly options: MirrorOptions;
 }
@@ -38,7 +37,7 @@ export class Destination {
   private readonly options: MirrorOptions;
   private readonly run = randomUUID();
   private steps = 0;
-  /** Of the checkpoint's key, as this mirror last saw it; 0n if there is none. */
+  /** The last seen mod revision of the checkpoint key, or 0n if the key does not exist. */
   private modRevision = 0n;
   private writtenAtMs = Number.NEGATIVE_INFINITY;
 
@@ -48,7 +47,7 @@ export class Destination {
     this.options = options;
   }
 
-  /** Where an earlier mirror ended. Throws a TypeError if that had another source or other keys. */
+  /** Reads the position at which an earlier run stopped. Throws a TypeError if that run had a different source or prefixes. */
   async position(): Promise<Position | undefined> {
     const { checkpoint: key } = this.options;
     if (key === undefined) return undefined;
@@ -57,24 +56,24 @@ export class Destination {
     this.modRevision = kv.modRevision;
     const found = decodeCheckpoint(kv.value);
     if (found.of === this.of) return found;
-    throw new TypeError(`the checkpoint is about ${found.of} and this mirror about ${this.of}`);
+    throw new TypeError(`the checkpoint belongs to mirror ${found.of}, but this mirror is ${this.of}`);
   }
 
-  /** One transaction, with the checkpoint if there is one. */
+  /** Applies the operations in one transaction, together with the checkpoint if one is configured. */
   async write(operations: readonly Op[], position: Position): Promise<void> {
     const { checkpoint: key } = this.options;
     if (key !== undefined) await this.writeGuarded(key, operations, position);
     else if (operations.length > 0) await this.kv.txn({ then: operations }, this.call());
   }
 
-  /** Writes the checkpoint alone from time to time, so that compactions of the source do not overtake it. */
+  /** Periodically writes the checkpoint while idle, so that it does not fall behind the source's compaction revision. */
   async note(position: Position): Promise<void> {
     const { checkpoint, checkpointIntervalMs = 60_000 } = this.options;
     if (checkpoint === undefined || performance.now() - this.writtenAtMs < checkpointIntervalMs) return;
     await this.write([], position);
   }
 
-  /** The guard lets one attempt through, however often the step is sent; the checkpoint tells which step that was. */
+  /** The compare ensures that only one attempt is applied, and the checkpoint's `step` identifies which write that was. */
   private async writeGuarded(key: Key, operations: readonly Op[], position: Position): Promise<void> {
     const checkpoint: Checkpoint = { ...position, of: this.of, step: `${this.run}/${++this.steps}` };
     const put = op.put(key, encodeCheckpoint(checkpoint));
@@ -100,7 +99,7 @@ export class Destination {
         return await attempt();
       } catch (error) {
         if (!isEtcdError(error) || signal?.aborted === true || finalErrors.has(error.code)) throw error;
-        // If this attempt was or may have been applied, the next one finds that out.
+        // If this attempt may have been applied, the next attempt detects it.
         if (!error.retryable && error.outcome === "not-applied") throw error;
         if (performance.now() - startMs >= maxDisconnectedMs) throw error;
         await pause(signal);
@@ -114,26 +113,26 @@ export class Destination {
   }
 }
 
-/** Ends early when the signal aborts; the next attempt then rejects with the client's own error. */
+/** Returns early if the signal aborts. The next attempt then rejects with the client's abort error. */
 async function pause(signal: AbortSignal | undefined): Promise<void> {
   await delay(retryMs, undefined, signal === undefined ? {} : { signal }).catch(() => {});
 }
 
-/** After a failed guard: if the checkpoint is the one that was meant, an earlier attempt was applied after all. */
+/** Handles a failed compare. If the stored checkpoint is the one being written, an earlier attempt was applied. */
 function ownRevision(result: TxnResult<Op[], readonly [Op<"range">], Bytes>, meant: Checkpoint): bigint {
   if (result.succeeded) return result.header.revision;
   const current = result.results[0].kvs[0];
   if (current !== undefined && decodeCheckpoint(current.value).step === meant.step) return current.modRevision;
-  throw new ConflictError("another mirror has written the checkpoint", current);
+  throw new ConflictError("another mirror has modified the checkpoint", current);
 }
 
-/** How far a mirror has come. */
+/** The position that a mirror has reached. */
 export interface Position {
-  /** Everything up to here is at the destination. While the base is copied, the revision it is copied at. */
+  /** All changes up to this revision are at the destination. During the initial copy, the revision being copied. */
   readonly revision: bigint;
-  /** The last key of the source that the base has, empty for none yet; undefined when the base is whole. */
+  /** The last source key of the initial copy so far. Empty before the first key, and undefined once the copy is complete. */
   readonly after?: Bytes;
-  /** The last put that was copied, by which a later mirror notices that the source has another history. */
+  /** The last put that was copied. A later run uses it to detect that the source's history was replaced. */
   readonly last?: CopiedPut | undefined;
 }
 
@@ -141,7 +140,7 @@ export interface Position {
 export interface CopiedPut {
   readonly key: Bytes;
   readonly revision: bigint;
-  /** Of the value, see `digestOf`. */
+  /** The digest of the value (see `digestOf`). */
   readonly digest: string;
 }
 
@@ -149,11 +148,11 @@ export function digestOf(value: Bytes): string {
   return createHash("sha256").update(value).digest("base64");
 }
 
-/** A position, as the destination keeps it. */
+/** A position, as stored at the destination. */
 interface Checkpoint extends Position {
-  /** Names the source and the keys. */
+  /** Identifies the source cluster and prefixes. */
   readonly of: string;
-  /** Which step of which run wrote it: no two writes are the same. */
+  /** The run ID and step number, which make every write unique. */
   readonly step: string;
 }
 
@@ -163,20 +162,20 @@ function encodeCheckpoint({ revision, after, last, of, step }: Checkpoint): Byte
   return new TextEncoder().encode(JSON.stringify({ revision: String(revision), ...key, last: put, of, step }));
 }
 
-/** Throws a TypeError for anything that is no checkpoint. */
+/** Throws a TypeError if the value is not a checkpoint. */
 function decodeCheckpoint(value: Bytes): Checkpoint {
   const text = new TextDecoder().decode(value);
   const record = parsed(text);
   const { revision, after, of, step } = record;
   const shaped = typeof revision === "string" && /^\d+$/.test(revision) && typeof of === "string";
   if (!shaped || typeof step !== "string" || (after !== undefined && typeof after !== "string")) {
-    throw new TypeError(`the key of the checkpoint holds something else (${value.length} bytes)`);
+    throw new TypeError(`the checkpoint key does not contain a valid checkpoint (${value.length} bytes)`);
   }
   const key = after === undefined ? {} : { after: Buffer.from(after, "base64") };
   return { revision: BigInt(revision), ...key, last: copiedPut(record["last"]), of, step };
 }
 
-/** Undefined if there is none, as in the checkpoints of earlier releases. */
+/** Returns undefined if the field is missing, as in checkpoints written by earlier releases. */
 function copiedPut(last: unknown): CopiedPut | undefined {
   if (!Array.isArray(last)) return undefined;
   const [key, revision, digest] = last.map(String);
@@ -189,7 +188,7 @@ function parsed(text: string): Readonly<Record<string, unknown>> {
     const value: unknown = JSON.parse(text);
     return typeof value === "object" && value !== null ? { ...value } : {};
   } catch {
-    // The caller refuses it for its missing properties.
+    // The caller rejects an empty record.
     return {};
   }
 }
@@ -202,23 +201,22 @@ export interface Sides {
   readonly signal: AbortSignal | undefined;
 }
 
-/** How one key compares. `key` is the destination's; `after` is the source's, to go on behind it. */
+/** The result of comparing one key. `key` is the destination key, and `after` is the source key to resume after. */
 export type Finding =
   | { readonly kind: "same"; readonly after: Bytes }
   | { readonly kind: "put"; readonly key: Bytes; readonly value: Bytes; readonly after: Bytes }
-  /** The source has no such key. */
+  /** The key does not exist at the source. */
   | { readonly kind: "extra"; readonly key: Bytes };
 
 interface BasePage {
-  /** Of the source; the same for all pages. */
+  /** The source revision, which is the same for all pages. */
   readonly revision: bigint;
   readonly findings: readonly Finding[];
 }
 
 /**
- * Reads source and destination side by side, both in the order of keys, and tells how they differ: a page of the source
- * at a time, at least one. Goes on behind `resume.after` at `resume.revision` if given. Rejects with a CompactedError
- * if the revision is compacted.
+ * Scans the source and the destination in key order and yields their differences, one source page at a time and at least once. If `resume`
+ * is given, continues after `resume.after` at `resume.revision`. Rejects with a CompactedError if the revision has been compacted.
  */
 export async function* compare(
   sides: Sides,
@@ -247,7 +245,7 @@ export async function* compare(
   yield { revision, findings: left.map((key) => ({ kind: "extra", key })) };
 }
 
-/** Reads the destination's keys one after the other. */
+/** Iterates over the destination's keys in order. */
 class Cursor implements AsyncDisposable {
   private readonly kvs: AsyncIterator<KeyValue<Bytes>>;
   private current: KeyValue<Bytes> | undefined;
@@ -257,7 +255,7 @@ class Cursor implements AsyncDisposable {
     this.kvs = kvs;
   }
 
-  /** Passes the keys below `key`, or all that are left, and returns them. */
+  /** Consumes and returns the keys before `key`, or all remaining keys if `key` is undefined. */
   async before(key: Bytes | undefined): Promise<Bytes[]> {
     const passed: Bytes[] = [];
     for (;;) {
@@ -269,7 +267,7 @@ class Cursor implements AsyncDisposable {
     }
   }
 
-  /** Passes the key if it is next; true if it has the value and no lease, as a copy has. */
+  /** Consumes `key` if it is next. Returns true if it is an exact copy, with the same value and no lease. */
   async takeSame(key: Bytes, value: Bytes): Promise<boolean> {
     const next = await this.peek();
     if (next === undefined || Buffer.compare(next.keyBytes, key) !== 0) return false;
@@ -290,16 +288,16 @@ class Cursor implements AsyncDisposable {
   }
 }
 
-/** The key that a key of the source has at the destination. The order of keys stays, since all share the prefix. */
+/** Maps a source key to its destination key. Key order is preserved, since all keys share the prefix. */
 export function moved(key: Bytes, prefix: Bytes, toPrefix: Bytes): Bytes {
   return Buffer.concat([toPrefix, key.subarray(prefix.length)]);
 }
 
-/** All keys with the prefix, or only those behind `after`. */
+/** Returns the range of keys with the prefix, starting after `after` if it is given. */
 export function rest(prefix: Bytes, after: Bytes | undefined): KeyRange {
   if (after === undefined) return prefix.length === 0 ? { all: true } : { prefix };
   const from = Buffer.concat([after, Uint8Array.of(0)]);
   const to = prefixEnd(prefix);
-  // A single zero byte stands for no end.
+  // A single zero byte means no upper bound.
   return to.length === 1 && to[0] === 0 ? { from } : { from, to };
 }

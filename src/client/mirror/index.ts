@@ -1,5 +1,5 @@
 /**
- * The public face of `litecd/mirror`: copies a range to another place, and keeps the copy true.
+ * The public API of `litecd/mirror`: replicates a key range to another cluster or prefix.
  *
  * @module litecd/mirror
  */

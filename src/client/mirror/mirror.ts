@@ -1,4 +1,4 @@
-/** Copies a range to another place and keeps the copy up to date: first the base, then every revision in turn. */
+/** Replicates a key range to a destination: performs an initial copy and then applies each later revision in order. */
 import { optionNames } from "../../base/option-names.js";
 import {
   type Bytes,
@@ -42,21 +42,21 @@ const known = optionNames<MirrorOptions>()("mirror()", [
   "signal",
 ]);
 
-/** A client, or a part of its keys. */
+/** A client or a namespace. */
 type Anywhere = Pick<Kv<unknown>, "as">;
 
 /**
- * Copies what is under a prefix, as of one revision and only where the destination differs, and then applies every later
- * revision in its own transaction. Nothing happens before the result is iterated; leaving the loop ends the mirror.
+ * Replicates the keys under a prefix. First copies them at a single revision, writing only the keys that differ at the destination. Then
+ * applies each later revision in its own transaction. The mirror starts when the result is iterated and stops when the loop is exited.
  *
- * A revision is split over several transactions only if it has more operations or bytes than the destination accepts;
- * they come in order, and a checkpoint names the revision only with the last of them. Values are copied and leases are
- * not: a key that expires at the source is deleted at the destination when that happens. The destination's keys under
- * `toPrefix` are the mirror's to write; what others write there stays until the source changes the same key.
+ * A revision is split into several transactions only if it exceeds `txnOpsMax` or `txnBytesMax`. These are applied in order, and the
+ * checkpoint advances with the last one. Leases are not copied: a key that expires at the source is then deleted at the destination. The
+ * mirror assumes that it is the only writer under `toPrefix`. A write there by another client remains until the source changes the same
+ * key.
  *
- * Rejects with a CompactedError if history is missing, with a HistoryReplacedError if the source has another one than before (see
- * `extraKeys` for both), with a ConflictError if another mirror uses the
- * same checkpoint, and with the errors of the source's reads and of the destination's writes.
+ * Rejects with a CompactedError if the required history was compacted, or a HistoryReplacedError if the source's history was replaced (see
+ * `extraKeys` for both). Rejects with a ConflictError if another mirror uses the same checkpoint. Errors from reading the source and
+ * writing the destination are passed on.
  */
 export async function* mirror(
   from: Anywhere,
@@ -79,8 +79,8 @@ export async function* mirror(
 }
 
 /**
- * Names the source and the keys, so that the checkpoint of another mirror is not mistaken for this one's, and tells the source's
- * revision.
+ * Returns the source's current revision, and an identifier of the source cluster and prefixes that distinguishes this mirror's checkpoint
+ * from another's.
  */
 async function identity(
   source: Kv<Bytes>,
@@ -93,13 +93,13 @@ async function identity(
   return { of: names.join("/"), revision: header.revision };
 }
 
-/** Operations of one transaction, and the mirror's position after it. */
+/** The operations of one transaction, and the mirror's position after it. */
 interface Step {
   readonly operations: readonly Op[];
   readonly position: Position;
 }
 
-/** Stands for a base of which no key was copied yet. */
+/** The `after` position of an initial copy that has not copied any key yet. */
 const nothingYet: Bytes = new Uint8Array(0);
 
 class Mirror {
@@ -107,7 +107,7 @@ class Mirror {
   private readonly destination: Destination;
   private readonly options: MirrorOptions;
   private readonly checkpoint: Bytes | undefined;
-  /** The last put of the source that was copied while following it. */
+  /** The last put copied from the source's watch. */
   private last: CopiedPut | undefined;
   private readonly counts = { puts: 0, deletes: 0, unchanged: 0 };
 
@@ -118,7 +118,7 @@ class Mirror {
     this.checkpoint = options.checkpoint === undefined ? undefined : keyBytes(options.checkpoint);
   }
 
-  /** `revision` is the source's. */
+  /** `revision` is the source's current revision. */
   async *run(revision: bigint): AsyncGenerator<MirrorProgress, void, undefined> {
     const found = await this.destination.position();
     let position = this.options.mode === "copy" ? unfinished(found) : (found ?? this.begin());
@@ -138,13 +138,13 @@ class Mirror {
     }
   }
 
-  /** Throws a HistoryReplacedError if the source, which is at `revision`, is not the one that an earlier mirror has copied. */
+  /** Throws a HistoryReplacedError if the source, currently at `revision`, has a different history than an earlier run copied. */
   private async checkHistory(position: Position, revision: bigint): Promise<void> {
     if (position.revision <= revision && (await this.hasLast())) return;
     throw new HistoryReplacedError({ revision, resumeRevision: position.revision + 1n });
   }
 
-  /** Whether the source has the last put that was copied, as far as compaction lets it tell. */
+  /** Whether the source's history contains the last copied put. Assumes so if that revision has been compacted. */
   private async hasLast(): Promise<boolean> {
     const { last } = this;
     if (last === undefined) return true;
@@ -161,12 +161,12 @@ class Mirror {
   private begin(): Position | undefined {
     const { since } = this.options;
     if (since === undefined) return undefined;
-    // A watch from revision 0 would begin with the next change.
-    if (BigInt(since) < 1n) throw new RangeError(`the first revision is 1, and not ${since}`);
+    // A watch from revision 0 would start at the next change.
+    if (BigInt(since) < 1n) throw new RangeError(`since must be at least 1, not ${since}`);
     return { revision: BigInt(since) - 1n };
   }
 
-  /** Copies the base, from its start or from where a position says. */
+  /** Performs the initial copy, resuming from `begun` if it is given. */
   private async *copy(begun: Position | undefined): AsyncGenerator<MirrorProgress, Position, undefined> {
     const resume = begun?.after === undefined ? undefined : { revision: begun.revision, after: begun.after };
     const place = { after: resume?.after ?? nothingYet };
@@ -201,7 +201,7 @@ class Mirror {
     }
   }
 
-  /** The writes that the findings need, in as few transactions as possible. Moves `place` along. */
+  /** Packs the required writes into as few transactions as possible, and advances `place`. */
   private *packed(findings: readonly Finding[], revision: bigint, place: { after: Bytes }): Generator<Step> {
     const batch = new Batch(this.options);
     for (const finding of findings) {
@@ -228,7 +228,7 @@ class Mirror {
     }
   }
 
-  /** The steps for one revision: a single transaction if it fits. */
+  /** Yields the steps for one revision: a single transaction if it fits. */
   private *split(events: readonly WatchEvent<Bytes>[]): Generator<Step> {
     const revision = revisionOf(events);
     const batch = new Batch(this.options);
@@ -253,7 +253,7 @@ class Mirror {
   }
 
   private put(key: Bytes, value: Bytes): Op {
-    if (this.isCheckpoint(key)) throw new RangeError("a key of the source would overwrite the checkpoint");
+    if (this.isCheckpoint(key)) throw new RangeError("a source key would overwrite the checkpoint key");
     return op.put(key, value);
   }
 
@@ -272,9 +272,7 @@ class Mirror {
   }
 }
 
-/**
- * Collects the operations of one transaction, within its limits; an operation that is too large by itself goes alone.
- */
+/** Collects operations up to a transaction's limits. An operation that exceeds the limit by itself gets its own transaction. */
 class Batch {
   private readonly operationsMax: number;
   private readonly bytesMax: number;
@@ -282,7 +280,7 @@ class Batch {
   private sizeBytes = 0;
 
   constructor({ checkpoint, txnOpsMax = 128, txnBytesMax = 1_500_000 }: MirrorOptions) {
-    // The checkpoint is one more operation.
+    // Reserve one operation for the checkpoint.
     this.operationsMax = Math.max(1, checkpoint === undefined ? txnOpsMax : txnOpsMax - 1);
     this.bytesMax = txnBytesMax;
   }
@@ -309,7 +307,7 @@ class Batch {
   }
 }
 
-/** Bytes on the wire, with room for framing. */
+/** Estimates the encoded size in bytes, including framing. */
 function weight(operation: Op): number {
   const frameBytes = 24;
   switch (operation.kind) {
@@ -331,7 +329,7 @@ function lengthOf(key: Key): number {
   return typeof key === "string" ? Buffer.byteLength(key) : key.length;
 }
 
-/** The position if its base is not whole yet. */
+/** Returns the position only if its initial copy is incomplete. */
 function unfinished(position: Position | undefined): Position | undefined {
   return position?.after === undefined ? undefined : position;
 }
@@ -342,7 +340,7 @@ function modRevisionOf(event: WatchEvent<Bytes>): bigint {
 
 function revisionOf(events: readonly WatchEvent<Bytes>[]): bigint {
   const [first] = events;
-  if (first === undefined) throw new RangeError("a revision has at least one event");
+  if (first === undefined) throw new RangeError("a revision must have at least one event");
   return modRevisionOf(first);
 }
 
@@ -353,7 +351,7 @@ function lastPut(events: readonly WatchEvent<Bytes>[]): CopiedPut | undefined {
   return { key, revision, digest: digestOf(value) };
 }
 
-/** Groups the events, which are in the order of revisions. */
+/** Groups events by revision. The input must be sorted by revision. */
 function byRevision(events: readonly WatchEvent<Bytes>[]): WatchEvent<Bytes>[][] {
   const groups: WatchEvent<Bytes>[][] = [];
   let revision = -1n;

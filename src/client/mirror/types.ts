@@ -1,59 +1,59 @@
-/** The words of mirroring. */
+/** Public types of `litecd/mirror`. */
 import type { Key, RevisionInput } from "../index.js";
 
-/** What `mirror` takes. All of it may be left out. */
+/** Options of `mirror`. All are optional. */
 export interface MirrorOptions {
-  /** The keys to copy: those that begin with this; all if absent. */
+  /** The prefix of the keys to copy. Defaults to all keys. */
   readonly prefix?: Key | undefined;
   /**
-   * What takes the place of the prefix at the destination; the prefix itself if absent. Empty strips it; a key that is
-   * nothing but the prefix then has no name, and the destination refuses it.
+   * The prefix that replaces `prefix` at the destination. Defaults to `prefix`. An empty value strips the prefix. A key equal to `prefix`
+   * then becomes empty, and the destination rejects it.
    */
   readonly toPrefix?: Key | undefined;
-  /** "mirror", the default: the copy, and then every change, for ever. "copy": ends with the copy. */
+  /** "mirror" (the default) performs the initial copy and then replicates changes indefinitely. "copy" stops after the initial copy. */
   readonly mode?: "mirror" | "copy" | undefined;
-  /** The first revision to take over, without copying what was there before. A checkpoint that exists prevails. */
+  /** Skips the initial copy and replicates changes starting at this revision. An existing checkpoint takes precedence. */
   readonly since?: RevisionInput | undefined;
   /**
-   * Keys under `toPrefix` that the source does not have: "keep", the default, or "delete" whenever all is compared. Only
-   * with "delete" can a mirror begin anew by itself when the source has lost the history it needs; it ends with a
-   * CompactedError or a HistoryReplacedError otherwise, since it cannot know what to delete.
+   * Whether a full copy should "keep" (the default) or "delete" keys under `toPrefix` that do not exist at the source. With "delete", the
+   * mirror also recovers automatically, by copying again, if the source has lost the required history. With "keep", it cannot determine
+   * which keys to delete and rejects with a CompactedError or HistoryReplacedError.
    */
   readonly extraKeys?: "keep" | "delete" | undefined;
   /**
-   * A key at the destination that says how far the mirror has come, written in the same transactions as the copies. With
-   * it, a mirror goes on where an earlier one ended, writes nothing twice although answers get lost, waits out failures
-   * of the destination, and ends with a ConflictError if another mirror uses the key. Without it, a write whose outcome
-   * is unknown ends the mirror: repeating it could overwrite something newer.
+   * A key at the destination that records the mirror's position, written in the same transactions as the data. With a checkpoint, the
+   * mirror resumes where an earlier run stopped, never applies a write twice, and retries through destination outages. It rejects with a
+   * ConflictError if another mirror uses the same key. Without a checkpoint, a write with an unknown outcome stops the mirror, because a
+   * retry could overwrite newer data.
    */
   readonly checkpoint?: Key | undefined;
-  /** How often a checkpoint is written while nothing changes, in milliseconds; 60 000 if absent. */
+  /** The interval between checkpoint writes while there are no changes, in milliseconds. Defaults to 60,000. */
   readonly checkpointIntervalMs?: number | undefined;
-  /** Operations in one transaction at the destination, which accepts 128 if not told otherwise: the default. */
+  /** The maximum number of operations per destination transaction. Defaults to 128, the server's default limit. */
   readonly txnOpsMax?: number | undefined;
-  /** Bytes of keys and values in one transaction; 1 500 000 if absent, a little under what servers accept. */
+  /** The maximum size of keys and values per transaction, in bytes. Defaults to 1,500,000, just under the server's default limit. */
   readonly txnBytesMax?: number | undefined;
   /**
-   * Give up when the source could not be followed, or with a checkpoint the destination not be written, for so long; for
-   * ever if absent. Reads of the base, and writes without a checkpoint, have the client's own deadline.
+   * Fails the mirror if the source cannot be watched, or (with a checkpoint) the destination cannot be written, for this many milliseconds.
+   * Unlimited by default. Reads of the initial copy and writes without a checkpoint use the client's timeout.
    */
   readonly maxDisconnectedMs?: number | undefined;
-  /** Ends the mirror: its loop then rejects with code "Aborted". */
+  /** Aborts the mirror, whose loop then rejects with code "Aborted". */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Told after each step. The numbers count from the start of this loop. */
+/** The progress reported after each step. Counts start at zero for each `mirror` call. */
 export interface MirrorProgress {
-  /** "base": what is there is being copied, as of `revision`. "follow": everything up to `revision` is copied. */
+  /** "base": the initial copy at `revision` is in progress. "follow": all changes up to `revision` have been copied. */
   readonly phase: "base" | "follow";
-  /** The source's revision that the mirror has come to; see `phase`. */
+  /** The source revision that the mirror has reached (see `phase`). */
   readonly revision: bigint;
-  /** What to give as `since` to go on from here without a checkpoint; undefined while the base is copied. */
+  /** The value to pass as `since` to resume without a checkpoint. Undefined during the initial copy. */
   readonly resumeRevision: bigint | undefined;
-  /** Keys written at the destination. */
+  /** The number of keys written to the destination. */
   readonly puts: number;
-  /** Keys deleted at the destination. */
+  /** The number of keys deleted from the destination. */
   readonly deletes: number;
-  /** Keys of the base that the destination had already. */
+  /** The number of keys that the initial copy skipped because they were already identical. */
   readonly unchanged: number;
 }

@@ -1,9 +1,9 @@
 /**
- * `litecd/otel`: OpenTelemetry spans and metrics of all clients of the process. Needs `@opentelemetry/api`.
+ * `litecd/otel`: OpenTelemetry spans and metrics for all clients in the process. Requires `@opentelemetry/api`.
  *
  * @module litecd/otel
  */
 
-// Since TypeScript 6 a program has the types of Node only if somebody asks for them.
+// The declarations need Node's types, which TypeScript 6 loads only on request.
 /// <reference types="node" preserve="true" />
 export { type InstrumentOptions, instrument } from "./instrument.js";

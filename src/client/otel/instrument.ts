@@ -1,4 +1,4 @@
-/** Turns the messages of the client's diagnostics channels into OpenTelemetry spans and metrics. */
+/** Converts the client's diagnostics channel messages to OpenTelemetry spans and metrics. */
 import {
   type Attributes,
   type Context,
@@ -27,11 +27,11 @@ import {
   observe,
 } from "../index.js";
 
-/** What `instrument` takes. */
+/** Options of `instrument`. */
 export interface InstrumentOptions {
-  /** Makes the spans; the global provider's if absent. */
+  /** The tracer for spans. Defaults to one from the global provider. */
   readonly tracer?: Tracer | undefined;
-  /** Counts; the global provider's if absent. */
+  /** The meter for metrics. Defaults to one from the global provider. */
   readonly meter?: Meter | undefined;
 }
 
@@ -41,9 +41,9 @@ const known = optionNames<InstrumentOptions>()("instrument()", ["tracer", "meter
 const scope = "litecd";
 
 /**
- * From now on every call of every client in this process is a client span, with the trace's context in its metadata, and
- * is counted: `rpc.client.duration` (ms), `litecd.client.attempts`, `litecd.client.watch.resumes`,
- * `litecd.client.leases.lost`, `litecd.client.connections`. Until disposed.
+ * Instruments all clients in this process until the result is disposed. Each call creates a client span and propagates the trace context in
+ * its metadata. Records the metrics `rpc.client.duration` (ms), `litecd.client.attempts`, `litecd.client.watch.resumes`,
+ * `litecd.client.leases.lost` and `litecd.client.connections`.
  */
 export function instrument(options: InstrumentOptions = {}): Disposable {
   known.check(options);
@@ -79,15 +79,15 @@ class CallMetrics {
 
   constructor(meter: Meter) {
     this.duration = meter.createHistogram("rpc.client.duration", {
-      description: "How long calls take, all their attempts together",
+      description: "Duration of calls, including retries",
       unit: "ms",
     });
     const count = (name: string, unit: string, description: string): Counter =>
       meter.createCounter(`litecd.client.${name}`, { unit, description });
-    this.attempts = count("attempts", "{attempt}", "Attempts at calls, by endpoint and result");
-    this.resumes = count("watch.resumes", "{watch}", "Watches that went on after a break");
-    this.leasesLost = count("leases.lost", "{lease}", "Leases that are held no more, by reason");
-    this.connections = count("connections", "{event}", "Connections made, lost and failed");
+    this.attempts = count("attempts", "{attempt}", "Call attempts, by endpoint and result");
+    this.resumes = count("watch.resumes", "{watch}", "Watches resumed after a disconnect");
+    this.leasesLost = count("leases.lost", "{lease}", "Leases lost, by reason");
+    this.connections = count("connections", "{event}", "Connections established, lost and failed");
   }
 
   attempted({ call, endpoint, error }: CallAttempt): void {
@@ -113,7 +113,7 @@ class CallMetrics {
   }
 }
 
-/** A client span for every call; its failed attempts are events of the span. */
+/** Creates a client span for every call, with failed attempts as span events. */
 class CallSpans {
   private readonly tracer: Tracer;
   private readonly spans = new WeakMap<CallFacts, Span>();
@@ -122,7 +122,7 @@ class CallSpans {
     this.tracer = tracer;
   }
 
-  /** The span's parent is the one that is active where the call was made. */
+  /** The parent is the span that is active when the call is made. */
   started({ call }: CallStart): void {
     const parent = context.active();
     const name = call.path.slice(1);
@@ -152,7 +152,7 @@ class CallSpans {
   }
 }
 
-/** By the global propagator; without one, as W3C's `traceparent`, which most receivers understand. */
+/** Injects the context with the global propagator. If there is none, sets the widely supported W3C `traceparent` header. */
 function propagate(active: Context, span: Span, metadata: Record<string, string>): void {
   propagation.inject(active, metadata);
   const { traceId, spanId, traceFlags } = span.spanContext();
@@ -160,13 +160,13 @@ function propagate(active: Context, span: Span, metadata: Record<string, string>
   metadata["traceparent"] = `00-${traceId}-${spanId}-${traceFlags.toString(16).padStart(2, "0")}`;
 }
 
-/** Attributes of every span and measurement of a call, with the names of OpenTelemetry's conventions for RPC. */
+/** Returns the attributes common to a call's span and metrics, following OpenTelemetry's RPC semantic conventions. */
 function callAttributes({ path }: CallFacts): Attributes {
   const [, service = "", method = ""] = path.split("/");
   return { "rpc.system": "grpc", "rpc.service": service, "rpc.method": method };
 }
 
-/** `endpoint` as the user wrote it: a URL, `host:port`, or the path of a socket. */
+/** `endpoint` is as configured: a URL, `host:port` or a socket path. */
 function serverAttributes(endpoint: string | undefined): Attributes {
   if (endpoint === undefined) return {};
   const socket = /^unixs?:(?:\/\/)?(.*)$/.exec(endpoint)?.[1];
@@ -177,7 +177,7 @@ function serverAttributes(endpoint: string | undefined): Attributes {
   return { "server.address": address, ...(port === undefined ? {} : { "server.port": Number(port) }) };
 }
 
-/** gRPC's status of the call, and the kind of its error. */
+/** Returns the call's gRPC status code and error type. */
 function resultAttributes(error: Error | undefined): Attributes {
   if (error === undefined) return { "rpc.grpc.status_code": 0 };
   if (!isEtcdError(error)) return { "error.type": error.name };
