@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * Writes the manual pages into man/, from the commands of litectl and the flags of litecd, and their list into package.json:
- * npm links what is listed there, and does not look into a folder by itself. The flags also make a sample of a config file.
+ * Generates man/, the reference pages in docs/reference/ and the sample config file from the tables of commands, flags and metrics. Also
+ * lists the man pages in package.json, because npm links only the pages listed there.
  */
 import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -19,12 +19,15 @@ await build({
   packages: "external",
   logLevel: "warning",
 });
-const { manPages, sampleConfig } = await import(pathToFileURL(generator).href);
+const { manPages, referencePages, sampleConfig } = await import(pathToFileURL(generator).href);
 const pages = await manPages();
 
 await mkdir("man", { recursive: true });
 for (const file of await readdir("man")) if (!pages.has(file)) await rm(`man/${file}`);
 for (const [file, text] of pages) await writeFile(`man/${file}`, text);
+
+await mkdir("docs/reference", { recursive: true });
+for (const [file, text] of await referencePages()) await writeFile(`docs/reference/${file}`, text);
 
 await mkdir("deploy", { recursive: true });
 await writeFile("deploy/litecd.conf.yml", sampleConfig());

@@ -1,9 +1,22 @@
-/** All manual pages of the package, by their file names in man/, and the sample of a config file. */
+/** Everything that `npm run man` generates: man pages, Markdown reference pages and the sample config file. */
 export { sampleConfig } from "../../src/server/config/help.js";
 
+import { cliPage } from "../reference/cli.js";
+import { metricsPage } from "../reference/metrics.js";
+import { serverFlagsPage } from "../reference/server-flags.js";
 import { litecdPage } from "./litecd.js";
 import { litectlPages } from "./litectl.js";
 
+/** By file name in man/. */
 export async function manPages(): Promise<ReadonlyMap<string, string>> {
   return new Map([["litecd.8", litecdPage()], ...(await litectlPages())]);
+}
+
+/** By file name in docs/reference/. */
+export async function referencePages(): Promise<ReadonlyMap<string, string>> {
+  return new Map([
+    ["server-flags.md", serverFlagsPage()],
+    ["cli.md", await cliPage()],
+    ["metrics.md", metricsPage()],
+  ]);
 }

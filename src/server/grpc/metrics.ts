@@ -15,6 +15,10 @@ function codeWord(name: string): string {
   return name.toLowerCase().replace(/(?:^|_)([a-z])/g, (_match, letter: string) => letter.toUpperCase());
 }
 
+const methodLabels = ["grpc_method", "grpc_service", "grpc_type"];
+
+type ReadSamples = (counts: MethodCounts) => readonly Sample[];
+
 const kindWords = { unary: "unary", serverStream: "server_stream", duplex: "bidi_stream" } as const;
 
 /** Buckets of a call's duration in seconds. */
@@ -88,22 +92,23 @@ export class CallMetrics {
   }
 
   private register(metrics: Metrics): void {
-    const add = (name: string, help: string, read: (counts: MethodCounts) => readonly Sample[]): void => {
-      metrics.add({ name, help, type: "counter", instrument: this.collect(read) });
+    const add = (name: string, help: string, read: ReadSamples, labels = methodLabels): void => {
+      metrics.add({ name, help, type: "counter", labels, instrument: this.collect(read) });
     };
     add("grpc_server_started_total", "Calls begun.", (counts) => one(counts, counts.started));
     add("grpc_server_msg_received_total", "Messages received.", (counts) => one(counts, counts.received));
     add("grpc_server_msg_sent_total", "Messages sent.", (counts) => one(counts, counts.sent));
-    add("grpc_server_handled_total", "Calls ended, by status.", handledSamples);
+    add("grpc_server_handled_total", "Calls ended, by status.", handledSamples, ["grpc_code", ...methodLabels]);
     metrics.add({
       name: "grpc_server_handling_seconds",
       help: "Time from the start of a call to its end.",
       type: "histogram",
+      labels: methodLabels,
       instrument: this.collect((counts) => counts.handlingSeconds?.samples(counts.labels) ?? []),
     });
   }
 
-  private collect(read: (counts: MethodCounts) => readonly Sample[]): Collectable {
+  private collect(read: ReadSamples): Collectable {
     return { samples: () => [...this.counts.values()].flatMap(read) };
   }
 }

@@ -5,7 +5,8 @@ interface Definition<Instrument extends Collectable> {
   readonly name: string;
   readonly type: "counter" | "gauge" | "histogram";
   readonly help: string;
-  create(): Instrument;
+  readonly labels?: readonly string[];
+  readonly create: () => Instrument;
 }
 
 const milliseconds1To8192 = exponentialBounds(0.001, 2, 14);
@@ -26,20 +27,20 @@ function histogram(name: string, bounds: readonly number[], help: string): Defin
   return { name, type: "histogram", help, create: () => new Histogram(bounds) };
 }
 
-/** One counter for each combination of label values; `_labels` only gives the labels' names to the type. */
-function counters<Name extends string>(name: string, _labels: readonly Name[], help: string) {
+/** One counter for each combination of label values. */
+function counters<Name extends string>(name: string, labels: readonly Name[], help: string) {
   const create = () => new Family<Name, Counter>(() => new Counter());
-  return { name, type: "counter", help, create } as const;
+  return { name, type: "counter", help, labels, create } as const;
 }
 
-function gauges<Name extends string>(name: string, _labels: readonly Name[], help: string) {
+function gauges<Name extends string>(name: string, labels: readonly Name[], help: string) {
   const create = () => new Family<Name, Gauge>(() => new Gauge());
-  return { name, type: "gauge", help, create } as const;
+  return { name, type: "gauge", help, labels, create } as const;
 }
 
 function histograms<Name extends string>(name: string, options: HistogramOptions<Name>) {
   const create = () => new Family<Name, Histogram>(() => new Histogram(options.bounds));
-  return { name, type: "histogram", help: options.help, create } as const;
+  return { name, type: "histogram", help: options.help, labels: options.labels, create } as const;
 }
 
 interface HistogramOptions<Name extends string> {
@@ -273,6 +274,8 @@ export interface Metric {
   readonly name: string;
   readonly type: "counter" | "gauge" | "histogram";
   readonly help: string;
+  /** Label names, for the reference page. */
+  readonly labels?: readonly string[];
   readonly instrument: Collectable;
 }
 
@@ -289,9 +292,9 @@ export interface Metrics extends EtcdMetrics {
 export function createMetrics(): Metrics {
   const registered: Metric[] = [];
   const refreshers: (() => void)[] = [];
-  const instruments = Object.entries(definitions).map(([field, definition]) => {
-    const instrument = definition.create();
-    registered.push({ name: definition.name, type: definition.type, help: definition.help, instrument });
+  const instruments = Object.entries(definitions).map(([field, { create, ...description }]) => {
+    const instrument = create();
+    registered.push({ ...description, instrument });
     return [field, instrument] as const;
   });
   return {

@@ -43,9 +43,12 @@ function startProcessRegistry(): Registry {
 /** Open files, under etcd's names. Only Linux has the numbers; elsewhere there are none. */
 function openFiles(): readonly Metric[] {
   const limit = openFilesMax();
-  if (limit === undefined) return [];
+  return limit === undefined ? [] : openFileMetrics(readdirSync("/proc/self/fd").length, limit);
+}
+
+export function openFileMetrics(used: number, limit: number): readonly Metric[] {
   return [
-    fileGauge("os_fd_used", "Open file descriptors.", readdirSync("/proc/self/fd").length),
+    fileGauge("os_fd_used", "Open file descriptors.", used),
     fileGauge("os_fd_limit", "Limit of open file descriptors.", limit),
   ];
 }
