@@ -1,5 +1,5 @@
 /** Where console sessions are typed: a home directory, the programs as they are installed, and terminals that stay open. */
-import { chmod, mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { chmod, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inShell, litecd, litectl, type Program } from "../support/member.js";
@@ -9,6 +9,7 @@ export class Desk implements AsyncDisposable {
   private readonly directory: string;
   private readonly home: string;
   private readonly terminals = new Map<string, Terminal>();
+  private readonly variables: Record<string, string> = {};
 
   private constructor(directory: string) {
     this.directory = directory;
@@ -27,47 +28,32 @@ export class Desk implements AsyncDisposable {
     return desk;
   }
 
-  /**
-   * Types the steps, each at its terminal, and waits until all commands have ended. Rejects with what appeared instead of what the
-   * page says; the next steps then find new terminals and an empty directory.
-   */
-  async play(steps: readonly Step[], names: Names): Promise<void> {
-    try {
-      for (const step of steps) await this.terminal(step.terminal).play(step, names);
-      for (const terminal of this.terminals.values()) await terminal.ended(names);
-    } catch (error) {
-      await this.closeTerminals();
-      await rm(this.home, { recursive: true, force: true });
-      await mkdir(this.home);
-      throw error;
-    }
+  /** Sets a variable in the terminals that open after this call. */
+  setVariable(name: string, value: string): void {
+    this.variables[name] = value;
   }
 
-  /** What is still there of all that was typed: files, and the variables that litectl and litecd read. */
-  async remains(): Promise<string[]> {
-    const variables = await Promise.all(
-      [...this.terminals.values()].map((terminal) => terminal.ask("env | grep ^ETCD")),
-    );
-    return [...(await readdir(this.home)), ...variables.flatMap((lines) => lines.split("\n").filter(Boolean))];
+  /**
+   * Runs each step in its terminal, and rejects if the output differs from the guide's. At the end, the main terminal's command must
+   * finish by itself; servers and watches that still run in named terminals are interrupted.
+   */
+  async play(steps: readonly Step[], names: Names): Promise<void> {
+    for (const step of steps) await this.terminal(step.terminal).play(step, names);
+    await this.terminals.get("")?.ended(names);
+    for (const terminal of this.terminals.values()) await terminal.interrupt();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.closeTerminals();
+    await Promise.all([...this.terminals.values()].map((terminal) => terminal.close()));
     await rm(this.directory, { recursive: true, force: true });
   }
 
   private terminal(name: string): Terminal {
-    // On Node 22 and later the programs keep a compile cache, which no guide has to remove.
+    // On Node 22 and later the programs keep a compile cache. Keep it out of the directory that the guides list.
     const cache = join(this.directory, "cache");
     const env = { PATH: `${this.directory}:${process.env["PATH"]}`, HOME: this.home, XDG_CACHE_HOME: cache };
-    const found = this.terminals.get(name) ?? new Terminal(this.home, env);
+    const found = this.terminals.get(name) ?? new Terminal(this.home, { ...env, ...this.variables });
     this.terminals.set(name, found);
     return found;
-  }
-
-  private async closeTerminals(): Promise<void> {
-    const open = [...this.terminals.values()];
-    this.terminals.clear();
-    await Promise.all(open.map((terminal) => terminal.close()));
   }
 }

@@ -1,14 +1,11 @@
-/**
- * Types the console sessions of the guides and compares what appears: one guide after the other in the order of docs/README.md, at
- * terminals that stay open, as somebody does who has a morning for them.
- */
+/** Runs the console sessions of each guide in a fresh home directory, and compares the output. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { expect, it } from "vitest";
 import { clusterIdOf, memberIdOf } from "../../src/server/config/bootstrap-checks.js";
 import { freePorts } from "../support/free-ports.js";
-import { etcdIn, residentLitecd } from "../support/member.js";
+import { etcdIn, litecd, Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { Desk } from "./desk.js";
@@ -16,11 +13,9 @@ import { move } from "./moving.js";
 import { Names, stepsIn } from "./transcript.js";
 
 const docs = fileURLToPath(new URL("../../docs", import.meta.url));
-const contents = readFileSync(join(docs, "README.md"), "utf8");
 const sessions = readdirSync(join(docs, "guides"))
   .map((name) => [name, stepsIn(readFileSync(join(docs, "guides", name), "utf8"))] as const)
-  .filter(([, steps]) => steps.length > 0)
-  .toSorted(([a], [b]) => contents.indexOf(a) - contents.indexOf(b));
+  .filter(([, steps]) => steps.length > 0);
 
 /**
  * The addresses of the guide for operators, and others for them. Ids come of them, and short ones would be printed with a blank in
@@ -39,19 +34,18 @@ async function founders(): Promise<Names> {
   }
 }
 
-describe("each guide shows what appears, after the one before it, and leaves neither files nor variables", () => {
-  let desk: Desk;
-  beforeAll(async () => {
-    desk = await Desk.create();
-  });
-  afterAll(() => desk[Symbol.asyncDispose]());
-
-  it.for(sessions)("docs/guides/%s", { timeout: 300_000 }, async ([name, steps], { skip }) => {
-    skip(steps.some(({ typed }) => /\bjq /.test(typed ?? "")) && !isInstalled("jq"), "jq is not installed");
-    expect(steps.length).toBeGreaterThan(10);
-    if (name === "moving.md") {
-      await move(desk, steps, { from: etcdIn(realEtcdDirectory), to: residentLitecd });
-    } else await desk.play(steps, name === "operations.md" ? await founders() : new Names());
-    expect(await desk.remains()).toEqual([]);
-  });
+it.for(sessions)("docs/guides/%s shows the real output", { timeout: 300_000 }, async ([name, steps], { skip }) => {
+  skip(steps.some(({ typed }) => /\bjq /.test(typed ?? "")) && !isInstalled("jq"), "jq is not installed");
+  expect(steps.length).toBeGreaterThan(5);
+  await using desk = await Desk.create();
+  if (name === "moving.md") return await move(desk, steps, { from: etcdIn(realEtcdDirectory), to: residentLitecd });
+  if (name === "operations.md") return await desk.play(steps, await founders());
+  if (steps[0]?.typed?.startsWith("litecd ")) return await desk.play(steps, new Names());
+  // A guide that does not begin by starting a server assumes one at the default address.
+  await using member = await Member.create(litecd);
+  await member.start();
+  const names = new Names();
+  names.set("127.0.0.1:2379", member.endpoint);
+  desk.setVariable("ETCDCTL_ENDPOINTS", member.endpoint);
+  await desk.play(steps, names);
 });

@@ -180,13 +180,10 @@ export class Terminal {
     throw new Error(`line ${this.line} shows\n${shown}instead of\n${names.here(this.expected)}`);
   }
 
-  /** Types what no page has, and resolves with what it shows. */
-  async ask(command: string): Promise<string> {
-    this.output = "";
-    this.line = 0;
-    this.child.stdin?.write(`${command}\n`);
+  /** Presses Ctrl-C if a command is still running, and waits for the prompt. */
+  async interrupt(): Promise<void> {
+    if (!this.isEnded()) this.child.stdin?.write(interrupt);
     await this.until(() => this.isEnded());
-    return shownIn(this.output);
   }
 
   async close(): Promise<void> {

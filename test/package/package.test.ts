@@ -120,7 +120,7 @@ describe("the tarball", () => {
     const built =
       /^dist\/(?:(?:cli|common)\/[\w-]+\.cjs|(?:lib|server)\/[\w-]+\.js|console\/[\w-]+\.(?:css|html|js|woff2)|lib\/\w+(?:\.d)?\.c[jt]s|(?:proto|src\/(?:base|client|server))\/.*\.d\.ts)$/;
     const read =
-      /^(?:docs\/(?:api\/.*|guides\/[\w-]+|README|performance)\.md|docs\/console\.png|man\/.*\.[18]|[A-Z]+\.md|LICENSE)$/;
+      /^(?:docs\/(?:api\/.*|(?:guides|reference)\/[\w-]+|README|performance)\.md|docs\/console\.png|man\/.*\.[18]|[A-Z]+\.md|LICENSE)$/;
     const copied = /^(?:deploy\/.*|examples\/.*(?:README\.md|\.(?:m?js|ts))|proto\/.*\.proto|package\.json)$/;
     const expected = [started, built, read, copied];
     expect(files.filter((file) => !expected.some((pattern) => pattern.test(file)))).toEqual([]);

@@ -7,6 +7,7 @@ import { describe, expect, it } from "vitest";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const read = (name: string): string => readFileSync(join(root, name), "utf8");
 const guides = readdirSync(join(root, "docs/guides")).map((name) => `docs/guides/${name}`);
+const reference = ["limits", "differences-from-etcd", "glossary"].map((name) => `docs/reference/${name}.md`);
 const documents = [
   "README.md",
   "ARCHITECTURE.md",
@@ -16,6 +17,7 @@ const documents = [
   "docs/performance.md",
   "examples/README.md",
   ...guides,
+  ...reference,
 ];
 const scripts = Object.keys((JSON.parse(read("package.json")) as { scripts: Record<string, string> }).scripts);
 
@@ -24,6 +26,17 @@ function pathsIn(text: string): string[] {
   const quoted = [...text.matchAll(/`([\w./-]+(?:\/|\.(?:ts|mjs|json|md)))`/g)].map(([, path]) => path ?? "");
   // origin.json is in a member's data directory.
   return quoted.filter((path) => !path.startsWith("/") && !path.endsWith("origin.json"));
+}
+
+/** The anchors that GitHub makes from the headings. */
+function anchorsIn(text: string): string[] {
+  const headings = text.match(/(?<=^#+ ).*/gm) ?? [];
+  return headings.map((heading) =>
+    heading
+      .toLowerCase()
+      .replace(/[^\w -]/g, "")
+      .replaceAll(" ", "-"),
+  );
 }
 
 function scriptsIn(text: string): string[] {
@@ -44,6 +57,14 @@ describe.each(documents)("%s", (name) => {
   it("links to files that exist", () => {
     const links = [...text.matchAll(/\]\((?!https?:)([^)#]+)/g)].map(([, link]) => link ?? "");
     expect(links.filter((link) => !existsSync(join(root, dirname(name), link)))).toEqual([]);
+  });
+
+  it("links to headings that exist", () => {
+    const links = [...text.matchAll(/\]\((?!https?:)([^)#]*)#([^)]+)\)/g)];
+    const broken = links.filter(
+      ([, file = "", anchor = ""]) => !anchorsIn(read(file === "" ? name : join(dirname(name), file))).includes(anchor),
+    );
+    expect(broken.map(([link]) => link)).toEqual([]);
   });
 
   it("names scripts of package.json", () => {
