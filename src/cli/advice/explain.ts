@@ -1,6 +1,6 @@
 /**
- * Advice about a failure, on stderr after etcdctl's own words. A terminal gets it in plain words. A script that reads stderr gets only
- * a log line with the cause of a deadline or an "EOF", in the form of etcdctl's own log lines, which it skips.
+ * Prints hints about a failure on stderr, after etcdctl's error message. A terminal gets plain text. A script gets only a log line with the
+ * cause of a timeout or an "EOF", formatted like etcdctl's own log lines so that the script ignores it.
  */
 import { status } from "../../../proto/status.js";
 import { isEtcdError } from "../../client/index.js";
@@ -12,14 +12,15 @@ import { isReadByPerson, writeError, writeLog } from "../terminal/streams.js";
 import type { FailedLine } from "./failed-line.js";
 import { advice, tlsAdvice } from "./known-failures.js";
 
-const pauseAdvice = "Such a member pauses until it has space: free some, or use another member with --endpoints.";
-const quorumAdvice = "Start the missing members, or check the network between them. 'litectl doctor' shows more.";
+const pauseAdvice =
+  "The member stays paused until it has disk space. Free some, or use another member with --endpoints.";
+const quorumAdvice = "Start the missing members, or check the network between them. For details, run: litectl doctor";
 
-/** Writes the advice. `argv` is the command line that failed, and `tree` has all commands. */
+/** Prints the hints for `error`. `argv` is the command line that failed. */
 export async function explain(error: unknown, tree: Root, argv: readonly string[]): Promise<void> {
   if (!isReadByPerson()) {
     const facts = await deadlineFacts(error, tree, argv);
-    if (facts !== undefined) await writeLog("warn", "the request was not answered in time", facts);
+    if (facts !== undefined) await writeLog("warn", "the request timed out", facts);
     const cause = error instanceof Failure && error.message === "EOF" ? textsOf(error)[1] : undefined;
     if (cause !== undefined)
       await writeLog("warn", cause, { hint: "a blank line must end the compares and the success requests" });
@@ -30,7 +31,7 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
   if (lines.length > 0) await writeError(lines.join("\n").replace(/^/gm, "  "));
 }
 
-/** The cause of a missed deadline, for the log line; undefined for other failures, and if nothing is known. */
+/** Returns the log fields that explain a timeout, or undefined if the error is not a timeout or its cause is unknown. */
 async function deadlineFacts(
   error: unknown,
   tree: Root,
@@ -39,7 +40,7 @@ async function deadlineFacts(
   const failed = error instanceof Failure ? error.cause : error;
   if (errorText(failed) !== deadlineText) return undefined;
   const cause = deadlineCause(failed);
-  // Without a connection there are no metrics either.
+  // If the connection failed, the metrics cannot be fetched either.
   const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(tree, argv);
   return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice });
 }
@@ -50,7 +51,10 @@ async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<
   return found && { error: found.lines.join(" "), hint: found.hint };
 }
 
-/** Both make the client repeat a login or a request until its deadline. A paused member has no leader either, so the pause comes first. */
+/**
+ * Checks for a paused member or a lost quorum. Either makes the client retry a login or request until its deadline. A paused member also
+ * reports no leader, so a pause takes precedence.
+ */
 async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly string[]; hint: string } | undefined> {
   const { lostQuorum, pausedEndpoints } = await import("./failed-line.js");
   const [paused, quorum] = await Promise.all([pausedEndpoints(line), lostQuorum(line)]);
@@ -74,26 +78,26 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
   }
   const isUsage =
     error instanceof Failure && error.exitCode === ExitCode.BadArguments && !error.message.startsWith("exit status");
-  return isUsage ? [`'litectl ${["help", ...line.circumstances.path].join(" ")}' shows what the command takes.`] : [];
+  return isUsage ? [`For usage, run: litectl ${["help", ...line.circumstances.path].join(" ")}`] : [];
 }
 
-/** The texts of a failure and of its cause. */
+/** Returns the messages of an error and of its cause. */
 function textsOf(error: unknown): readonly string[] {
   const texts = [errorText(error)];
   if (error instanceof Error && error.cause instanceof Error) texts.push(errorText(error.cause));
   return texts.filter((text) => text !== "");
 }
 
-/** Whether the command goes from endpoint to endpoint, and so has said which of them failed, but not why. */
+/** Whether the failure comes from a per-endpoint command, which has already printed which endpoints failed, but not why. */
 function asksEach(error: unknown, { circumstances: { path } }: FailedLine): boolean {
   const isByEndpoint = path[0] === "endpoint" || path[0] === "defrag";
   return isByEndpoint && error instanceof Failure && error.exitCode === ExitCode.Error && error.cause === undefined;
 }
 
-/** Why there was no answer: what is wrong at the endpoints, or else what the client found out. */
+/** Explains a timeout: by probing the endpoints, or else with the cause that the client recorded. */
 async function unanswered(error: unknown, line: FailedLine): Promise<readonly string[]> {
   const cause = deadlineCause(error instanceof Failure ? error.cause : error);
-  // The client itself knows best what was wrong with a handshake.
+  // For a failed TLS handshake, the client's own error is the most precise.
   if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? deadlineAdvice];
   const { troubleWith } = await import("./failed-line.js");
   const asked = pauseOrLostQuorum(line);
@@ -104,7 +108,7 @@ async function unanswered(error: unknown, line: FailedLine): Promise<readonly st
   return [...(seen.length > 0 ? seen : [cause ?? ""]), deadlineAdvice];
 }
 
-/** A nearly full disk causes the same errors as a full quota and as a lost quorum. Undefined if no disk is the cause. */
+/** A nearly full disk causes the same errors as an exceeded quota or a lost quorum. Returns undefined if the disk is not the cause. */
 async function diskHints(text: string, usual: string, line: FailedLine): Promise<readonly string[] | undefined> {
   const isNoSpace = text.includes(status.NoSpace.message);
   if (!isNoSpace && !text.includes(status.NoLeader.message)) return undefined;
@@ -119,7 +123,7 @@ async function diskHints(text: string, usual: string, line: FailedLine): Promise
   if (!isNoSpace) return isAnyPaused ? [...lines, pauseAdvice] : undefined;
   return hasAlarm
     ? [...lines, usual]
-    : [...lines, "Free space there, or enlarge the disk: writes then resume by themselves."];
+    : [...lines, "Free some space or enlarge the disk. Writes then resume automatically."];
 }
 
 async function revisions(text: string, line: FailedLine): Promise<readonly string[]> {
@@ -128,5 +132,5 @@ async function revisions(text: string, line: FailedLine): Promise<readonly strin
   const { oldestRevision, presentRevision } = await import("./failed-line.js");
   const revision = await (isCompacted ? oldestRevision(line) : presentRevision(line));
   if (revision === undefined) return [];
-  return [`The ${isCompacted ? "oldest revision that can be read" : "present revision"} is ${revision}.`];
+  return [`The ${isCompacted ? "oldest readable revision" : "current revision"} is ${revision}.`];
 }

@@ -1,6 +1,6 @@
 /**
- * What can be found out after a command has failed: what its line meant, which endpoints do not answer, and which revisions the
- * cluster has.
+ * Diagnostics for a failed command: parses its command line again, probes its endpoints, and looks up the cluster's revisions and disk
+ * usage.
  */
 import { describeShortage } from "../../base/disk-shortage.js";
 import { createClient, type RawClient } from "../../client/index.js";
@@ -20,23 +20,23 @@ import { attempt, type CommandLine, parseCommandLine, valuesOf } from "../comman
 import { settingsOf } from "../session/settings.js";
 import type { Circumstances } from "./known-failures.js";
 
-/** A command line that has failed, as far as it makes sense. */
+/** The parts of a failed command line that could be parsed. */
 export interface FailedLine {
   readonly circumstances: Circumstances;
   readonly values: GlobalValues;
-  /** Flags that the command line or the environment gave. */
+  /** Flags set on the command line or in the environment. */
   readonly given: ReadonlyMap<string, FlagValue>;
-  /** Whether it is known where the command was to go. Otherwise nobody may be asked anything. */
+  /** Whether the command's target cluster is known. If not, no server may be contacted. */
   readonly isAimed: boolean;
 }
 
-/** Parses the line again, without its errors. */
+/** Parses the command line again, ignoring errors. */
 export async function failedLine(tree: Root, argv: readonly string[]): Promise<FailedLine> {
   const { node, path, words } = attempt(() => resolveCommand<TreeNode>(tree, argv)) ?? nothingOf(tree);
   const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
   const table = acceptedFlags(tree, path, CommandClass);
   const { given: onLine, args } = attempt(() => parseCommandLine(words, table)) ?? emptyLine;
-  // What is wrong with a context has been said: it was the failure.
+  // An error in the context has already been reported: it is the failure being explained.
   const { given, conflicts } = await settingsOf(onLine, globalFlags).catch(() => ({ given: onLine, conflicts: [""] }));
   const values = valuesOf(globalFlags, given);
   const { user, "write-out": format } = values;
@@ -58,12 +58,12 @@ function namesOf(table: FlagTable): readonly string[] {
   return [...Object.keys(table), "help"];
 }
 
-/** For each attempt to find something out: a person waits for the result. */
+/** Timeout of each probe. It is short because the user is waiting. */
 const timeoutMs = 1_000;
-/** More lines than this would not help. */
+/** Maximum endpoints to probe. More lines of output would not help. */
 const endpointCountMax = 5;
 
-/** A line for each endpoint at which something is wrong. */
+/** Probes the endpoints and returns one line for each that has a problem. */
 export async function troubleWith({ values, isAimed }: FailedLine): Promise<readonly string[]> {
   if (!isAimed) return [];
   const addresses = addressesOf(values).slice(0, endpointCountMax);
@@ -73,11 +73,11 @@ export async function troubleWith({ values, isAimed }: FailedLine): Promise<read
   return troubles.flatMap(({ endpoint, what }) => (what === undefined ? [] : [`${endpoint}: ${what}`]));
 }
 
-/** Where the pages of the line's endpoints are. Does not log in: a paused member refuses that, and it needs a quorum. */
+/** Returns the HTTP address of each endpoint. Does not log in, because a paused member rejects logins and a login needs a quorum. */
 async function websOf({ values, given, isAimed }: FailedLine): Promise<readonly (readonly [string, Web])[]> {
   const anonymous = { ...values, user: "" };
   if (!isAimed || needsAnswers(anonymous)) return [];
-  // Flags that allow no connection have been reported: they were the failure.
+  // Invalid connection flags have already been reported: they are the failure being explained.
   const connection = await openConnection(anonymous, given).catch(() => undefined);
   if (connection === undefined) return [];
   const { endpoints, options, address } = connection;
@@ -86,13 +86,13 @@ async function websOf({ values, given, isAimed }: FailedLine): Promise<readonly 
     .map((endpoint) => [endpoint, { url: address(endpoint), tls: options.tls ?? {} }]);
 }
 
-/** A sentence for each endpoint whose member is paused for lack of disk space. */
+/** Returns a sentence for each endpoint whose member is paused for lack of disk space. */
 export async function pausedEndpoints(line: FailedLine): Promise<readonly string[]> {
   const pauses = await Promise.all((await websOf(line)).map(([, web]) => pauseAt(web)));
   return pauses.flatMap((text) => (text === undefined ? [] : [`${text.charAt(0).toUpperCase()}${text.slice(1)}.`]));
 }
 
-/** A sentence about the lost quorum; undefined if an endpoint has a leader, or none responds. */
+/** Describes the lost quorum. Returns undefined if an endpoint has a leader, or if none responds. */
 export async function lostQuorum(line: FailedLine): Promise<string | undefined> {
   const webs = await websOf(line);
   const text = describeLostQuorum(
@@ -101,13 +101,13 @@ export async function lostQuorum(line: FailedLine): Promise<string | undefined> 
   return text === undefined ? undefined : `${text}.`;
 }
 
-/** Any key will do: the header of the answer tells the revision. */
+/** Any key works, because only the revision in the response is used. */
 const anyKey = Uint8Array.of(0);
 
-/** The revision that a compaction left as the first that can be read; undefined if the cluster does not tell. */
+/** Returns the oldest revision that compaction has left readable, or undefined if the lookup fails. */
 export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
   return ask(line, async (raw) => {
-    // Only the refusal of a watch from the first revision on tells this one.
+    // The API reports the compact revision only when it cancels a watch that starts before it.
     const limit = { signal: AbortSignal.timeout(timeoutMs) };
     for await (const { compactRevision } of raw.watch({ key: anyKey, startRevision: 1n }, limit)) {
       if (compactRevision !== 0n) return compactRevision;
@@ -116,7 +116,7 @@ export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
   });
 }
 
-/** The revision of the store; undefined if the cluster does not tell. */
+/** Returns the current revision, or undefined if the lookup fails. */
 export function presentRevision(line: FailedLine): Promise<bigint | undefined> {
   return ask(line, async (raw) => {
     const { header } = await raw.kv.range({ key: anyKey, countOnly: true }, { timeoutMs });
@@ -127,12 +127,12 @@ export function presentRevision(line: FailedLine): Promise<bigint | undefined> {
 export interface FullDisks {
   /** A sentence for each member whose disk is nearly full. */
   readonly lines: readonly string[];
-  /** Whether one of them is paused, and whether the quota alarm is raised, too. */
+  /** Whether any of those members is paused. `hasAlarm` is whether the NOSPACE alarm is also active. */
   readonly isAnyPaused: boolean;
   readonly hasAlarm: boolean;
 }
 
-/** The members whose disks are nearly full; undefined if the cluster does not list its members. */
+/** Finds the members whose disks are nearly full. Returns undefined if the member list is unavailable. */
 export function fullDisks(line: FailedLine): Promise<FullDisks | undefined> {
   return ask(line, async (raw, webOf) => {
     const { members } = await raw.cluster.memberList({ linearizable: false }, { timeoutMs });
@@ -162,7 +162,7 @@ export function fullDisks(line: FailedLine): Promise<FullDisks | undefined> {
   });
 }
 
-/** Asks with the flags of the line. undefined if that would need a password, or if anything goes wrong. */
+/** Runs a query with the failed command's connection flags. Returns undefined if that would prompt for a password, or on any error. */
 async function ask<T>(
   line: FailedLine,
   question: (raw: RawClient, webOf: (endpoint: string) => Web) => Promise<T>,

@@ -24,7 +24,7 @@ export default class Compaction extends BaseCommand<typeof flags> {
   }
 }
 
-/** Unlike other arguments, a bad revision exits with 1. */
+/** Parses the revision. Unlike other invalid arguments, an invalid revision exits with code 1. */
 function revisionOf(text: string): bigint {
   try {
     return parseInteger(text, { base: 10, sign: "signed" });

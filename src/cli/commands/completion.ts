@@ -1,4 +1,4 @@
-/** `completion`: the script that makes a shell complete litectl's command lines. */
+/** `completion`: prints the shell completion script for litectl. */
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { scriptFor } from "../completion/shell-scripts.js";
 import { writeOut } from "../terminal/streams.js";
@@ -8,10 +8,10 @@ const flags = {} as const;
 export default class Completion extends BaseCommand<typeof flags> {
   static override summary = "Generate completion script";
   static override description =
-    "Prints the script that makes a shell complete commands, flags, their values, and what the cluster knows: keys, members,\n" +
-    "leases, users and roles. Keys are offered level by level, up to the next slash. The cluster is asked with the settings of\n" +
-    "the line. If it has not answered within 900 ms, or on a busy machine within half a second, the shell says so;\n" +
-    "LITECTL_COMPLETION_TIMEOUT is another limit, such as 3s, and with 0 it is not asked.";
+    "Prints a script that completes commands, flags and their values, and the cluster's keys, members, leases, users and\n" +
+    "roles. Keys are completed up to the next slash. Lookups use the connection flags on the line being typed. They time\n" +
+    "out after 900 ms in total, but get at least 500 ms on a busy machine, and the shell reports the timeout. Set\n" +
+    "LITECTL_COMPLETION_TIMEOUT to another limit, such as 3s, or to 0 to disable lookups.";
   static override usage = "completion <shell>";
   static override examples = [
     "source <(litectl completion bash)",

@@ -1,4 +1,4 @@
-/** `console`: the cluster as a page in the browser. etcdctl has no such command. */
+/** `console`: serves the web console. etcdctl has no such command. */
 import { aborted, interruption } from "../../base/signals.js";
 import { isSystemError } from "../../base/system-errors.js";
 import type { Clusters, ClustersPlan } from "../../console/host/clusters.js";
@@ -12,26 +12,26 @@ import type { Session } from "../session/session.js";
 import { hasScreen, openBrowser } from "../terminal/browser.js";
 
 const flags = {
-  "link-port": integer("port that leads links of other people to this console; 0 for none", {
+  "link-port": integer("port that redirects shared links to this console; 0 disables it", {
     initial: 23_799n,
     sign: "unsigned",
   }),
-  "no-contexts": boolean("show this cluster alone, and not those of other contexts"),
-  "no-open": boolean("print the address and open no browser"),
-  port: integer("port to serve the page at; 0 is any that is free", { sign: "unsigned" }),
-  separator: text("what separates the levels in a key", { initial: "/" }),
-  url: text("address at which a proxy shows the page"),
-  write: boolean("let the page change and delete keys"),
+  "no-contexts": boolean("show only this cluster, not other contexts"),
+  "no-open": boolean("print the URL without opening a browser"),
+  port: integer("port to listen on; 0 picks a free port", { sign: "unsigned" }),
+  separator: text("separator between the levels of a key", { initial: "/" }),
+  url: text("public URL of the console behind a proxy"),
+  write: boolean("allow changing and deleting keys"),
 } as const;
 
 export default class ConsoleCommand extends BaseCommand<typeof flags> {
-  static override summary = "Shows the cluster in the browser";
+  static override summary = "Opens the web console";
   static override description =
-    "Serves a page with the keys, their history, what changes, members, leases, locks and rights, and opens it. It ends with\n" +
-    "Ctrl-C. The page is for this machine alone, and needs the secret behind the # of its address: keep that to yourself.\n" +
-    "It sees what you may see, also in your other contexts, and can change nothing without --write. Of protected contexts,\n" +
-    "--write is for the one that it was started in. With a link that somebody has sent, the page opens at that key.\n\n" +
-    "With -w json it prints an object with address.";
+    "Serves and opens a web console for keys, history, live changes, members, leases, locks and permissions. Ctrl-C stops\n" +
+    "it. It accepts only local connections and requires the secret after the # in its URL, so do not share that URL. It\n" +
+    "uses your permissions, also in your other contexts, and is read-only without --write. A protected context is writable\n" +
+    "only if the console was started in it. Pass a shared link to open the console at that key.\n\n" +
+    "-w json prints {address}.";
   static override usage = "console [options] [link]";
   static override examples = [
     "litectl console",
@@ -52,7 +52,7 @@ export default class ConsoleCommand extends BaseCommand<typeof flags> {
 interface Wishes extends Serving {
   readonly linkPort: number;
   readonly opens: boolean;
-  /** What the address has before and behind the secret, to open at a link. */
+  /** The parts of the URL before and after the secret that open the console at a linked key. */
   readonly link: { readonly query: string; readonly place: string };
 }
 
@@ -60,17 +60,16 @@ interface Wishes extends Serving {
 function wishesOf(args: readonly string[], values: FlagValues<typeof flags>): Wishes {
   const link = /^[^?#]*(\?context=[\w.-]+)?#(\/\w+\/[\w%/.!~*'()-]*)$/.exec(args[0] ?? "");
   if (args.length > (link === null ? 0 : 1)) {
-    throw badArguments("console takes no argument but a link to a key: --endpoints says which cluster to look at");
+    throw badArguments("console takes only a link to a key as its argument: select the cluster with --endpoints");
   }
   for (const flag of ["port", "link-port"] as const) {
-    if (values[flag] > 65_535n) throw badArguments(`--${flag} is a number up to 65535`);
+    if (values[flag] > 65_535n) throw badArguments(`--${flag} must be at most 65535`);
   }
-  if (values.separator === "")
-    throw badArguments("--separator is empty: give what separates the levels, such as / or .");
+  if (values.separator === "") throw badArguments("--separator must not be empty: use a separator such as / or .");
   const isAddress = /^https?:\/\/[^?#@]+$/.test(values.url) && URL.canParse(values.url);
   if (values.url !== "" && !isAddress)
-    throw badArguments("--url is an address such as https://tools.example.com/etcd/");
-  if (isAddress && values.port === 0n) throw badArguments("--url needs the --port that the proxy leads to");
+    throw badArguments("--url must be a URL such as https://tools.example.com/etcd/");
+  if (isAddress && values.port === 0n) throw badArguments("--url requires --port, the port that the proxy forwards to");
   return {
     port: Number(values.port),
     url: isAddress ? new URL(values.url.replace(/\/?$/, "/")) : undefined,
@@ -80,17 +79,17 @@ function wishesOf(args: readonly string[], values: FlagValues<typeof flags>): Wi
   };
 }
 
-/** Throws Failure if it takes a password that somebody has to type, or if the login fails. */
+/** Opens a session for another context. Throws Failure if that would prompt for a password, or if the login fails. */
 async function sessionIn({ name, user, passwordCommand }: NamedContext, first: Session): Promise<Session> {
   if (user !== undefined && passwordCommand === undefined) {
-    const way = `give it a --password-command, or start litectl --context ${name} console`;
-    throw new Failure(ExitCode.BadConnection, `the context ${name} needs the password of ${user}: ${way}`);
+    const way = `set a --password-command for it, or run litectl --context ${name} console`;
+    throw new Failure(ExitCode.BadConnection, `context ${name} needs the password of ${user}: ${way}`);
   }
   const { openContext } = await import("../transfer/key-move.js");
   return await openContext(first, name);
 }
 
-/** Says where the console is and opens it, until a signal comes. Throws Failure if the port is taken. */
+/** Serves the console, prints its URL and opens it, then waits for a signal. Throws Failure if the port is in use. */
 async function show(session: Session, plan: Omit<ClustersPlan, "cluster">, wishes: Wishes): Promise<void> {
   const { Clusters: ClustersClass } = await import("../../console/host/clusters.js");
   const { putUpSignpost } = await import("../../console/host/signpost.js");
@@ -103,8 +102,10 @@ async function show(session: Session, plan: Omit<ClustersPlan, "cluster">, wishe
   if (hasSignpost) clusters.linkBase = `http://127.0.0.1:${linkPort}/`;
   const address = `${served.page}${link.query}#${served.secret}${link.place}`;
   await session.print({ kind: "report", text: `${address}\n`, data: { address } });
-  const power = plan.canWrite ? "It can change keys." : "It can change nothing; --write lets it.";
-  await remark(session, `${power} Ctrl-C ends it.`);
+  const power = plan.canWrite
+    ? "The console can change keys."
+    : "The console is read-only; use --write to allow changes.";
+  await remark(session, `${power} Press Ctrl-C to stop it.`);
   const signal = interruption();
   const forget = wishes.opens && session.isForPerson && hasScreen() ? openBrowser(address) : undefined;
   await aborted(signal);
@@ -117,6 +118,6 @@ async function serve(clusters: Clusters, serving: Serving): Promise<Console> {
     return await serveConsole(clusters, serving);
   } catch (error) {
     if (!isSystemError(error) || error.code !== "EADDRINUSE") throw error;
-    throw new Failure(ExitCode.Error, `port ${serving.port} is in use: --port names another one`, { cause: error });
+    throw new Failure(ExitCode.Error, `port ${serving.port} is in use: choose another with --port`, { cause: error });
   }
 }

@@ -1,4 +1,4 @@
-/** `copy`: gives keys a second name. `move` takes the same arguments. etcdctl has no such command. */
+/** `copy`: copies a key or a prefix. `move` takes the same arguments. etcdctl has no such command. */
 import { bytesOf, goQuote } from "../../base/go.js";
 import { badArguments } from "../../explore/failure.js";
 import type { Relocation } from "../../explore/transfer/relocation.js";
@@ -7,25 +7,24 @@ import { boolean, type FlagValues } from "../command-line/flags.js";
 import { destContextFlag, endsInName, openDestination, openToChange } from "../transfer/key-move.js";
 
 export const relocationFlags = {
-  "dry-run": boolean("write nothing, and say what would become of the keys"),
-  "no-leases": boolean("leave the leases of the keys behind, so that they stay"),
-  overwrite: boolean("replace keys that are at the destination and differ"),
-  prefix: boolean("all keys that start with <from>, which <to> replaces; from dev/ to qa means to qa/"),
+  "dry-run": boolean("report what would change without writing"),
+  "no-leases": boolean("drop the keys' leases, so that they never expire"),
+  overwrite: boolean("replace destination keys that differ"),
+  prefix: boolean("replace the prefix <from> with <to> in all keys; dev/ to qa means dev/ to qa/"),
 } as const;
 
 const copyFlags = { ...destContextFlag, ...relocationFlags } as const;
 
 export default class Copy extends BaseCommand<typeof copyFlags> {
-  static override summary = "Copies a key, or all keys below a prefix, to another name or another cluster";
+  static override summary = "Copies a key or a prefix to another name or cluster";
   static override description =
-    "Copies values and leases as they are at one revision. A key that is at the destination and differs is not overwritten\n" +
-    "without --overwrite: nothing is copied then. One that is the same counts as copied.\n\n" +
-    "Up to 128 keys, of up to 1 MiB together, are copied in one transaction: all or none. More take several, one after the\n" +
-    "other: others see a part of them meanwhile, and so it stays if the run is interrupted. Repeat it then: it goes on.\n\n" +
-    "--dest-context copies into another cluster, where <to> may be left out for the same name; leases come along there and\n" +
-    "begin anew.\n\n" +
-    "-w json prints {copied, replaced, unchanged, dry_run}: copied are all, among them those that were replaced and those\n" +
-    "that were there already.";
+    "Copies values and leases from a single revision. If a destination key exists and differs, nothing is copied unless\n" +
+    "you pass --overwrite. An identical key counts as copied.\n\n" +
+    "Up to 128 keys and 1 MiB in total are copied atomically. Larger copies take several transactions, so other clients\n" +
+    "can see a partial copy. If the command is interrupted, run it again to finish.\n\n" +
+    "--dest-context copies to another cluster, where <to> defaults to <from>. Leases are recreated there with their full\n" +
+    "TTL.\n\n" +
+    "-w json prints {copied, replaced, unchanged, dry_run}; copied is the total, including replaced and unchanged keys.";
   static override usage = "copy [options] <from> <to>";
   static override examples = [
     "litectl copy config/web config/web.old",
@@ -47,7 +46,10 @@ export default class Copy extends BaseCommand<typeof copyFlags> {
   }
 }
 
-/** Throws Failure (128) for names that make no sense together. "elsewhere" is a copy to another cluster. */
+/**
+ * Parses the arguments of `copy` and `move`. "elsewhere" is a copy to another cluster. Throws Failure (128) for an invalid source or
+ * destination.
+ */
 export function relocationOf(
   args: readonly string[],
   flags: FlagValues<typeof relocationFlags>,
@@ -59,7 +61,7 @@ export function relocationOf(
   if (from === undefined || typed === undefined || args.length > 2)
     throw badArguments(`${kind} takes two keys: FROM TO`);
   const to = flags.prefix && from.endsWith("/") && endsInName(typed) ? `${typed}/` : typed;
-  if (!flags.prefix && (from === "" || to === "")) throw badArguments("a key has at least one character");
+  if (!flags.prefix && (from === "" || to === "")) throw badArguments("a key cannot be empty");
   if (!isElsewhere) checkNames(from, to, flags.prefix);
   return {
     kind,
@@ -71,12 +73,13 @@ export function relocationOf(
   };
 }
 
-/** In one cluster the keys have to go somewhere else than where they are. */
+/** Within one cluster, the destination must not be the source or lie under it. */
 function checkNames(from: string, to: string, isPrefix: boolean): void {
-  if (from === to) throw badArguments(`${goQuote(from)} is both where the keys are and where they would go`);
-  if (isPrefix && from === "") throw badArguments("all keys cannot go anywhere else: --prefix takes a part of them");
+  if (from === to) throw badArguments(`the source and the destination are both ${goQuote(from)}`);
+  if (isPrefix && from === "")
+    throw badArguments("the source prefix cannot be empty, because it would include the destination");
   if (isPrefix && to.startsWith(from)) {
-    const problem = `${goQuote(to)} begins with ${goQuote(from)}, so that what arrives there would be taken again`;
-    throw badArguments(`${problem}: end both with what sets them apart, such as /`);
+    const problem = `the destination ${goQuote(to)} is inside the source prefix ${goQuote(from)}`;
+    throw badArguments(`${problem}: end both with a separator such as /`);
   }
 }

@@ -1,4 +1,4 @@
-/** `defrag`: makes each member release the disk space that its database does not use. */
+/** `defrag`: releases the unused disk space in each member's database. */
 import { formatDuration } from "../../base/go.js";
 import { ExitCode, quietFailure } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
@@ -8,7 +8,7 @@ import type { Session } from "../session/session.js";
 import type { DefragProgress } from "../tasks/defrag-progress.js";
 import { writeError, writeLog, writeOut } from "../terminal/streams.js";
 
-const flags = { cluster: boolean("defragment every member of the cluster's member list") } as const;
+const flags = { cluster: boolean("defragment every member in the cluster's member list") } as const;
 
 export default class Defrag extends BaseCommand<typeof flags> {
   static override summary = "Defragments the storage of the etcd members with given endpoints";
@@ -31,7 +31,7 @@ export default class Defrag extends BaseCommand<typeof flags> {
   }
 }
 
-/** Resolves to false if it failed, after printing why. */
+/** Defragments one endpoint. On failure, prints the error and returns false. */
 async function defragment(session: Session, endpoint: string, progress: DefragProgress): Promise<boolean> {
   const startedNs = process.hrtime.bigint();
   const took = (): string => formatDuration(elapsedNs(startedNs));
@@ -45,7 +45,10 @@ async function defragment(session: Session, endpoint: string, progress: DefragPr
     const { message } = session.failure(error, ExitCode.Error);
     await writeError(`Failed to defragment etcd member[${endpoint}]. took ${took()}. (${message})`);
     if (session.isDeadline(error)) {
-      await writeLog("info", "a member that has begun goes on defragmenting; --command-timeout waits longer");
+      await writeLog(
+        "info",
+        "the member keeps defragmenting if it has started; raise --command-timeout to wait longer",
+      );
     }
     return false;
   }

@@ -11,26 +11,26 @@ import type { Session } from "../session/session.js";
 import { writeError, writeOut } from "../terminal/streams.js";
 import { checkRangeFlags, checkSingleKey } from "./get.js";
 
-/** The flags of `del` that shape the request, which are all that `txn` takes. */
+/** The flags of `del` that define the request. `txn` accepts only these. */
 export const deleteFlags = {
-  "from-key": boolean("delete all keys from this key on"),
-  prefix: boolean("delete all keys that start with this key"),
-  "prev-kv": boolean("return the deleted pairs"),
-  range: boolean("confirm that a range is to be deleted; skips the pause"),
+  "from-key": boolean("delete all keys greater than or equal to this key"),
+  prefix: boolean("delete all keys with this prefix"),
+  "prev-kv": boolean("return the deleted key-value pairs"),
+  range: boolean("confirm a range deletion and skip the delay"),
 } as const satisfies FlagTable;
 
 const commandFlags = {
   ...deleteFlags,
-  "dry-run": boolean("delete nothing, and say what would be deleted"),
-  yes: boolean("answer yes to what a shell of litectl asks before it deletes"),
+  "dry-run": boolean("show what would be deleted without deleting"),
+  yes: boolean("skip the confirmation prompt in 'litectl shell'"),
 } as const;
 
 export default class Del extends BaseCommand<typeof commandFlags> {
   static override summary = "Removes the specified key or range of keys [key, range_end)";
   static override description =
     "Removes the specified key or range of keys [key, range_end).\n\n" +
-    "A person at a terminal is told how many keys of a range went, and what brings them back.\n" +
-    "--dry-run prints in JSON: {endpoints, deleted, first_keys: [{key}, ...], dry_run}.";
+    "On a terminal, deleting a prefix also prints the command that restores the keys.\n" +
+    "With -w json, --dry-run prints {endpoints, deleted, first_keys: [{key}, ...], dry_run}.";
   static override usage = "del [options] <key> [range_end]";
   static override examples = ["litectl del foo", "litectl del --prefix /tmp/ --dry-run", "litectl del a c --range"];
   static override flags = oclifFlags(commandFlags);
@@ -53,7 +53,7 @@ export default class Del extends BaseCommand<typeof commandFlags> {
       return await session.print({ kind: "deleteRange", response });
     }
     const deleted = counted(Number(response.deleted), "key");
-    await writeOut(`Deleted ${deleted} of ${session.endpoints.join(",")}\n`);
+    await writeOut(`Deleted ${deleted} from ${session.endpoints.join(",")}\n`);
     const { header, prevKvs: kvs } = response;
     await session.print({ kind: "range", response: { header, kvs, more: false, count: response.deleted } });
     if (response.deleted > 0n && (given.prefix || args[0] === "")) {
@@ -63,30 +63,30 @@ export default class Del extends BaseCommand<typeof commandFlags> {
   }
 }
 
-/** The command that brings the keys of a prefix back. */
+/** Returns a hint with the command that restores the deleted prefix. */
 function wayBack({ context, endpoints, given }: Session, prefix: string, revision: bigint): string {
-  // A flag beside its variable is refused.
+  // Omit `--endpoints` if its variable is set, because setting both is an error.
   const isAimed = given.has("endpoints") && process.env["ETCDCTL_ENDPOINTS"] === undefined;
   const aim = isAimed ? ["--endpoints", endpoints.join(",")] : [];
   const place = context === undefined ? aim : ["--context", context.name];
   const words = ["litectl", "revert", "--prefix", prefix, "--to", String(revision), ...place];
-  return `Until the history is compacted, this brings them back, except locks and keys whose lease has ended: ${words.map(shellWord).join(" ")}`;
+  return `To restore the keys before the next compaction (except locks and keys whose lease has ended), run: ${words.map(shellWord).join(" ")}`;
 }
 
 function shellWord(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** How long a range deletion without `--range` can be interrupted, in milliseconds. */
+/** Delay before a range deletion without `--range`, so that the user can interrupt it. */
 export const pauseMs = 2_000;
 
 interface Deletion {
   readonly request: DeleteRangeRequest;
-  /** To be printed before a pause of {@link pauseMs}, in which the user can interrupt; undefined if no pause is needed. */
+  /** Warning to print before waiting {@link pauseMs}; undefined if no delay is needed. */
   readonly warning: string | undefined;
 }
 
-/** The deletion that flags and arguments stand for. Throws Failure for wrong ones. */
+/** Builds the request from the arguments and flags. Throws Failure if they are invalid. */
 export function deletion(args: readonly string[], flags: FlagValues<typeof deleteFlags>): Deletion {
   const [key, end] = args;
   if (key === undefined || args.length > 2) {

@@ -1,4 +1,4 @@
-/** `diff`: whether two clusters hold the same keys. etcdctl has no such command. */
+/** `diff`: compares the keys of two clusters, or of two revisions of one cluster. etcdctl has no such command. */
 
 import { counted } from "../../base/shown-numbers.js";
 import { badArguments, ExitCode, quietFailure } from "../../explore/failure.js";
@@ -21,18 +21,18 @@ const flags = {
   at: atFlag,
   ...destinationFlags,
   ...moveFlags,
-  leases: boolean("compare the ids of leases, too"),
-  prefix: text("compare the keys with this prefix only"),
-  rev: integer("compare what there was at this revision; 0 is the latest"),
+  leases: boolean("also compare lease IDs"),
+  prefix: text("compare only keys with this prefix"),
+  rev: integer("read the source at this revision; 0 is the latest"),
 } as const;
 
 export default class DiffCommand extends BaseCommand<typeof flags> {
-  static override summary = "Compares the keys and values of two clusters, or of one with its past";
+  static override summary = "Compares the keys of two clusters, or of two revisions of one cluster";
   static override description =
-    "Names every key that is not the same at the destination: - is missing there, + is only there, ~ has another value.\n" +
-    "The exit code is 0 if there is none, 1 if there are some, and 2 or more if it could not be found out.\n" +
-    "Each side is read at one revision; what is written meanwhile shows as a difference, or does not.\n" +
-    "With --at or --rev and without a destination, a cluster as it was is compared with what it is now.";
+    "Lists every key that differs: - is missing at the destination, + exists only there, ~ has a different value.\n" +
+    "The exit code is 0 if there are no differences, 1 if there are some, and 2 or more on error.\n" +
+    "Each side is read at a single revision, so concurrent writes may show up as differences.\n" +
+    "With --at or --rev and no destination, compares the cluster's past state with its current state.";
   static override usage = "diff [options] [destination]";
   static override examples = [
     "litectl diff --endpoints 10.0.0.7:2379 127.0.0.1:2379",
@@ -55,7 +55,7 @@ export default class DiffCommand extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const isWithPast = values.at !== "" || values.rev !== 0n;
     const isElsewhere = args.length > 0 || values["dest-context"] !== "" || !isWithPast;
-    const missing = "diff takes one destination argument, or --at or --rev to compare a cluster with its past";
+    const missing = "diff takes one destination argument, or --at or --rev to compare with an earlier revision";
     if (args.length > 1) throw badArguments(missing);
     const address = isElsewhere ? destinationAddress(args[0], values, missing) : undefined;
     const move = keyMoveOf(values);
@@ -73,7 +73,7 @@ export default class DiffCommand extends BaseCommand<typeof flags> {
   }
 }
 
-/** Prints the differences as they are found, and progress on a terminal. */
+/** Prints the differences as they are found, and shows progress on a terminal. */
 async function report(session: Session, diff: Comparison): Promise<void> {
   const meter = new Meter(String);
   using progress = new ProgressLine(() => {
@@ -94,7 +94,7 @@ function comparedKeys({ same, missing, surplus, changed }: ComparisonState): num
 
 function sentence(state: ComparisonState): string {
   const { same, missing, surplus, changed } = state;
-  if (comparedKeys(state) === same) return `${counted(same, "key")} compared, all the same`;
+  if (comparedKeys(state) === same) return `${counted(same, "key")} compared, all identical`;
   const parts = [`${missing} missing`, `${surplus} surplus`, `${changed} changed`];
-  return `${counted(comparedKeys(state), "key")} compared: ${same} the same, ${parts.join(", ")}`;
+  return `${counted(comparedKeys(state), "key")} compared: ${same} identical, ${parts.join(", ")}`;
 }

@@ -1,4 +1,4 @@
-/** `doctor`: one look at all that goes wrong with clusters in practice. */
+/** `doctor`: checks a cluster for common problems. */
 import { bytesOf } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
 import { badArguments, quietFailure } from "../../explore/failure.js";
@@ -18,22 +18,18 @@ import { writeStyled } from "../terminal/streams.js";
 const flags = {} as const;
 
 export default class Doctor extends BaseCommand<typeof flags> {
-  static override summary = "Looks for what is wrong with the cluster, and says what helps";
+  static override summary = "Checks the cluster for problems and suggests fixes";
   static override description =
-    `Looks for what goes wrong with clusters in practice: quorum and leader, members that are silent, behind or hold other data, alarms,
-space, history that is never compacted, leases that pile up, versions, URLs, certificates, clocks, slow disks and networks.
-
-Asks the members at the URLs that their member list advertises, /metrics among them, and changes nothing. For a second it has them
-write entries to their logs that do nothing, to see how long their disks take now. Each member reads all of its keys for the
-comparison, one after the other, and where space is short all values are read, to name what takes it. What could not be looked at is
-listed; with authentication on, that takes a user with the role root. A login needs a quorum: without one, only /metrics of
---endpoints is read, so name all members there.
-
-The exit code is 0 if all is well, 1 if something needs attention, and 2 or more if that could not be found out.
-
+    `Checks for common problems: quorum and leader; unreachable, lagging or inconsistent members; alarms; space; uncompacted history;
+accumulating leases; versions; URLs; certificates; clocks; slow disks and networks.
+Queries each member's API and /metrics at its advertised URLs, and changes no data. To measure disk latency, it writes no-op log
+entries for one second. To compare data, each member in turn reads all its keys. If space is low, all values are read to find what
+uses it. Skipped checks are listed. With authentication enabled, a full check needs the root role. Without a quorum, login fails
+and only /metrics of --endpoints is read, so list all members there.
+The exit code is 0 if the cluster is healthy, 1 if something needs attention, and 2 or more if its health could not be determined.
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
-"meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Names stay as they are; "member" is left out where it is about all, and
-"members" is 0 if their number is unknown.`;
+"meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
+and "members" is 0 if the number is unknown.`;
   static override usage = "doctor";
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
   static override flags = oclifFlags(flags);
@@ -51,7 +47,7 @@ The exit code is 0 if all is well, 1 if something needs attention, and 2 or more
   }
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    if (args.length > 0) throw badArguments("doctor takes no arguments: --endpoints says which cluster to look at");
+    if (args.length > 0) throw badArguments("doctor takes no arguments: select the cluster with --endpoints");
     const { examine, examineWithoutLogin } = await import("../../explore/health/diagnosis.js");
     const facts = await this.sessionFacts("report");
     let isExamined = false;
@@ -63,7 +59,7 @@ The exit code is 0 if all is well, 1 if something needs attention, and 2 or more
     } catch (error) {
       if (isExamined) throw error;
       const { Session: SessionClass } = await import("../session/session.js");
-      // A login needs a quorum, and with authentication on the member list needs a login.
+      // A login needs a quorum, and with authentication enabled the member list needs a login.
       await using session = await SessionClass.open(withoutLogin(facts));
       const diagnosis = await ProgressLine.during(progressText, () => examineWithoutLogin(session));
       if (diagnosis === undefined) throw error;
@@ -77,15 +73,15 @@ The exit code is 0 if all is well, 1 if something needs attention, and 2 or more
   }
 }
 
-const progressText = (): string => "asking the members";
+const progressText = (): string => "checking the members";
 
-/** Also without `--member`, which needs the member list. */
+/** Removes the user, and also `--member`, which needs the member list. */
 function withoutLogin(facts: SessionFacts): SessionFacts {
   const given = new Map([...facts.given].filter(([name]) => name !== "member"));
   return { ...facts, given, values: { ...facts.values, user: "" } };
 }
 
-/** 0 if all is well, 1 if something needs attention, 2 if that could not be found out. */
+/** Returns 0 if the cluster is healthy, 1 if something needs attention, and 2 if its health could not be determined. */
 export function exitCodeOf({ findings, isOpen }: Diagnosis): 0 | 1 | 2 {
   if (findings.length > 0) return 1;
   return isOpen ? 2 : 0;
@@ -110,7 +106,7 @@ export function reportOf(diagnosis: Diagnosis): ResultOf<"report"> {
   };
 }
 
-/** For `writeStyled`. Lines break at words. */
+/** Formats the diagnosis for `writeStyled`, word-wrapped to the terminal width. */
 export function styledText(diagnosis: Diagnosis): string {
   const columns = columnsOf("stdout");
   return textOf(diagnosis, (paint, text) => {
@@ -121,13 +117,13 @@ export function styledText(diagnosis: Diagnosis): string {
 
 const solidBlank = "\u00a0";
 
-/** A command that somebody may copy stays on one line, if it can. */
+/** Wraps text, keeping each quoted litectl command on one line where possible so that it can be copied. */
 function folded(text: string, columns: number): string {
   const solid = text.replaceAll(/'litectl [^']*'/g, (command) => command.replaceAll(" ", solidBlank));
   return filled(solid, columns, 2).replaceAll(solidBlank, " ");
 }
 
-/** No colour for the text itself. */
+/** Applies a colour to text; undefined leaves it plain. */
 type Paint = (paint: "red" | "yellow" | "green" | "dim" | undefined, text: string) => string;
 
 function textOf(diagnosis: Diagnosis, paint: Paint): string {
@@ -142,14 +138,14 @@ function textOf(diagnosis: Diagnosis, paint: Paint): string {
   );
 }
 
-/** What has the same reason shares a line. */
+/** Lists the skipped checks, one line per reason. */
 function unseenLines(unseen: readonly Named<Unseen>[]): readonly string[] {
   const names = new Map<string, string[]>();
   for (const { name, member, why } of unseen) {
     const reason = `${member === undefined ? "" : `${member}, `}${why}`;
     names.set(reason, [...(names.get(reason) ?? []), name]);
   }
-  return [...names].map(([reason, checked]) => `not looked at (${reason}): ${checked.join(", ")}`);
+  return [...names].map(([reason, checked]) => `not checked (${reason}): ${checked.join(", ")}`);
 }
 
 function summary(diagnosis: Diagnosis, paint: Paint): string {
@@ -162,6 +158,6 @@ function summary(diagnosis: Diagnosis, paint: Paint): string {
     ...(warnings === 0 ? [] : [counted(warnings, "warning")]),
   ];
   if (parts.length > 0) return `${members}: ${listed(parts)}.`;
-  if (exitCodeOf(diagnosis) === 0) return paint("green", `${members}: all is well.`);
-  return `${members}: nothing was found, but not everything could be looked at.`;
+  if (exitCodeOf(diagnosis) === 0) return paint("green", `${members}: no problems found.`);
+  return `${members}: some checks could not run; the others found no problems.`;
 }

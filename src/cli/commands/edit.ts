@@ -1,4 +1,4 @@
-/** `edit`: a value in the user's editor. etcdctl has no such command. */
+/** `edit`: opens a value in the user's editor and writes it back. etcdctl has no such command. */
 import { bytesOf, byteText, goQuote } from "../../base/go.js";
 import type { ConflictError } from "../../client/index.js";
 import { badArguments, badFeature, ExitCode, Failure } from "../../explore/failure.js";
@@ -16,22 +16,21 @@ import { canAnswer, confirm, wantsAgain } from "../terminal/questions.js";
 import { writeError } from "../terminal/streams.js";
 
 const flags = {
-  "dry-run": boolean("write nothing, show the difference, and leave the file"),
-  "skip-syntax-check": boolean("write also what is no JSON or YAML any more"),
+  "dry-run": boolean("show the diff and keep the file without writing"),
+  "skip-syntax-check": boolean("allow a JSON or YAML value to become invalid"),
 } as const;
 
 export default class Edit extends BaseCommand<typeof flags> {
-  static override summary = "Opens the value of a key in an editor, and writes what was changed";
+  static override summary = "Edits the value of a key in a text editor";
   static override description =
-    "Opens $VISUAL, $EDITOR or vi on the value, in a file that only you can read and that is removed afterwards. Shows the\n" +
-    "difference and writes it. The key keeps its lease; one that is not there begins empty. What was JSON or YAML has to be\n" +
-    "so afterwards; JSON in one line opens indented, and is stored in one line again.\n\n" +
-    "If somebody has changed the key meanwhile, other lines are brought together, shown, and written if you agree. Of the\n" +
-    "same lines both versions open in the editor. Where nobody can answer, nothing is written. Whenever something was typed\n" +
-    "and not written, the file stays, and its name is told. An editor with a window of its own has to be told to wait, as\n" +
-    "'code --wait' is.\n\n" +
-    "-w json prints {key, outcome, revision, dry_run}: outcome is written or unchanged, and revision is the one that the key\n" +
-    "is at.";
+    "Opens the value in $VISUAL, $EDITOR or vi, using a temporary file that only you can read, then shows the diff and\n" +
+    "writes it. The key keeps its lease, and a missing key starts empty. JSON and YAML values must stay valid.\n" +
+    "Single-line JSON is indented for editing and stored on one line again.\n\n" +
+    "If another client changes the key meanwhile, edits to different lines are merged and written after you confirm.\n" +
+    "Conflicting lines open in the editor with both versions. Without a terminal, nothing is written. If your edits are\n" +
+    "not written, the file is kept and its path is printed. A GUI editor needs its wait option, as in 'code --wait'.\n\n" +
+    "-w json prints {key, outcome, revision, dry_run}: outcome is written or unchanged, and revision is the key's mod\n" +
+    "revision.";
   static override usage = "edit [options] <key>";
   static override examples = [
     "litectl edit config/web.yaml",
@@ -44,7 +43,7 @@ export default class Edit extends BaseCommand<typeof flags> {
     const [key] = args;
     if (key === undefined || key === "" || args.length !== 1) throw badArguments("edit takes one key");
     const editor = chosenEditor() ?? (canAnswer() ? "vi" : undefined);
-    if (editor === undefined) throw badArguments("vi needs a terminal: say in EDITOR which program changes the file");
+    if (editor === undefined) throw badArguments("vi needs a terminal: set EDITOR to a program that edits the file");
     await using session = await this.connect("report");
     await editKey(session, bytesOf(key), {
       editor,
@@ -55,19 +54,19 @@ export default class Edit extends BaseCommand<typeof flags> {
 }
 
 interface EditOptions {
-  /** A command for the shell, which gets the file's name as one more word. */
+  /** A shell command. The file name is appended as an argument. */
   readonly editor: string;
-  /** Whether what was JSON or YAML has to be so afterwards. */
+  /** Whether a JSON or YAML value must stay valid. */
   readonly syntax: "keep" | "ignore";
-  /** "look" only shows the difference. */
+  /** "look" is a dry run that only shows the diff. */
   readonly mode: "look" | "write";
 }
 
-/** Throws Failure, and names the file in it if there is anything in it that is not in the store. */
+/** Edits a key. Throws Failure, whose message includes the draft's path if the draft has unsaved changes. */
 export async function editKey(session: Session, key: Uint8Array, options: EditOptions): Promise<void> {
   const before = await stateOf(session, key);
   const text = textOf(before?.value ?? new Uint8Array());
-  if (text === undefined) throw badFeature(`the value of ${goQuote(key)} is no text. ${insteadOfEditing}`);
+  if (text === undefined) throw badFeature(`the value of ${goQuote(key)} is not text. ${insteadOfEditing}`);
   const { syntaxOf } = await import("../../explore/values/syntax.js");
   const syntax = options.syntax === "keep" ? await syntaxOf(text) : undefined;
   const form = editedForm(text);
@@ -86,24 +85,24 @@ export async function editKey(session: Session, key: Uint8Array, options: EditOp
 }
 
 const insteadOfEditing =
-  "Take its bytes with 'litectl get KEY -w json | jq -r .kvs[0].value | base64 -d > FILE', change the file with a program " +
-  "that knows them, and 'litectl put KEY < FILE' writes it.";
+  "Save it with 'litectl get KEY -w json | jq -r .kvs[0].value | base64 -d > FILE', edit the file with a suitable " +
+  "program, and write it back with 'litectl put KEY < FILE'.";
 
-/** The last part of the key, so that an editor knows by its end what it is. */
+/** Returns the draft's file name: the last segment of the key, with an extension so that the editor detects the syntax. */
 function nameFor(key: Uint8Array, syntax: Syntax | undefined): string {
   const name = byteText(key).split("/").at(-1) ?? "";
   return syntax === undefined || name.includes(".") ? name : `${name}.${syntax.toLowerCase()}`;
 }
 
 interface Task {
-  /** The value as it is edited. */
+  /** The value as it appears in the editor. */
   readonly form: EditedForm;
   readonly syntax: Syntax | undefined;
   readonly editor: string;
   readonly draft: Draft;
 }
 
-/** Opens the editor until the text is what it has to be. Throws Failure (3) if the user gives up. */
+/** Reopens the editor until the text is valid. Throws Failure (3) if the user gives up. */
 async function edited(task: Task, both?: Merged): Promise<string> {
   const { editor, draft } = task;
   for (;;) {
@@ -117,7 +116,7 @@ async function edited(task: Task, both?: Merged): Promise<string> {
   }
 }
 
-/** What keeps a text from being written. */
+/** The reason why the edited text cannot be written. */
 interface Objection {
   readonly told: string;
   readonly why: string;
@@ -126,15 +125,15 @@ interface Objection {
 
 async function objectionTo(typed: string, { form, syntax }: Task, both?: Merged): Promise<Objection | undefined> {
   if (both?.marks.some((mark) => typed.includes(mark)) === true) {
-    const told = "It still has the marks between which the two versions stand.";
-    return { told, why: "there are two versions in it", way: "" };
+    const told = "The text still contains conflict markers.";
+    return { told, why: "the conflict is unresolved", way: "" };
   }
   if (syntax === undefined || typed === form.text) return undefined;
   const { syntaxProblem } = await import("../../explore/values/syntax.js");
   const problem = await syntaxProblem(syntax, typed);
   if (problem === undefined) return undefined;
-  const told = `This is no ${syntax}, which the value was: ${problem}`;
-  return { told, why: `no ${syntax}`, way: " (--skip-syntax-check writes it)" };
+  const told = `The value was ${syntax}, but the edited text is not valid ${syntax}: ${problem}`;
+  return { told, why: `invalid ${syntax}`, way: " (use --skip-syntax-check to write it anyway)" };
 }
 
 async function finish(session: Session, change: KeyChange, task: Task & Pick<EditOptions, "mode">): Promise<void> {
@@ -156,8 +155,8 @@ async function finish(session: Session, change: KeyChange, task: Task & Pick<Edi
 }
 
 /**
- * What the user wants after somebody else has changed the key: both changes, if they are about other lines, or what the user makes of both
- * versions in the editor. undefined if the user gives up, if nobody can answer, or if one side has deleted the key: then both were shown.
+ * Resolves a concurrent change: merges automatically if the edits touch different lines, and otherwise opens both versions in the editor.
+ * Returns undefined if the user gives up, if there is no terminal, or if one side deleted the key. Both changes have been printed by then.
  */
 async function together({ key, before, after }: KeyChange, theirs: State, task: Task): Promise<KeyChange | undefined> {
   const [base, ours, others] = [before?.value, after, theirs?.value].map((value) => {
@@ -178,24 +177,25 @@ async function together({ key, before, after }: KeyChange, theirs: State, task: 
   const name = goQuote(key);
   if (isSound) {
     const next = { key, before: theirs, after: Buffer.from(form.stored(both.text)) };
-    await writeError(`${name} was changed while you edited it, in other lines. With theirs, yours would be:`);
+    await writeError(`${name} was changed on other lines while you edited it. Merging would apply these changes:`);
     await writeError(changeLines(theirs.value, next.after).join("\n"));
     return (await confirm("Write this?")) === true ? next : undefined;
   }
   await showBoth({ key, before, after }, theirs);
-  if (!(await wantsAgain("Both have changed the same lines. Open both versions in the editor?"))) return undefined;
+  if (!(await wantsAgain("Both changes affect the same lines. Open both versions in the editor?"))) return undefined;
   await draft.write(both.text);
   return { key, before: theirs, after: Buffer.from(form.stored(await edited(task, both))) };
 }
 
-/** What the others have made of the key, and what the user has. */
+/** Prints the concurrent change and the user's change. */
 async function showBoth({ before, after }: KeyChange, theirs: State): Promise<void> {
-  const others = theirs === undefined ? "They have deleted it:" : `Theirs, at revision ${theirs.modRevision}:`;
+  const others =
+    theirs === undefined ? "Another client deleted the key:" : `Theirs, at revision ${theirs.modRevision}:`;
   const lines = [others, ...changeLines(before?.value, theirs?.value), "Yours:", ...changeLines(before?.value, after)];
   await writeError(lines.join("\n"));
 }
 
-/** Keeps a text that is not in the store, as it would be stored, and says where it is. A file in which nothing was changed goes. */
+/** Keeps a draft with unsaved changes, converted to its stored form, and returns a message with its path. Deletes an unchanged draft. */
 async function settle({ draft, form }: Task): Promise<string | undefined> {
   const left = await draft.remains();
   const typed = left && Buffer.from(left).toString();
@@ -204,10 +204,10 @@ async function settle({ draft, form }: Task): Promise<string | undefined> {
     return undefined;
   }
   await draft.keep(form.stored(typed));
-  return `Your text is in ${draft.path}: 'litectl put KEY < FILE' writes it.`;
+  return `Your text is saved in ${draft.path}. To write it, run: litectl put KEY < FILE`;
 }
 
-/** The failure, with the place of a text that would be lost. */
+/** Adds the path of a draft with unsaved changes to the error. */
 async function withDraft(session: Session, error: unknown, task: Task): Promise<unknown> {
   const place = await settle(task);
   if (place === undefined) return error;

@@ -1,4 +1,4 @@
-/** `elect`: campaigns in an election and leads until a signal comes, or observes the leaders. */
+/** `elect`: campaigns in an election and stays leader until interrupted, or observes the election. */
 import { bytesOf } from "../../base/go.js";
 import { aborted, interruption } from "../../base/signals.js";
 import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
@@ -29,7 +29,7 @@ export default class Elect extends BaseCommand<typeof flags> {
   }
 }
 
-/** Seconds after which a leader that does not renew its lease loses the election. */
+/** Lease TTL in seconds. A leader that stops renewing its lease loses leadership after this time. */
 const sessionTtl = 60;
 
 async function campaign(session: Session, name: string, proposal: Uint8Array): Promise<void> {

@@ -1,4 +1,4 @@
-/** `export`: keys at one revision as lines of JSON, for `import` into another cluster. etcdctl has no such command. */
+/** `export`: writes the keys at one revision as JSON Lines, for `import` into another cluster. etcdctl has no such command. */
 import { isStandardOutput } from "../../base/file-names.js";
 import { bytesOf } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
@@ -12,18 +12,18 @@ import { writeOut } from "../terminal/streams.js";
 
 const flags = {
   at: atFlag,
-  auth: boolean("export users and roles, too; no server tells their passwords"),
-  prefix: text("export the keys with this prefix only"),
-  rev: integer("export the keys as they were at this revision"),
-  times: boolean("export when and by whom each key was last written, too; a litectl before 1.0 reads no such file"),
+  auth: boolean("also export users and roles, without passwords"),
+  prefix: text("export only keys with this prefix"),
+  rev: integer("export the keys as of this revision"),
+  times: boolean("also export each key's last write time and user; litectl before 1.0 cannot read such a file"),
 } as const;
 
 export default class ExportCommand extends BaseCommand<typeof flags> {
-  static override summary = "Exports keys and their leases as lines of JSON";
+  static override summary = "Exports keys and their leases as JSON Lines";
   static override description =
-    "Reads all keys, or those with a prefix, as they are at one revision, and writes them to the file, or to stdout.\n" +
-    "Each line is a JSON object. The last one has a hash of all others, by which 'import' notices what was changed.\n" +
-    "A file appears when it is whole, and only its owner can read it. A pipe gets the lines as they come; - is stdout.";
+    "Reads all keys, or those with a prefix, at a single revision and writes them to the file or to stdout (-).\n" +
+    "Each line is a JSON object. The last line holds a hash of the others, so that 'import' can detect changes.\n" +
+    "The file appears only when complete, and only its owner can read it. Output to a pipe is streamed.";
   static override usage = "export [options] [filename]";
   static override examples = [
     "litectl export backup.jsonl",
@@ -34,8 +34,8 @@ export default class ExportCommand extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const [path] = args;
-    if (args.length > 1) throw badArguments("export takes one file name at most");
-    if (values.rev < 0n) throw badArguments("--rev is a revision, and those are above 0");
+    if (args.length > 1) throw badArguments("export takes at most one file name");
+    if (values.rev < 0n) throw badArguments("--rev must not be negative");
     const then = await this.lookBack({ revision: values.rev, at: values.at });
     await using session = await this.connect("summary");
     const plan = { ...values, rev: await then(session) };
@@ -51,7 +51,7 @@ export default class ExportCommand extends BaseCommand<typeof flags> {
   }
 }
 
-/** Writes the lines, and progress on a terminal. */
+/** Writes the export to `sink`, and shows progress on a terminal. */
 async function run(
   session: Session,
   { auth, prefix, rev, times }: FlagValues<typeof flags>,

@@ -1,4 +1,4 @@
-/** `find`: keys by a pattern of their names and by what their values say. etcdctl has no such command. */
+/** `find`: searches keys by glob pattern and values by regular expression. etcdctl has no such command. */
 import { bytesOf, InputError } from "../../base/go.js";
 import { badArguments, ExitCode, quietFailure } from "../../explore/failure.js";
 import type { FindPlan, Found, Search } from "../../explore/keys/search.js";
@@ -10,20 +10,20 @@ import { Meter, ProgressLine } from "../terminal/progress-line.js";
 
 const flags = {
   at: atFlag,
-  limit: integer("how many keys to find at most; 0 is all"),
-  rev: integer("look at this revision; 0 is the latest"),
-  separator: text("what separates the levels in a key", { initial: "/" }),
-  value: text("find keys whose value has a match of this regular expression, and show it"),
+  limit: integer("maximum number of keys; 0 is no limit"),
+  rev: integer("search at this revision; 0 is the latest"),
+  separator: text("separator between the levels of a key", { initial: "/" }),
+  value: text("find values that match this regular expression, and show the match"),
 } as const;
 
 export default class Find extends BaseCommand<typeof flags> {
   static override summary = "Finds keys by name and by value";
   static override description =
-    "Finds the keys that fit a pattern; with a prefix, those in which the pattern fits what follows it.\n" +
-    "* stands for any text within a level, ** for any text, ? for one character, [a-z] for one of several and [!a-z] for\n" +
-    "one of all others; \\ takes the meaning from the character behind it. Only keys that begin as the pattern does are read.\n" +
-    "--value takes a regular expression of JavaScript, in which ^ and $ stand for the ends of lines.\n" +
-    "The exit code is 0 if there is such a key, 1 if there is none, and 2 or more if it could not be found out.\n\n" +
+    "Finds keys that match a glob pattern. With a prefix, the pattern applies to the rest of the key.\n" +
+    "* matches any text within a level, ** any text, ? one character, [a-z] one character in the set and [!a-z] one outside\n" +
+    "it; \\ escapes the next character. Only keys that start with the pattern's literal prefix are read.\n" +
+    "--value takes a JavaScript regular expression, in which ^ and $ match the start and end of a line.\n" +
+    "The exit code is 0 if a key matches, 1 if none does, and 2 or more on error.\n\n" +
     "With -w json each line is an object with key, revision and, with --value, match, line and line_number.";
   static override usage = "find [options] <pattern> [prefix]";
   static override examples = [
@@ -62,29 +62,28 @@ const matchMsMax = 5_000;
 
 async function planOf(args: readonly string[], values: FlagValues<typeof flags>): Promise<FindPlan> {
   const [pattern, prefix = ""] = args;
-  if (pattern === undefined || args.length > 2) throw badArguments("find takes a pattern and, if you like, a prefix");
-  if (values.separator === "")
-    throw badArguments("--separator is empty: give what separates the levels, such as / or .");
-  if (values.limit < 0n) throw badArguments("--limit is a number of keys, or 0 for all");
+  if (pattern === undefined || args.length > 2) throw badArguments("find takes a pattern and an optional prefix");
+  if (values.separator === "") throw badArguments("--separator must not be empty: use a separator such as / or .");
+  if (values.limit < 0n) throw badArguments("--limit must be a positive number, or 0 for no limit");
   const { globOf } = await import("../../explore/keys/glob.js");
   try {
     const value = values.value === "" ? undefined : new RegExp(values.value, "m");
     return { prefix, pattern: globOf(pattern, values.separator), value, matchMsMax };
   } catch (error) {
-    if (error instanceof SyntaxError) throw badArguments(`--value is no regular expression: ${error.message}`);
+    if (error instanceof SyntaxError) throw badArguments(`invalid --value: ${error.message}`);
     throw error instanceof InputError ? badArguments(error.message) : error;
   }
 }
 
-/** What may have been meant instead. */
+/** Returns a hint for a search without results. */
 function nothingFits(pattern: string, { value }: FindPlan): string {
-  if (value !== undefined) return "no value has a match: an expression tells large from small letters";
-  if (pattern.includes("**")) return "no key fits";
-  if (/[*?[]/.test(pattern)) return "no key fits: * stands for what is within a level, and ** for any text";
-  return `no key fits: a pattern is of the whole name, as '**${pattern}*' is; --value looks into values`;
+  if (value !== undefined) return "no value matches: the regular expression is case-sensitive";
+  if (pattern.includes("**")) return "no key matches";
+  if (/[*?[]/.test(pattern)) return "no key matches: * matches within one level; use ** to match across levels";
+  return `no key matches: the pattern must match the whole key; try '**${pattern}*', or --value to search values`;
 }
 
-/** Returns how many were found. */
+/** Prints the matches and returns their number. */
 async function print(session: Session, search: Search, limit: number, revision: bigint): Promise<number> {
   const { tell } = await import("../output/person-or-pipe.js");
   const meter = new Meter(String);
@@ -100,7 +99,7 @@ async function print(session: Session, search: Search, limit: number, revision: 
   return count;
 }
 
-/** The key, and as with grep the line of the match behind a colon. */
+/** Formats a result like grep: the key, then a colon and the matching line. */
 function told({ key, revision, match }: Found): Told {
   if (match === undefined) return { text: (pen) => `${pen(key)}\n`, data: { key, revision } };
   const { before, text: fitting, after, line } = match;

@@ -9,23 +9,23 @@ import { decodeFlags, decodeText, decodingOf, pairView } from "../output/decode-
 
 export const getFlags = {
   consistency: text("l for linearizable, s for serializable", { initial: "l" }),
-  "count-only": boolean("get only the count; with -w fields"),
-  "from-key": boolean("get all keys from this key on"),
-  "keys-only": boolean("get the keys without the values"),
-  limit: integer("how many pairs at most; 0 is all"),
-  "max-create-rev": integer("leave out keys created after this revision"),
-  "max-mod-rev": integer("leave out keys changed after this revision"),
-  "min-create-rev": integer("leave out keys created before this revision"),
-  "min-mod-rev": integer("leave out keys changed before this revision"),
+  "count-only": boolean("get only the count; requires -w fields"),
+  "from-key": boolean("get all keys greater than or equal to this key"),
+  "keys-only": boolean("get only the keys"),
+  limit: integer("maximum number of results; 0 is no limit"),
+  "max-create-rev": integer("omit keys created after this revision"),
+  "max-mod-rev": integer("omit keys modified after this revision"),
+  "min-create-rev": integer("omit keys created before this revision"),
+  "min-mod-rev": integer("omit keys modified before this revision"),
   order: text("ASCEND or DESCEND"),
-  prefix: boolean("get all keys that start with this key"),
-  "print-value-only": boolean("print the values alone; with -w simple"),
+  prefix: boolean("get all keys with this prefix"),
+  "print-value-only": boolean("print only the values; requires -w simple"),
   rev: integer("read at this revision; 0 is the latest"),
   "sort-by": text("CREATE, KEY, MODIFY, VALUE or VERSION"),
   stream: boolean("receive the range as a stream"),
 } as const satisfies FlagTable;
 
-/** Apart from those that a line of `txn` may have, too. */
+/** Adds the flags that are not allowed in a `txn` line. */
 const ownFlags = { ...getFlags, at: atFlag, ...decodeFlags } as const;
 
 export default class Get extends BaseCommand<typeof ownFlags> {
@@ -51,7 +51,7 @@ export default class Get extends BaseCommand<typeof ownFlags> {
     printer.mustSupport("range");
     const view = await pairView(session, decoding);
     const request = { ...present, revision: await then(session) };
-    const { rangeParts, streamedParts } = await import("../tasks/range-parts.js"); // loads the client, which help does without
+    const { rangeParts, streamedParts } = await import("../tasks/range-parts.js"); // imported lazily, because it loads the client
     const parts = flags.stream ? streamedParts(session, request) : rangeParts(session, request);
     for await (const { place, response } of parts) {
       const shown = flags["keys-only"] ? response : { ...response, kvs: response.kvs.map(view) };
@@ -62,7 +62,7 @@ export default class Get extends BaseCommand<typeof ownFlags> {
 
 type GetFlags = FlagValues<typeof getFlags>;
 
-/** The request that flags and arguments stand for. Throws Failure for wrong ones. A third argument is ignored, as in etcdctl. */
+/** Builds the request from the arguments and flags. Throws Failure if they are invalid. As in etcdctl, a third argument is ignored. */
 export function getRequest(args: readonly string[], flags: GetFlags): RangeRequest {
   const [key, end] = args;
   if (key === undefined) {
@@ -92,7 +92,7 @@ export function getRequest(args: readonly string[], flags: GetFlags): RangeReque
   };
 }
 
-/** Reads a `--consistency`. Throws Failure (4) for an unknown one; `blamed` is the value that it names. */
+/** Parses `--consistency`. Throws Failure (4) for an unknown value, and quotes `blamed` in the message. */
 export function isSerializable(consistency: string, blamed: string): boolean {
   if (consistency !== "l" && consistency !== "s") throw badFeature(`unknown consistency flag ${goQuote(blamed)}`);
   return consistency === "s";
@@ -103,14 +103,14 @@ interface RangeFlags {
   readonly "from-key": boolean;
 }
 
-/** Throws Failure if both flags are set; also a rule of `del`. */
+/** Throws Failure if both `--prefix` and `--from-key` are set. Also used by `del`. */
 export function checkRangeFlags(flags: RangeFlags): void {
   if (flags.prefix && flags["from-key"]) {
     throw badArguments("`--prefix` and `--from-key` cannot be set at the same time, choose one");
   }
 }
 
-/** Throws Failure if an end of the range is given although a flag sets it; also a rule of `del`. */
+/** Throws Failure if a range end is given together with `--prefix` or `--from-key`. Also used by `del`. */
 export function checkSingleKey(end: string | undefined, flags: RangeFlags): void {
   if (end !== undefined && (flags.prefix || flags["from-key"])) {
     throw badArguments("too many arguments, only accept one argument when `--prefix` or `--from-key` is set");
@@ -137,7 +137,7 @@ function sorting(flags: GetFlags): Pick<RangeRequest, "sortOrder" | "sortTarget"
   if (sortOrder === undefined) throw badFeature(`bad sort order ${flags.order}`);
   const sortTarget = targets.get(flags["sort-by"].toUpperCase());
   if (sortTarget === undefined) throw badFeature(`bad sort target ${flags["sort-by"]}`);
-  // Keys come in this order anyway; if it is asked for, the server reads the whole range before it applies the limit.
+  // Ascending key order is the default. Requesting it explicitly makes the server read the whole range before applying the limit.
   return sortTarget === 0 && sortOrder === 1 ? { sortOrder: 0, sortTarget } : { sortOrder, sortTarget };
 }
 

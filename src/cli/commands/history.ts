@@ -1,4 +1,4 @@
-/** `history`: what became of a key, as far as compaction has left it. etcdctl has no such command. */
+/** `history`: prints the revisions of a key that have not been compacted. etcdctl has no such command. */
 import { bytesOf } from "../../base/go.js";
 import { badArguments, badFeature } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
@@ -7,18 +7,18 @@ import { decodeFlags, decodeText, decodingOf, pairView } from "../output/decode-
 
 const flags = {
   ...decodeFlags,
-  diff: boolean("show what changed from one value to the next, by lines"),
+  diff: boolean("show a line diff between consecutive values"),
 } as const;
 
 export default class History extends BaseCommand<typeof flags> {
-  static override summary = "Shows what became of a key";
+  static override summary = "Shows the revision history of a key";
   static override description =
-    "Shows every revision of a key that compaction has left, the oldest first, and ends with the present one. At a terminal\n" +
-    "also when each was made and by whom, where the server knows: litecd does, and etcd does not.\n" +
+    "Shows every uncompacted revision of a key, from the oldest to the current one. On a terminal, also shows the time\n" +
+    "and user of each change, which litecd records and etcd does not.\n" +
     `${decodeText}\n\n` +
-    "With -w json each line is an object with revision and change: created, changed, deleted or compacted, before which\n" +
-    "nothing is left. The first two have version, value and, if there is one, lease. Where they are known, there are time\n" +
-    "(UTC), user, and expired_lease where the end of a lease has deleted the key; uncertain says that a clock was wrong.";
+    "With -w json each line is an object with revision and change: created, changed, deleted or compacted (older history\n" +
+    "is gone). The first two also have version, value and any lease. If known, time (UTC), user and expired_lease (the\n" +
+    "lease whose end deleted the key) are included. uncertain means that a clock was wrong.";
   static override usage = "history [options] <key>";
   static override examples = ["litectl history config/colour", "litectl history config/colour --diff"];
   static override flags = oclifFlags(flags);
@@ -40,6 +40,6 @@ export default class History extends BaseCommand<typeof flags> {
       await tell(session, [pastTold(past, plan)]);
       isEmpty = false;
     }
-    if (isEmpty) await remark(session, "no revision of such a key is left");
+    if (isEmpty) await remark(session, "the key has no history: it never existed, or was deleted and compacted");
   }
 }

@@ -6,31 +6,30 @@ import { boolean, type FlagValues, integer, text } from "../command-line/flags.j
 import { keyMoveOf, moveFlags, warnOfUnevenPrefixes } from "../transfer/key-move.js";
 
 const flags = {
-  auth: boolean("import users and roles, too; new users get a password that nobody knows"),
+  auth: boolean("also import users and roles; new users get a random password"),
   ...moveFlags,
-  "dry-run": boolean("write nothing, and say what would be written"),
-  existing: text("keys that are there and differ: refuse, skip or overwrite", { initial: "refuse" }),
-  "max-txn-ops": integer("most operations in one transaction", { initial: 128n, sign: "unsigned" }),
-  "no-leases": boolean("import keys without their leases, so that they stay"),
-  prefix: text("import the keys with this prefix only"),
-  "remaining-ttl": boolean("give leases the time that they had left, instead of all of it"),
-  "skip-hash-check": boolean("do not warn of an export that was filtered or edited"),
+  "dry-run": boolean("report what would be written without writing"),
+  existing: text("policy for existing keys that differ: refuse, skip or overwrite", { initial: "refuse" }),
+  "max-txn-ops": integer("maximum operations per transaction", { initial: 128n, sign: "unsigned" }),
+  "no-leases": boolean("import keys without leases, so that they never expire"),
+  prefix: text("import only keys with this prefix"),
+  "remaining-ttl": boolean("give leases their remaining TTL instead of their full TTL"),
+  "skip-hash-check": boolean("do not warn if the export was filtered or edited"),
 } as const;
 
 export default class Import extends BaseCommand<typeof flags> {
-  static override summary = "Imports keys that 'export' or 'get -w json' has written";
+  static override summary = "Imports the output of 'export' or 'get -w json'";
   static override description =
-    "Reads the file, or stdin, and writes its keys in transactions. A key that is there already and is the same counts as\n" +
-    "imported, so that an import that was interrupted is simply repeated; one that differs is refused, or what --existing\n" +
-    "says. The input is read to its end before anything is written: if it is not whole, or a key would be refused, nothing\n" +
-    "is. More than 32 MiB from a pipe are buffered in a temporary file.\n\n" +
-    'Lines by hand or of a script need no more than a key and a value: {"key":"greeting","value":"hello"}.\n' +
-    "What 'etcdctl get --prefix -w json' has printed is taken, too, also indented, from the gateway, or as the list of its\n" +
-    "keys alone. It says nothing of leases but their ids, so that keys with one need --no-leases. Output of --keys-only,\n" +
-    "--count-only or --limit is refused. The file of 'consul kv export' is read too, if all its flags are 0.\n\n" +
-    "-w json prints {written, unchanged, replaced, kept, expired, auth, leases}: how many keys were new, were there already,\n" +
-    "replaced another value, gave way to one, or had a lease that had ended; how many users and roles, and how many leases.\n" +
-    "With --dry-run it is what would become of them.";
+    "Reads the file or stdin and writes its keys in transactions. Identical existing keys count as imported, so you can\n" +
+    "rerun an interrupted import. --existing controls keys that differ. The whole input is read first: if it is\n" +
+    "incomplete or a key would be refused, nothing is written. Piped input over 32 MiB is buffered in a temporary file.\n\n" +
+    'A handwritten line needs only a key and a value: {"key":"greeting","value":"hello"}.\n' +
+    "The output of 'etcdctl get --prefix -w json' is also accepted, even if indented, from the gateway, or reduced to its\n" +
+    "list of keys. It has lease IDs but no TTLs, so keys with a lease need --no-leases. Output of --keys-only,\n" +
+    "--count-only or --limit is rejected. Output of 'consul kv export' is accepted if all its flags are 0.\n\n" +
+    "-w json prints {written, unchanged, replaced, kept, expired, auth, leases}: the number of keys that were new,\n" +
+    "identical, overwritten, skipped by --existing or skipped for an expired lease; then the number of users and roles,\n" +
+    "and of leases. With --dry-run, the counts show what would happen.";
   static override usage = "import [options] [filename]";
   static override examples = [
     "litectl import --dry-run backup.jsonl",
@@ -41,7 +40,7 @@ export default class Import extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const [path] = args;
-    if (args.length > 1) throw badArguments("import takes one file name at most");
+    if (args.length > 1) throw badArguments("import takes at most one file name");
     if ((path ?? "-") === "-" && process.stdin.isTTY)
       throw badArguments("import takes a file name, or an export on stdin");
     const plan = planOf(values);
@@ -52,17 +51,17 @@ export default class Import extends BaseCommand<typeof flags> {
   }
 }
 
-/** Throws Failure (4) for an unknown policy, and Failure (128) for flags that contradict each other. */
+/** Throws Failure (4) for an unknown policy, and Failure (128) for conflicting flags. */
 function planOf(values: FlagValues<typeof flags>): ImportPlan {
   const move = keyMoveOf(values);
   const existing = (["refuse", "skip", "overwrite"] as const).find((policy) => policy === values.existing);
-  if (existing === undefined) throw badFeature(`unknown policy for existing keys ${values.existing}`);
-  if (values["max-txn-ops"] === 0n) throw badArguments("--max-txn-ops is 1 or more");
+  if (existing === undefined) throw badFeature(`unknown --existing policy ${values.existing}`);
+  if (values["max-txn-ops"] === 0n) throw badArguments("--max-txn-ops must be at least 1");
   if (values["no-leases"] && values["remaining-ttl"]) {
-    throw badArguments("--no-leases leaves no leases for --remaining-ttl, choose one");
+    throw badArguments("--no-leases and --remaining-ttl cannot be set at the same time, choose one");
   }
   if (values.auth && Buffer.compare(move.prefix, move.destPrefix) !== 0) {
-    throw badArguments("--auth cannot move permissions to another prefix: import keys and users one after the other");
+    throw badArguments("--auth cannot move permissions to another prefix: import keys and users separately");
   }
   return {
     move,

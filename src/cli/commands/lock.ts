@@ -1,4 +1,4 @@
-/** `lock`: holds a named lock until a signal comes, or while a command runs. */
+/** `lock`: holds a named lock until interrupted, or while a command runs. */
 import { status } from "../../../proto/status.js";
 import { byteText } from "../../base/go.js";
 import { aborted, interruption, leavingSignalsAlone } from "../../base/signals.js";
@@ -11,16 +11,16 @@ import type { Session } from "../session/session.js";
 import { QueuePlace, type QueuePosition } from "../tasks/lock-queue.js";
 import { runCommand } from "../terminal/run-command.js";
 
-const flags = { ttl: integer("timeout for session, in seconds", { initial: 10n, counts: "seconds" }) } as const;
+const flags = { ttl: integer("session TTL in seconds", { initial: 10n, counts: "seconds" }) } as const;
 
-/** The seconds that the lease gets if `--ttl` is not positive. */
+/** Lease TTL in seconds if `--ttl` is not positive. */
 const ttlFallback = 60;
 
 export default class Lock extends BaseCommand<typeof flags> {
   static override summary = "Acquires a named lock";
   static override description =
-    "Acquires a named lock and holds it until the command that follows has ended, or else until a signal comes.\n" +
-    "The command finds ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.";
+    "Acquires a named lock and holds it until the given command exits or, without a command, until interrupted.\n" +
+    "The command gets ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.";
   static override usage = "lock <lockname> [exec-command arg1 arg2 ...]";
   static override examples = ["litectl lock deploy -- make deploy"];
   static override flags = oclifFlags(flags);
@@ -52,7 +52,10 @@ async function show(session: Session, { key }: QueuePosition): Promise<void> {
   await session.print({ kind: "range", response });
 }
 
-/** Variables of the environment win over those of the lock, as in etcdctl. Throws Failure with the command's exit code. */
+/**
+ * Runs the command and releases the lock. As in etcdctl, existing environment variables override the lock's. Throws Failure with the
+ * command's exit code.
+ */
 async function whileRunning(queue: QueuePlace, place: QueuePosition, command: readonly string[]): Promise<void> {
   const variables = { ETCD_LOCK_KEY: byteText(place.key), ETCD_LOCK_REV: `${place.revision}` };
   const ending = await leavingSignalsAlone(() => runCommand(command, { ...variables, ...exactEnvironment() }));

@@ -22,30 +22,29 @@ import type { Mirror, MirrorPlan, MirrorState } from "../transfer/mirror.js";
 
 const flags = {
   at: atFlag,
-  auth: boolean("copy users and roles, without passwords: at the start, and again at the end of --until"),
+  auth: boolean("copy users and roles, without passwords, at the start and again when --until is reached"),
   ...destinationFlags,
   ...moveFlags,
-  "dry-run": boolean("copy nothing, say how many keys it would write and delete at the destination, and end"),
-  leases: boolean("copy leases under the same ids, and renew the copies for as long as the source has them"),
-  "max-txn-ops": integer("most operations in one transaction at the destination", { initial: 128n, sign: "unsigned" }),
-  prefix: text("copy the keys with this prefix only"),
-  rev: integer("copy only changes from this revision on, if it is above 1"),
-  until: text("end when this key is put at the source, after copying all earlier changes; the key is not copied"),
+  "dry-run": boolean("report how many keys would be written and deleted at the destination, and exit"),
+  leases: boolean("copy leases with the same IDs, and renew the copies while they exist at the source"),
+  "max-txn-ops": integer("maximum operations per transaction at the destination", { initial: 128n, sign: "unsigned" }),
+  prefix: text("copy only keys with this prefix"),
+  rev: integer("if above 1, copy only the changes from this revision on"),
+  until: text("exit when this key is put at the source, after copying all earlier changes; the key is not copied"),
 } as const;
 
 export default class MakeMirror extends BaseCommand<typeof flags> {
   static override summary = "Makes a mirror at the destination etcd cluster";
   static override description =
-    "Copies the keys of --endpoints to the destination, and then every change, until it is interrupted.\n" +
-    "Prints every 30 s how many changes were copied. Leases, users and roles are copied only with --leases and --auth;\n" +
-    "keys that only the destination has stay there. Existing keys are copied in batches, and then each revision in its own\n" +
-    "transaction.\n\n" +
-    "--until is for moving to another cluster: stop the writers, put the key, and the mirror ends with exit code 0 once the\n" +
-    "destination is complete. To keep up with a busy source it merges waiting revisions, so the destination skips\n" +
+    "Copies the keys at --endpoints to the destination, then mirrors every change until interrupted. Prints the number of\n" +
+    "copied changes every 30 s. Leases need --leases, and users and roles need --auth. Keys that exist only at the\n" +
+    "destination are kept. Existing keys are copied in batches, then each revision in its own transaction.\n\n" +
+    "Use --until to migrate to another cluster: stop the writers and put the key. The mirror exits with code 0 once the\n" +
+    "destination is complete. To keep up with a busy source it merges pending revisions, so the destination skips\n" +
     "intermediate states. It prints only a summary; -w json prints {revision, leases, users, roles}.\n\n" +
-    "--dry-run compares both sides and prints in JSON: {endpoints, written, replaced, unchanged, deleted, dry_run}. The\n" +
-    "endpoints are the destination's; written are all keys, among them those that replace another value and those that are\n" +
-    "there already. With --rev, keys are deleted that the source has deleted since.";
+    "--dry-run compares both sides; -w json prints {endpoints, written, replaced, unchanged, deleted, dry_run}. endpoints\n" +
+    "are the destination's, and written includes replaced and unchanged keys. With --rev, deleted counts the keys deleted\n" +
+    "at the source since that revision.";
   static override usage = "make-mirror [options] <destination>";
   static override examples = [
     "litectl make-mirror --prefix /config/ --dest-prefix /copy/ 10.0.0.7:2379",
@@ -73,7 +72,7 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
     await using destination = await openToChange(source, address, values);
     const plan = planOf(values, move, await then(source));
     if (plan.until !== undefined && (await source.client.count(plan.until, source.longDeadline())) > 0) {
-      await writeError(`Warning: ${goQuote(plan.until)} exists already; the mirror ends when it is put again`);
+      await writeError(`Warning: ${goQuote(plan.until)} already exists; the mirror exits when the key is put again`);
     }
     const { Mirror } = await import("../transfer/mirror.js");
     const mirror = new Mirror({ source, destination }, plan);
@@ -83,15 +82,15 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
   }
 }
 
-/** Throws Failure (128) for flags that do not work together. */
+/** Throws Failure (128) for conflicting flags. */
 function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: KeyMove): void {
   const { auth, leases, until } = values;
   if (values["dry-run"] && (auth || leases || until !== "")) {
-    throw badArguments("--dry-run compares keys only: leave out --auth, --leases and --until");
+    throw badArguments("--dry-run only compares keys: remove --auth, --leases and --until");
   }
-  // Permissions name keys, and a mirror within one cluster would renew the source's own leases for ever.
+  // Permissions refer to key names, and a mirror within one cluster would renew the source's own leases forever.
   if ((auth || leases) && Buffer.compare(prefix, destPrefix) !== 0) {
-    throw badArguments("--auth and --leases cannot be used with another prefix at the destination");
+    throw badArguments("--auth and --leases cannot be used with a different destination prefix");
   }
   if (until !== "" && !until.startsWith(values.prefix)) {
     throw badArguments("the key of --until must start with --prefix, because the mirror watches no other keys");
@@ -106,15 +105,15 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
   await source.print({ kind: "summary", message, counts: { revision, leases, users, roles } });
   if (mirror.newUsers.length > 0) {
     const names = mirror.newUsers.map((name) => goQuote(name)).join(", ");
-    await writeError(`Passwords are not copied. Before 'auth enable', make sure that you have set those of ${names}.`);
+    await writeError(`Passwords are not copied. Before 'auth enable', set the passwords of ${names}.`);
   }
   if (await mirror.hasMissedChanges()) {
-    await writeError(`Warning: the source has changed after revision ${revision}, and those changes were not copied`);
+    await writeError(`Warning: the source changed after revision ${revision}, and those changes were not copied`);
   }
 }
 
 function planOf(values: FlagValues<typeof flags>, move: KeyMove, revision: bigint): MirrorPlan {
-  // What was made by a time is copied already, as by a revision it is not.
+  // `--rev` is the first revision to copy. The revision that `--at` resolves to counts as already copied.
   const since = values.at === "" ? revision : revision + 1n;
   return {
     ...move,
@@ -126,7 +125,7 @@ function planOf(values: FlagValues<typeof flags>, move: KeyMove, revision: bigin
   };
 }
 
-/** Runs the mirror. Prints progress on a terminal, and without `--until` etcdctl's totals on stdout. */
+/** Runs the mirror and shows progress on a terminal. Without `--until`, also prints etcdctl's running totals to stdout. */
 async function report(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
   if (showsProgress()) await mirror.measure();
   using progress = new ProgressLine(progressText(mirror));
@@ -139,7 +138,7 @@ async function report(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
   }
 }
 
-/** Time between two totals on stdout. */
+/** Interval between the totals printed to stdout. */
 const totalIntervalMs = 30_000;
 
 async function totals({ state }: Mirror, progress: ProgressLine, signal: AbortSignal): Promise<never> {
@@ -150,7 +149,7 @@ async function totals({ state }: Mirror, progress: ProgressLine, signal: AbortSi
   }
 }
 
-/** Returns a function for the text of the progress line, with the rate since its last call. */
+/** Returns a function that formats the progress line, with the rate since its previous call. */
 function progressText({ state }: Mirror): () => string {
   const startedMs = performance.now();
   let before = { changes: 0, sizeBytes: 0, atMs: startedMs };
@@ -164,11 +163,11 @@ function progressText({ state }: Mirror): () => string {
     const rate = `${humanSize(BigInt(sizeBytes))}, ${perSecond}/s, ${humanSize(bytesPerSecond)}/s`;
     if (phase === "follow") return `following, at revision ${revision}: ${changes} changes, ${rate}`;
     const total = baseKeys === undefined ? "" : ` of ${baseKeys}`;
-    return `copying what is there: ${changes}${total} keys, ${rate}${timeLeft(state, nowMs - startedMs)}`;
+    return `copying existing keys: ${changes}${total} keys, ${rate}${timeLeft(state, nowMs - startedMs)}`;
   };
 }
 
-/** The time until all keys that were there at the start are copied, at the average rate. */
+/** Estimates the time left for the initial copy from the average rate. */
 function timeLeft({ baseKeys, changes }: MirrorState, passedMs: number): string {
   if (baseKeys === undefined || changes === 0 || changes > baseKeys) return "";
   return `, ${humanSeconds(((baseKeys - changes) * passedMs) / changes / 1_000)} left`;

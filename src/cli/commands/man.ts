@@ -1,4 +1,4 @@
-/** `man`: the manual pages, also where they are not installed. etcdctl has no such command. */
+/** `man`: shows or installs the bundled manual pages. etcdctl has no such command. */
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { extname, join } from "node:path";
@@ -14,14 +14,14 @@ import { runCommand } from "../terminal/run-command.js";
 import { writeOut } from "../terminal/streams.js";
 
 const flags = {
-  to: text("write all pages below this directory, where man looks for them"),
+  to: text("install all pages under this man directory"),
 } as const;
 
 export default class Man extends BaseCommand<typeof flags> {
   static override summary = "Shows a manual page, or installs all of them";
   static override description =
-    "Shows the page of a command with the program 'man', that of litectl itself without a command, and that of the server for\n" +
-    "'litectl man litecd'. With --to, it writes all pages below a directory and shows none.";
+    "Shows a command's manual page using 'man'. Without a command, shows litectl's page; 'litectl man litecd' shows the\n" +
+    "server's. With --to, installs all pages under a directory instead.";
   static override usage = "man [options] [command]";
   static override examples = ["litectl man snapshot save", "sudo litectl man --to /usr/local/share/man"];
   static override flags = oclifFlags(flags);
@@ -30,7 +30,7 @@ export default class Man extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: { to } }: Call<typeof flags>): Promise<void> {
     const pages = join(packageFolder(), "man");
     if (to === "") return show(pages, args);
-    if (args.length > 0) throw badArguments("--to writes all pages: name no command");
+    if (args.length > 0) throw badArguments("--to installs all pages and cannot be combined with a command");
     await install(pages, textName(to));
   }
 }
@@ -38,16 +38,16 @@ export default class Man extends BaseCommand<typeof flags> {
 async function show(pages: string, words: readonly string[]): Promise<void> {
   const page = words.length === 1 && words[0] === "litecd" ? "litecd.8" : `${["litectl", ...words].join("-")}.1`;
   if (!(await readdir(pages)).includes(page)) {
-    throw badArguments(`there is no manual page for '${words.join(" ")}': 'litectl help' lists the commands`);
+    throw badArguments(`no manual page for '${words.join(" ")}': list the commands with 'litectl help'`);
   }
-  // The page may lie inside of this program, where man cannot read it.
+  // The page may be embedded in the standalone binary, where man cannot read it.
   const directory = await mkdtemp(join(tmpdir(), "litectl-man-"));
   try {
     const path = join(directory, page);
     await writeFile(path, await readFile(join(pages, page)));
     const ending = await leavingSignalsAlone(() => runCommand(["man", path], exactEnvironment(), "inherit"));
     if (ending.kind === "notStarted") {
-      const advice = `'${["litectl", ...words].join(" ")} --help' says the same`;
+      const advice = `use '${["litectl", ...words].join(" ")} --help' instead`;
       throw new Failure(ExitCode.Error, `${ending.text}: ${advice}`);
     }
     if (ending.kind === "failed") throw new Failure(ExitCode.Error, `man: ${ending.text}`);
@@ -67,5 +67,5 @@ async function install(pages: string, directory: string): Promise<void> {
   } catch (error) {
     throw new Failure(ExitCode.Error, openFailure(directory, error), { cause: error });
   }
-  await writeOut(`${names.length} pages written below ${directory}\n`);
+  await writeOut(`${names.length} pages written to ${directory}\n`);
 }

@@ -1,4 +1,4 @@
-/** `move-leader`: transfers the leadership to another member. */
+/** `move-leader`: transfers leadership to another member. */
 import { hexId } from "../../base/shown-numbers.js";
 import { badArguments } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
@@ -28,7 +28,7 @@ export default class MoveLeader extends BaseCommand<typeof flags> {
   }
 }
 
-/** Throws Failure: 128 if none of the endpoints leads, 2 if there is none. */
+/** Finds the leader among the endpoints. Throws Failure with exit code 128 if none is the leader, or 2 if there are no endpoints. */
 async function findLeader(session: Session, remaining: ReturnType<Session["remaining"]>) {
   const { raw, endpoints } = session; // throws if there is no endpoint at all
   for (const endpoint of endpoints) {

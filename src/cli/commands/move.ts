@@ -1,17 +1,17 @@
-/** `move`: gives keys another name. etcdctl has no such command, and understands `move ID` as `move-leader ID`; so does this. */
+/** `move`: renames a key or a prefix. etcdctl has no such command and reads `move ID` as `move-leader ID`, so litectl does too. */
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { relocationFlags, relocationOf } from "./copy.js";
 
 export default class Move extends BaseCommand<typeof relocationFlags> {
-  static override summary = "Moves a key, or all keys below a prefix, to another name";
+  static override summary = "Renames a key, or all keys with a prefix";
   static override description =
-    "Moves values and leases. A key that is at the destination and differs is not overwritten without --overwrite: nothing\n" +
-    "is moved then. What somebody writes to a key before it has moved moves with it.\n\n" +
-    "Each key is at one of the two places at any time, and never at both, unless its value fills a request to the last bytes.\n" +
-    "Up to 64 keys, of up to 1 MiB together, are moved in one transaction: all or none. More take several, one after the\n" +
-    "other: others see a part of them moved meanwhile, and so it stays if the run is interrupted. Repeat it then: it goes on.\n\n" +
-    "-w json prints {moved, replaced, unchanged, dry_run}: moved are all, among them those that replaced another value and\n" +
-    "those that found their own.";
+    "Moves values and leases. If a destination key exists and differs, nothing is moved unless you pass --overwrite. A\n" +
+    "concurrent write to a key that has not moved yet moves with the key.\n\n" +
+    "Each key exists under exactly one of the two names at any time, unless its value nearly fills the request size limit.\n" +
+    "Up to 64 keys and 1 MiB in total are moved atomically. Larger moves take several transactions, so other clients can\n" +
+    "see a partial move. If the command is interrupted, run it again to finish.\n\n" +
+    "-w json prints {moved, replaced, unchanged, dry_run}; moved is the total, including keys that replaced a different\n" +
+    "value or found an identical one.";
   static override usage = "move [options] <from> <to>";
   static override examples = [
     "litectl move config/wbe config/web",

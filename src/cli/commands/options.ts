@@ -1,4 +1,4 @@
-/** `options`: the flags that every command accepts. */
+/** `options`: prints the global flags. */
 import { BaseCommand, oclifFlags } from "../command.js";
 import { contextFlags, globalFlags } from "../command-line/flags.js";
 import { columnsOf, flagLines } from "../output/help.js";

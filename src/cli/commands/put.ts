@@ -1,4 +1,4 @@
-/** `put`: sets a key, to all of stdin if no value is given. `txn` takes the same flags and arguments in its request lines. */
+/** `put`: sets a key, reading the value from stdin if none is given. `txn` takes the same flags and arguments in its request lines. */
 import type { PutRequest } from "../../../proto/gen/etcd/rpc.js";
 import { bytesOf, InputError, parseInteger } from "../../base/go.js";
 import { leaseId } from "../../base/shown-numbers.js";
@@ -9,16 +9,16 @@ import type { Session } from "../session/session.js";
 import { standardInput, writeLog, writeOut } from "../terminal/streams.js";
 
 export const putFlags = {
-  "ignore-lease": boolean("keep the lease of the key"),
-  "ignore-value": boolean("keep the value of the key"),
+  "ignore-lease": boolean("keep the key's current lease"),
+  "ignore-value": boolean("keep the key's current value"),
   lease: text("lease ID (in hexadecimal) to attach to the key", { initial: "0" }),
-  "prev-kv": boolean("return the pair that is replaced"),
+  "prev-kv": boolean("return the previous key-value pair"),
 } as const satisfies FlagTable;
 
 const commandFlags = {
   ...putFlags,
-  "dry-run": boolean("put nothing, and say what would be replaced"),
-  ttl: durationWithDays("let the key go after this time, with a lease of its own; 0s keeps it", 0n, {
+  "dry-run": boolean("show what would be replaced without writing"),
+  ttl: durationWithDays("expire the key after this time, using a new lease; 0s means never", 0n, {
     counts: "seconds",
   }),
 } as const;
@@ -27,9 +27,10 @@ export default class Put extends BaseCommand<typeof commandFlags> {
   static override summary = "Puts the given key into the store";
   static override description =
     "Puts the given key into the store.\n\n" +
-    "A value or key that begins with '-' would be taken as a flag; put -- before the arguments then.\n" +
-    "Without a value, everything on stdin is the value, line ends included.\n\n" +
-    "--dry-run prints in JSON: {key, outcome: created | replaced, revision, dry_run}, with the revision that the key is at\n(the store's if there is none).";
+    "If the key or value starts with '-', put -- before the arguments.\n" +
+    "Without a value argument, all of stdin is the value, including newlines.\n\n" +
+    "With -w json, --dry-run prints {key, outcome: created | replaced, revision, dry_run}. revision is the key's mod\n" +
+    "revision, or the store's revision for a new key.";
   static override usage = "put [options] <key> <value>\n  litectl put [options] <key> < file";
   static override examples = [
     "litectl put foo bar",
@@ -60,12 +61,12 @@ export default class Put extends BaseCommand<typeof commandFlags> {
 
 const second = 1_000_000_000n;
 
-/** 0n for no lease. Throws Failure (128) for a time that no lease can have, and for flags that name another lease. */
+/** Returns `--ttl` in seconds, or 0n for no lease. Throws Failure (128) for an invalid TTL, or if another flag also sets the lease. */
 function ownLeaseSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<typeof commandFlags>): bigint {
   if (ttl === 0n) return 0n;
-  if (ttl < 0n || ttl % second !== 0n) throw badArguments("--ttl takes whole seconds, such as 30s or 1h");
+  if (ttl < 0n || ttl % second !== 0n) throw badArguments("--ttl must be a whole number of seconds, such as 30s or 1h");
   if (attachedLease(lease) !== 0n || keepsLease) {
-    throw badArguments("--ttl makes a lease for the key, so it cannot be set with --lease or --ignore-lease");
+    throw badArguments("--ttl creates a lease for the key, so it cannot be combined with --lease or --ignore-lease");
   }
   return ttl / second;
 }
@@ -75,14 +76,14 @@ async function putForAWhile(session: Session, request: PutRequest, seconds: bigi
   const { response, lease, ttl } = await putWithLease(session, request, seconds);
   await session.print({ kind: "put", response });
   if (!session.isForPerson) return;
-  await writeOut(`The key goes in ${ttl}s, with lease ${leaseId(lease)}.\n`);
+  await writeOut(`The key expires in ${ttl}s (lease ${leaseId(lease)}).\n`);
 }
 
 const usage = "put command needs 1 argument and input from stdin or 2 arguments";
 
 /**
- * The request that flags and arguments stand for. Throws Failure for wrong ones. `readValue` is called if the value is not an
- * argument; an empty answer is an error.
+ * Builds the request from the arguments and flags. Throws Failure if they are invalid. Calls `readValue` if there is no value argument; an
+ * empty result is an error.
  */
 export async function putRequest(
   args: readonly string[],

@@ -1,4 +1,4 @@
-/** `top`: what a cluster does at the moment, again and again. */
+/** `top`: a live view of a cluster's activity. */
 import { setTimeout as delay } from "node:timers/promises";
 import { formatDuration, milliseconds } from "../../base/go.js";
 import { aborted } from "../../base/signals.js";
@@ -10,35 +10,32 @@ import { boolean, durationWithDays } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 
 const flags = {
-  interval: durationWithDays("time between two measurements", 2n),
-  once: boolean("print one measurement and end"),
+  interval: durationWithDays("time between samples", 2n),
+  once: boolean("print one sample and exit"),
 } as const;
 
-/** Measuring takes calls, too. */
+/** Minimum interval, because each sample sends requests to the cluster. */
 const intervalMin = 100_000_000n;
 
 export default class Top extends BaseCommand<typeof flags> {
-  static override summary =
-    "Shows what the cluster does: members, calls, latency, space, and the keys that are written most";
+  static override summary = "Shows live cluster activity: members, calls, latency, space and the most written keys";
   static override description =
-    `Measures the members every two seconds, and redraws the screen until q or Ctrl-C. Into a pipe or with -w, it prints each measurement.
-
-CALLS/S and FSYNC (the mean time to store a batch of the log) come from the members' /metrics, and are - where that cannot be read.
-READ is what a linearizable read takes from here. Keys are counted by their two upper folders, from a watch on all keys: every value
-that is written is sent to this program.
-
--w json prints an object a line: {"time", "seconds", "revision", "revisions_per_second", "members": [{"id", "name", "role": "leader",
-"follower", "learner", "silent" or "unknown", "error", "calls_per_second", "read_ms", "fsync_ms", "size_bytes", "in_use_bytes", "quota_bytes"}],
-"keys": [{"prefix", "writes_per_second"}], "keys_error"}. What is not known is left out.`;
+    `Samples the members every two seconds and redraws the screen until q or Ctrl-C. In a pipe or with -w, prints each sample.
+CALLS/S and FSYNC (mean time to persist a batch of log entries) come from each member's /metrics, and show - if it is unavailable.
+READ is the latency of a linearizable read from this machine. Writes are grouped by the first two levels of the key. They are
+counted with a watch on all keys, so every written value is sent to litectl.
+-w json prints one object per line: {"time", "seconds", "revision", "revisions_per_second", "members": [{"id", "name", "role":
+"leader", "follower", "learner", "silent" or "unknown", "error", "calls_per_second", "read_ms", "fsync_ms", "size_bytes",
+"in_use_bytes", "quota_bytes"}], "keys": [{"prefix", "writes_per_second"}], "keys_error"}. Unknown values are omitted.`;
   static override usage = "top [options]";
   static override examples = ["litectl top", "litectl top --once -w json | jq .revisions_per_second"];
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
 
   protected async execute({ args, flags: { interval, once } }: Call<typeof flags>): Promise<void> {
-    if (args.length > 0) throw badArguments("top takes no arguments: --endpoints says which cluster to look at");
-    if (milliseconds(interval) > timerMsMax) throw badArguments("--interval is at most 596h");
-    if (interval < intervalMin) throw badArguments(`--interval is at least ${formatDuration(intervalMin)}`);
+    if (args.length > 0) throw badArguments("top takes no arguments: select the cluster with --endpoints");
+    if (milliseconds(interval) > timerMsMax) throw badArguments("--interval must be at most 596h");
+    if (interval < intervalMin) throw badArguments(`--interval must be at least ${formatDuration(intervalMin)}`);
     await using session = await this.connect("report");
     await measureAgain(session, { intervalMs: milliseconds(interval), once });
   }
@@ -46,11 +43,11 @@ that is written is sent to this program.
 
 interface Rhythm {
   readonly intervalMs: number;
-  /** Ends after one measurement. */
+  /** Whether to stop after one sample. */
   readonly once: boolean;
 }
 
-/** Throws Failure if no endpoint tells who the members are. */
+/** Samples the cluster repeatedly. Throws Failure if no endpoint returns the member list. */
 export async function measureAgain(session: Session, { intervalMs, once }: Rhythm): Promise<void> {
   const [{ WriteCounter }, { Measurer }, { reportOf }] = await Promise.all([
     import("../../explore/keys/write-counter.js"),
@@ -70,10 +67,10 @@ export async function measureAgain(session: Session, { intervalMs, once }: Rhyth
   }
 }
 
-/** How long to wait for a watch before the first measurement. */
+/** Maximum wait for the watch to be created before the first sample. */
 const watchMsMax = 2_000;
 
-/** Draws measurements until the user leaves. What fails is shown in their place: the next one may succeed. */
+/** Draws samples until the user quits. A failed sample shows its error instead, because the next one may succeed. */
 async function live(measurer: Measurer, intervalMs: number): Promise<void> {
   const { linesOf } = await import("../output/top-lines.js");
   const { Screen } = await import("../terminal/full-screen.js");
@@ -81,7 +78,7 @@ async function live(measurer: Measurer, intervalMs: number): Promise<void> {
   const left = aborted(screen.left);
   screen.show(() => ["measuring ..."]);
   for (;;) {
-    // Rejects only when the user leaves.
+    // Rejects only when the user quits.
     await delay(intervalMs, undefined, { signal: screen.left }).catch(() => undefined);
     if (screen.left.aborted) return;
     const result = await Promise.race([measurer.measure().catch(asFailure), left]);

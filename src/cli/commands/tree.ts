@@ -1,4 +1,4 @@
-/** `tree`: what is in the store, level by level, with the number of keys. etcdctl has no such command. */
+/** `tree`: shows the key hierarchy with key counts. etcdctl has no such command. */
 import { bytesOf } from "../../base/go.js";
 import { intervalBelow, type KeyText, keyBytes, keyText } from "../../base/keys.js";
 import { counted, humanSize } from "../../base/shown-numbers.js";
@@ -13,25 +13,25 @@ import { Meter, ProgressLine } from "../terminal/progress-line.js";
 
 const flags = {
   at: atFlag,
-  depth: integer("how many levels to show", { initial: 1n }),
-  rev: integer("look at this revision; 0 is the latest"),
-  separator: text("what separates the levels in a key", { initial: "/" }),
-  sizes: boolean("show bytes of keys and values, and the largest key; reads all values"),
-  sort: text("name, count, size or history; the last two show sizes", { initial: "name" }),
+  depth: integer("number of levels to show", { initial: 1n }),
+  rev: integer("read at this revision; 0 is the latest"),
+  separator: text("separator between the levels of a key", { initial: "/" }),
+  sizes: boolean("show key and value sizes, and the largest key; reads all values"),
+  sort: text("name, count, size or history; the last two imply --sizes", { initial: "name" }),
 } as const;
 
 const orders: readonly Order[] = ["name", "count", "size", "history"];
 
 export default class TreeCommand extends BaseCommand<typeof flags> {
-  static override summary = "Shows what is in the store, level by level";
+  static override summary = "Shows the key hierarchy with key counts";
   static override description =
-    "Shows the next level of the keys, or of those that begin with a prefix, and how many keys each part of it has.\n" +
-    "All of it is read at one revision. Of a level that is sorted, but not by name, the first 10000 parts are shown.\n\n" +
-    "--sort history is for a store whose space runs out: it adds what each part takes with its old values. No server tells\n" +
-    "that, so it is an estimate from the versions and sizes of the keys that are there.\n\n" +
-    "With -w json each line is an object with key or prefix, keys and, with --sizes, bytes, largest_key and largest_bytes;\n" +
-    "--sort history adds history_bytes.\n" +
-    "What a long sorted level leaves out is an object with below, parts, keys and bytes.";
+    "Shows the top level of the keyspace, or the level below a prefix, with the number of keys in each entry. All keys\n" +
+    "are read at a single revision. Unless sorted by name, a level shows at most 10000 entries.\n\n" +
+    "Use --sort history when space runs low: it adds each entry's size including old revisions. Servers do not report\n" +
+    "that size, so it is estimated from the versions and sizes of the current keys.\n\n" +
+    "With -w json each line is an object with key or prefix, keys and, with --sizes, bytes, largest_key and\n" +
+    "largest_bytes. --sort history adds history_bytes.\n" +
+    "The omitted entries of a level are summed up in an object with below, parts, keys and bytes.";
   static override usage = "tree [options] [prefix]";
   static override examples = ["litectl tree", "litectl tree /registry/ --depth 2", "litectl tree --sort size config/"];
   static override flags = oclifFlags(flags);
@@ -55,10 +55,9 @@ export default class TreeCommand extends BaseCommand<typeof flags> {
 
 function planOf(args: readonly string[], values: FlagValues<typeof flags>): TreePlan {
   const [prefix = ""] = args;
-  if (args.length > 1) throw badArguments("tree takes one prefix at most");
-  if (values.depth < 1n) throw badArguments("--depth is a number of levels, 1 or more");
-  if (values.separator === "")
-    throw badArguments("--separator is empty: give what separates the levels, such as / or .");
+  if (args.length > 1) throw badArguments("tree takes at most one prefix");
+  if (values.depth < 1n) throw badArguments("--depth must be at least 1");
+  if (values.separator === "") throw badArguments("--separator must not be empty: use a separator such as / or .");
   const order = orders.find((known) => known === values.sort);
   if (order === undefined) throw badFeature(`unknown --sort "${values.sort}": expected name, count, size or history`);
   return {
@@ -75,13 +74,13 @@ async function compacted(session: Session, reader: KeyReader, prefix: KeyText): 
   return compactRevisionOf(reader, intervalRange(intervalBelow(prefix)), session.longDeadline());
 }
 
-/** Lines that are written at a time, unless a person waits for each. */
+/** Lines per write. On a terminal, each line is written immediately. */
 const linesTogether = 256;
 
 async function print(session: Session, tree: Tree, plan: TreePlan): Promise<void> {
   const { remark, tell } = await import("../output/person-or-pipe.js");
   const meter = new Meter(String);
-  using progress = new ProgressLine(() => `looking at keys: ${meter.text(tree.state)}`);
+  using progress = new ProgressLine(() => `scanning keys: ${meter.text(tree.state)}`);
   let lines: Told[] = [];
   const flush = async (): Promise<void> => {
     progress.clear();
@@ -97,7 +96,7 @@ async function print(session: Session, tree: Tree, plan: TreePlan): Promise<void
   await remark(session, `${counted(total, "key")} at revision ${revision}`);
 }
 
-/** A line: the number of keys, their size, their name, and the largest of several. */
+/** Formats one entry: its key count, size, name and, for a prefix, its largest key. */
 function told(branch: Branch | Rest, { withSizes, compactRevision }: TreePlan, width: number): Told {
   const { keys, bytes, historyBytes } = branch;
   const isOfHistory = compactRevision !== undefined;

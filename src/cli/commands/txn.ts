@@ -1,4 +1,4 @@
-/** `txn`: reads compares and requests from stdin, one a line, and sends them as one transaction. */
+/** `txn`: reads compares and requests from stdin, one per line, and sends them as one transaction. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { bytesOf, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go.js";
@@ -14,17 +14,17 @@ import { getFlags, getRequest } from "./get.js";
 import { putFlags, putRequest } from "./put.js";
 
 const flags = {
-  "dry-run": boolean("change nothing, and say which way it would go and what it would change"),
+  "dry-run": boolean("show which branch would run and what it would change, without writing"),
   interactive: boolean("show prompts", { short: "i" }),
 } as const;
 
 export default class Txn extends BaseCommand<typeof flags> {
   static override summary = "Txn processes all the requests in one transaction";
   static override description =
-    "Reads compares, the requests for success and the requests for failure from stdin, each section ended by a blank\n" +
-    'line, and the last one by the end of the input as well. Compares look like mod("key") > "0", with the targets\n' +
-    "create, mod, ver, val and lease; requests are put, get and del with their arguments and flags.\n\n" +
-    "--dry-run prints in JSON: {endpoints, succeeded, changes, dry_run}, and each of the changes as put and del do that.";
+    "Reads compares, success requests and failure requests from stdin. A blank line ends each section; the end of\n" +
+    'input also ends the last one. Compares look like mod("key") > "0", with the targets create, mod, ver, val and\n' +
+    "lease. Requests are put, get and del with their arguments and flags.\n\n" +
+    "With -w json, --dry-run prints {endpoints, succeeded, changes, dry_run}, with changes as for put and del.";
   static override usage = "txn [options]";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
@@ -51,8 +51,8 @@ export default class Txn extends BaseCommand<typeof flags> {
 }
 
 /**
- * The lines up to a blank one, parsed as they come so that a mistake is reported at once. The end of the input also ends the last
- * section, since files may lack the blank line; on a terminal it cancels the transaction.
+ * Reads lines up to a blank one, parsing each immediately so that errors are reported early. The end of input also ends the last section,
+ * because files may lack the blank line. On a terminal, the end of input cancels the transaction.
  */
 async function section<T>(
   parse: (line: string) => Promise<T>,
@@ -62,8 +62,8 @@ async function section<T>(
   for (;;) {
     const text = (await standardInput.textLine())?.trim();
     if (text === undefined && (name !== "failure requests" || process.stdin.isTTY)) {
-      // The message is etcdctl's. The cause selects the advice that follows it.
-      throw new Failure(ExitCode.InvalidInput, "EOF", { cause: new Error(`the transaction ends in its ${name}`) });
+      // The message is etcdctl's. The cause selects the hint printed after it.
+      throw new Failure(ExitCode.InvalidInput, "EOF", { cause: new Error(`txn input ended in the ${name}`) });
     }
     if (text === undefined || text === "") return parsed;
     parsed.push(await parse(text));
@@ -74,7 +74,7 @@ async function lookedAt(line: string): Promise<RequestOp> {
   return (await parseRequest(line)).op;
 }
 
-/** Leaves time to interrupt the command if that is due. */
+/** Parses a request. If it has a warning, prints it and pauses so that the user can interrupt. */
 async function warned(line: string): Promise<RequestOp> {
   const { op, warning } = await parseRequest(line);
   if (warning !== undefined) {
@@ -84,7 +84,7 @@ async function warned(line: string): Promise<RequestOp> {
   return op;
 }
 
-/** Reads `TARGET("KEY") OP "VALUE"`, without blanks around it. Throws Failure (3) with what is wrong. */
+/** Parses `TARGET("KEY") OP "VALUE"` from a trimmed line. Throws Failure (3) if it is malformed. */
 export function parseCompare(line: string): Compare {
   const paren = line.indexOf("(");
   if (paren === -1) throw invalid(`malformed comparison: ${line}`);
@@ -107,7 +107,7 @@ const operators: ReadonlyMap<string, Compare["result"]> = new Map([
   ["!=", 3],
 ]);
 
-/** The parts of a compare, up to the first that is malformed; the others are empty. */
+/** The parts of a compare. The first malformed part and all later parts are empty. */
 interface Scanned {
   readonly key: string;
   readonly operator: string;
@@ -154,15 +154,15 @@ function number(text: string, base: 10 | 16, line: string): bigint {
   }
 }
 
-/** A request, and the warning of a range deletion without `--range`. */
+/** A parsed request, with the warning for a range deletion without `--range`. */
 interface TxnRequestLine {
   readonly op: RequestOp;
   readonly warning: string | undefined;
 }
 
 /**
- * Reads `put`, `get` or `del` with the arguments and flags of these commands. Throws Failure (3) for a line that is no request,
- * and the command's own failure for wrong arguments.
+ * Parses a `put`, `get` or `del` line with that command's arguments and flags. Throws Failure (3) if the line is not a request, or the
+ * command's own failure for invalid arguments.
  */
 export async function parseRequest(line: string): Promise<TxnRequestLine> {
   const words = splitWords(line);

@@ -1,4 +1,4 @@
-/** `version`: prints the versions and asks no server. */
+/** `version`: prints the client and API versions without contacting a server. */
 import { BaseCommand, oclifFlags } from "../command.js";
 import { writeOut } from "../terminal/streams.js";
 import { versionText } from "../version.js";

@@ -1,4 +1,4 @@
-/** `wait`: until a key exists, is gone, changes or has a value. etcdctl has no such command. */
+/** `wait`: blocks until a key exists, is deleted, changes or has a given value. etcdctl has no such command. */
 import { bytesOf, formatDuration, goQuote, milliseconds } from "../../base/go.js";
 import { after, timerMsMax } from "../../base/timers.js";
 import type { Delta, KeyValue, Snapshot } from "../../client/index.js";
@@ -11,17 +11,17 @@ import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 
 const flags = {
   for: text("exists, deleted, changed, or value=TEXT"),
-  timeout: durationWithDays("longest time to wait; 0s waits for ever", 0n),
+  timeout: durationWithDays("maximum time to wait; 0s waits forever", 0n),
 } as const;
 
 export default class Wait extends BaseCommand<typeof flags> {
-  static override summary = "Waits until a key exists, is gone, changes or has a value";
+  static override summary = "Waits until a key exists, is deleted, changes or has a given value";
   static override description =
-    "Looks at the key, watches it from that revision on, and ends when the condition holds, if only for a moment. Then it\n" +
-    "prints the key and its value as they were at that moment, as 'get' does, and nothing for a key that is gone.\n" +
-    "Servers that go away meanwhile are waited for. The exit code is 0, or 124 if --timeout was over first.\n\n" +
-    "-w json prints {key, condition, exists, revision, value, lease}: the revision at which the condition held, and value and\n" +
-    "lease if there are any. Bytes that are no text come in base64, as key_base64 and value_base64.";
+    "Reads the key, watches it from that revision, and exits as soon as the condition holds, even briefly. Prints the key\n" +
+    "and its value at that revision like 'get', or nothing for a deleted key.\n" +
+    "Keeps waiting through server outages. The exit code is 0, or 124 if --timeout expires first.\n\n" +
+    "-w json prints {key, condition, exists, revision, value, lease}: revision is when the condition held, and value and\n" +
+    "lease are omitted if absent. Binary data is base64-encoded as key_base64 and value_base64.";
   static override usage = "wait [options] <key> --for <condition>";
   static override examples = [
     "litectl wait service/ready --for exists --timeout 30s && ./start",
@@ -35,7 +35,7 @@ export default class Wait extends BaseCommand<typeof flags> {
     if (key === undefined || key === "" || args.length !== 1) throw badArguments("wait takes one key");
     const wanted = conditionOf(condition);
     if (timeout < 0n || milliseconds(timeout) > timerMsMax) {
-      throw badArguments("--timeout is a time such as 30s, up to 596h, or 0s to wait for ever");
+      throw badArguments("--timeout must be a duration such as 30s, at most 596h, or 0s to wait forever");
     }
     await using session = await this.connect("report");
     await waitFor(session, bytesOf(key), { wanted, timeoutNs: timeout });
@@ -47,32 +47,32 @@ function conditionOf(words: string): Condition {
   const [, value] = /^value=(.*)$/s.exec(words) ?? [];
   if (value !== undefined) return { kind: "value", value: bytesOf(value) };
   const kind = (["exists", "deleted", "changed"] as const).find((known) => known === words);
-  if (kind === undefined) throw badArguments("--for says what to wait for: exists, deleted, changed, or value=TEXT");
+  if (kind === undefined) throw badArguments("--for must be exists, deleted, changed, or value=TEXT");
   return { kind };
 }
 
-/** What a key is waited for to be or do. */
+/** The condition to wait for. */
 export type Condition =
   | { readonly kind: "exists" | "deleted" | "changed" }
   | { readonly kind: "value"; readonly value: Uint8Array };
 
 type Pair = KeyValue<Uint8Array>;
 
-/** The key at one revision; no pair if it was not there. */
+/** The state of the key at one revision. `pair` is undefined if the key did not exist. */
 interface Moment {
   readonly revision: bigint;
   readonly pair: Pair | undefined;
-  /** Whether it has changed since the first look, as far as that can be known. */
+  /** Whether the key has, or may have, changed since the first read. */
   readonly isChanged: boolean;
 }
 
 interface Waiting {
   readonly wanted: Condition;
-  /** 0n waits for ever. */
+  /** 0n waits forever. */
   readonly timeoutNs: bigint;
 }
 
-/** Prints the key when the condition holds. Throws Failure (124) if the time is over before. */
+/** Prints the key once the condition holds. Throws Failure (124) on timeout. */
 export async function waitFor(session: Session, key: Uint8Array, { wanted, timeoutNs }: Waiting): Promise<void> {
   const startedMs = performance.now();
   const over = new AbortController();
@@ -87,11 +87,11 @@ export async function waitFor(session: Session, key: Uint8Array, { wanted, timeo
         hasLooked = true;
         if (holds(wanted, moment)) return await show(session, key, { wanted, moment });
       }
-      throw new Failure(ExitCode.Interrupted, "the watch has ended");
+      throw new Failure(ExitCode.Interrupted, "the watch ended unexpectedly");
     });
   } catch (error) {
     if (!over.signal.aborted) throw error;
-    const problem = hasLooked ? `${goQuote(key)} ${unmet[wanted.kind]}` : "no server has answered";
+    const problem = hasLooked ? `${goQuote(key)} ${unmet[wanted.kind]}` : "no server responded";
     throw new Failure(ExitCode.TimedOut, `${problem} within ${formatDuration(timeoutNs)}`, { cause: error });
   } finally {
     timer?.cancel();
@@ -99,13 +99,13 @@ export async function waitFor(session: Session, key: Uint8Array, { wanted, timeo
 }
 
 const unmet: Readonly<Record<Condition["kind"], string>> = {
-  exists: "did not come to exist",
+  exists: "was not created",
   deleted: "was not deleted",
   changed: "did not change",
-  value: "did not get that value",
+  value: "was not set to that value",
 };
 
-/** The key as it is, and then as each change leaves it. */
+/** Yields the current state of the key, and then its state after each change. */
 async function* moments(session: Session, key: Uint8Array, signal: AbortSignal): AsyncGenerator<Moment> {
   let first: Moment | undefined;
   const following = session.store.follow(key, { ...session.deadline(), signal });
@@ -129,8 +129,8 @@ function momentsIn(news: Snapshot<Uint8Array> | Delta<Uint8Array>): readonly Omi
 }
 
 /**
- * Whether a key has changed between two looks whose history in between was compacted. One that was not there both times may have
- * come and gone; to say so wrongly is better than to wait for what has happened.
+ * Whether a key may have changed between two reads whose intervening history was compacted. A key that is absent both times may have been
+ * created and deleted. A false positive is better than waiting for a change that has already happened.
  */
 function mayDiffer(before: Pair | undefined, now: Pair | undefined): boolean {
   return before === undefined || before.modRevision !== now?.modRevision;

@@ -1,4 +1,4 @@
-/** `watch`: prints the events of keys, and may run a command for each. */
+/** `watch`: prints the events on a key or range, and optionally runs a command for each. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -18,13 +18,13 @@ import type { Session } from "../session/session.js";
 import { runCommand } from "../terminal/run-command.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
 
-/** The flags that a line of `watch -i` may have. */
+/** The flags allowed in a line of `watch -i`. */
 const watchLineFlags = {
   at: atFlag,
-  "prev-kv": boolean("add the pair before the change"),
-  prefix: boolean("watch all keys that start with this key"),
-  "progress-notify": boolean("let the server send its position when nothing happens"),
-  rev: integer("first revision to report; 0 is from now on"),
+  "prev-kv": boolean("include the previous key-value pair"),
+  prefix: boolean("watch all keys with this prefix"),
+  "progress-notify": boolean("request periodic progress notifications while idle"),
+  rev: integer("first revision to report; 0 is new events only"),
 } as const satisfies FlagTable;
 
 export const watchFlags = {
@@ -37,10 +37,10 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
   static override summary = "Watches events stream on keys or prefixes";
   static override description =
     "Watches events stream on keys or prefixes.\n\n" +
-    "After --, a command to run for every event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and\n" +
+    "A command after -- runs for every event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and\n" +
     "ETCD_WATCH_VALUE in its environment; the last two also in base64 as ETCD_WATCH_KEY_BASE64 and ETCD_WATCH_VALUE_BASE64.\n\n" +
-    "A terminal gets the time, the revision and what was changed, and with --prev-kv the lines of the value that changed.\n" +
-    `With -w simple it gets what a pipe gets.\n\n${decodeText}`;
+    "On a terminal, shows each event's time, revision and change, and with --prev-kv a line diff of the value.\n" +
+    `Use -w simple for the same output as in a pipe.\n\n${decodeText}`;
   static override usage = "watch [options] [key] [range_end] [-- command [arguments...]]";
   static override examples = [
     "litectl watch foo",
@@ -63,7 +63,10 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
     throw new Failure(ExitCode.Interrupted, "watch is canceled by the server", { cause: new Error(watch.reason) });
   }
 
-  /** Every line may start another watch; all run side by side until the input ends. `--at` is the default for all lines. */
+  /**
+   * Runs `watch -i`. Each line can start a watch, and all watches run concurrently until the input ends. `--at` is the default for every
+   * line.
+   */
   private async interactive(env: WatchEnvironment, decoding: Decoding | undefined, flags: LineFlags): Promise<never> {
     const byDefault = flags.at === "" ? undefined : await this.lookBack({ revision: flags.rev, at: flags.at });
     await using session = await this.connect("watch");
@@ -86,7 +89,7 @@ function startingAfter(order: WatchOrder, revision: bigint): WatchOrder {
   return { ...order, request: { ...order.request, startRevision: revision + 1n } };
 }
 
-/** Ends only by throwing Failure, at the end of the input. */
+/** Reads watch requests from stdin. Never returns: throws Failure at the end of input. */
 async function readLines(
   env: WatchEnvironment,
   begin: (order: WatchOrder, at: string) => Promise<void>,
@@ -103,7 +106,7 @@ async function readLines(
 
 type EventPrinter = (answer: WatchResponse, watch: Pick<PrintedWatch, "order" | "beganAt">) => Promise<void>;
 
-/** How the events of a session are printed: as etcdctl does, or for a person. */
+/** Returns the function that prints events, either in etcdctl's format or in the human-readable one. */
 async function eventPrinter(session: Session, decoding: Decoding | undefined): Promise<EventPrinter> {
   const view = await pairView(session, decoding);
   if (session.isForPerson) {
@@ -129,13 +132,13 @@ async function eventPrinter(session: Session, decoding: Decoding | undefined): P
 class PrintedWatch {
   private readonly session: Session;
   readonly order: WatchOrder;
-  /** The store's revision when the watch began: what is later was made since. */
+  /** The store's revision when the watch was created. Later revisions are live events. */
   beganAt = 0n;
   private readonly print: EventPrinter;
   private readonly watch: RawWatch;
   /** Why the server canceled the watch. */
   reason = "";
-  /** Progress requests without an answer. Each is sent when the one before it is answered. */
+  /** Number of outstanding progress requests. Each is sent after the response to the previous one. */
   private pendingProgress = 0;
   private isCreated = false;
 
@@ -151,7 +154,7 @@ class PrintedWatch {
     if (this.isCreated && this.pendingProgress === 1) this.watch.requestProgress();
   }
 
-  /** Prints what arrives until the server cancels the watch. */
+  /** Prints responses until the server cancels the watch. */
   async run(): Promise<void> {
     for await (const answer of this.watch) {
       if (answer.canceled) await this.ended(answer);
@@ -172,7 +175,7 @@ class PrintedWatch {
     if (this.order.command.length > 0) await runForEach(this.order.command, answer);
   }
 
-  /** The client also requests progress by itself while it catches up; those answers are not printed. */
+  /** While catching up, the client sends progress requests of its own. Their responses are not printed. */
   private async progressed(answer: WatchResponse): Promise<void> {
     if (!this.order.request.progressNotify && this.pendingProgress === 0) return;
     this.pendingProgress = Math.max(0, this.pendingProgress - 1);
@@ -184,7 +187,7 @@ class PrintedWatch {
   private async ended(answer: WatchResponse): Promise<void> {
     this.reason = cancelReason(answer);
     await writeError(`watch was canceled (${this.reason})`);
-    // Of a watch that is refused at its creation, etcdctl prints an empty response.
+    // etcdctl prints an empty response for a watch that is rejected at creation.
     await this.session.print({ kind: "watch", response: answer.created ? refused : answer });
   }
 }
@@ -205,7 +208,7 @@ function cancelReason({ compactRevision, cancelReason: reason }: WatchResponse):
   return reason === "" ? status.FutureRev.message : reason;
 }
 
-/** Runs the command for each event, one after the other. Throws Failure (1) as soon as it fails. */
+/** Runs the command for each event in sequence. Throws Failure (1) on the first failure. */
 async function runForEach(command: readonly string[], { header, events }: WatchResponse): Promise<void> {
   for (const { type, kv } of events) {
     const key = kv?.key ?? new Uint8Array();
@@ -231,19 +234,19 @@ interface WatchEnvironment {
   readonly rangeEnd: string;
 }
 
-/** What to watch, and the command to run for every event (none if empty). */
+/** A watch request, and the command to run for every event (none if empty). */
 interface WatchOrder {
   readonly request: Pick<WatchCreateRequest, "key" | "rangeEnd" | "startRevision" | "prevKv" | "progressNotify">;
   readonly command: readonly string[];
 }
 
-/** Arguments, and how many of them stand before `--`; undefined without one. */
+/** The arguments and how many come before `--` (undefined if there is no `--`). */
 interface DashedArguments {
   readonly args: readonly string[];
   readonly argsBeforeDashes: number | undefined;
 }
 
-/** Reads the variables of a watch. Throws Failure (128) for an end without a key. */
+/** Reads the watch environment variables. Throws Failure (128) for a range end without a key. */
 export function watchEnvironment(env: Readonly<Record<string, string | undefined>>): WatchEnvironment {
   const key = env["ETCDCTL_WATCH_KEY"] ?? "";
   const rangeEnd = env["ETCDCTL_WATCH_RANGE_END"] ?? "";
@@ -253,7 +256,7 @@ export function watchEnvironment(env: Readonly<Record<string, string | undefined
 
 type LineFlags = FlagValues<typeof watchLineFlags>;
 
-/** The watch of a command line without `-i`. Throws Failure (128). */
+/** Parses the command line of a non-interactive watch. Throws Failure (128). */
 export function watchOrder(line: DashedArguments, flags: LineFlags, env: WatchEnvironment): WatchOrder {
   const { keys, command } = keysAndCommand(line, env);
   if (keys.length === 0) throw badArguments("bad number of arguments");
@@ -275,7 +278,7 @@ function keysAndCommand({ args, argsBeforeDashes }: DashedArguments, env: WatchE
   return { keys: env.rangeEnd === "" ? [env.key] : [env.key, env.rangeEnd], command };
 }
 
-/** undefined for an end together with `--prefix`. Of more than two keys, only the first is watched, as a single key. */
+/** Returns undefined if a range end is combined with `--prefix`. Given more than two keys, watches only the first. */
 function createRequest(keys: readonly string[], flags: LineFlags): WatchOrder["request"] | undefined {
   const [key = "", end] = keys;
   const isRange = keys.length === 2;
@@ -292,10 +295,10 @@ function createRequest(keys: readonly string[], flags: LineFlags): WatchOrder["r
 type WatchLine =
   | { readonly kind: "watch"; readonly order: WatchOrder; readonly at?: string }
   | { readonly kind: "progress" }
-  /** The message goes to stderr, and the next line is read. */
+  /** An invalid line. The message is printed to stderr and reading continues. */
   | { readonly kind: "wrong"; readonly message: string };
 
-/** Throws Failure (128) for a line that ends the command. */
+/** Parses a line of `watch -i`. Throws Failure (128) for errors that end the command. */
 export function parseWatchLine(line: string, env: WatchEnvironment): WatchLine {
   const [name, ...words] = splitWords(line);
   if (name === undefined) return wrong(`Invalid command: ${line} (watch and progress supported)`);

@@ -22,7 +22,7 @@ export default class AlarmDisarm extends BaseCommand<typeof flags> {
       const answer = await maintenance.alarm({ action: actions.deactivate, memberID, alarm }, session.deadline());
       alarms.push(...answer.alarms);
     }
-    // The responses of several calls have no common header; etcdctl prints none either.
+    // The responses have no common header, and etcdctl prints none either.
     await session.print({ kind: "alarm", response: { header: undefined, alarms } });
   }
 }

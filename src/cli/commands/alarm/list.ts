@@ -1,4 +1,4 @@
-/** `alarm list`: the alarms that are raised. */
+/** `alarm list`: lists the active alarms. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 

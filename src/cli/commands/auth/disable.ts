@@ -1,4 +1,4 @@
-/** `auth disable`: turns authentication off. */
+/** `auth disable`: disables authentication. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { writeOut } from "../../terminal/streams.js";

@@ -1,4 +1,4 @@
-/** `auth enable`: turns authentication on, after granting root its role if only that is missing. */
+/** `auth enable`: enables authentication. If the root user lacks the root role, grants it first. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import type { Session } from "../../session/session.js";
@@ -32,7 +32,7 @@ async function enable(session: Session): Promise<void> {
   }
 }
 
-/** The role may exist without being granted. */
+/** Creates the root role if it does not exist, and grants it to the root user. */
 async function grantRootRole(session: Session): Promise<void> {
   const { auth } = session.raw;
   try {

@@ -1,4 +1,4 @@
-/** `auth status`: whether authentication is on. */
+/** `auth status`: prints whether authentication is enabled. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 

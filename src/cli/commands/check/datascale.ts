@@ -1,4 +1,4 @@
-/** `check datascale`: how much memory data takes. */
+/** `check datascale`: measures how much memory a server needs for a data set. */
 import { ExitCode, quietFailure } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { checkFlags, dataLoad } from "../../tasks/check-sizes.js";
@@ -9,7 +9,7 @@ export default class CheckDatascale extends BaseCommand<typeof flags> {
   static override summary =
     "Checks the memory usage of holding data for different workloads on a given server endpoint";
   static override description =
-    "Writes the pairs of the load, deletes them, and says how much memory the first endpoint took for them.";
+    "Writes the workload's keys, deletes them, and reports how much memory the first endpoint needed.";
   static override usage = "check datascale [options]";
   static override examples = ["litectl check datascale --load=m --auto-compact"];
   static override flags = oclifFlags(flags);

@@ -1,4 +1,4 @@
-/** `check perf`: whether a cluster keeps up with a load. */
+/** `check perf`: checks whether a cluster sustains a write load. */
 import { ExitCode, quietFailure } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { checkFlags, perfLoad } from "../../tasks/check-sizes.js";
@@ -8,7 +8,7 @@ const flags = checkFlags("perf");
 export default class CheckPerf extends BaseCommand<typeof flags> {
   static override summary = "Checks the performance of the etcd cluster";
   static override description =
-    "Writes for a minute at the rate of the load, deletes what it wrote, and says whether the cluster kept up.";
+    "Writes at the workload's rate for one minute, deletes the keys, and reports whether the cluster kept up.";
   static override usage = "check perf [options]";
   static override examples = ["litectl check perf --load=m --auto-compact"];
   static override flags = oclifFlags(flags);

@@ -1,19 +1,19 @@
-/** `context add`: gives endpoints, certificates and a user a name. etcdctl has no such command. */
+/** `context add`: saves endpoints, certificates and a user under a name. etcdctl has no such command. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { checkContextName, contextOf, contextOwnFlags, keepCluster, unreached } from "../../tasks/context-flags.js";
 import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js";
 
 export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
-  static override summary = "Gives endpoints, certificates and a user a name";
+  static override summary = "Saves connection settings under a name";
   static override description =
-    "Keeps --endpoints, --cacert, --cert, --key and --user under a name, in a file that only you can read.\n\n" +
-    "No password is kept. --password-command names a program that prints it in its first line; no shell runs it, so that\n" +
-    "pipes and variables need sh -c '...'. Without it, a person is asked.\n\n" +
-    "--protected is for the cluster, and not only for its name: who gives its address in place of the name is asked for the\n" +
-    "name, too, also where it is the destination of another command. --confirm-context is the answer of scripts. Another\n" +
-    "context for the same cluster, without --protected, changes it unasked.\n\n" +
-    '-w json prints {context, outcome}, which is "added".';
+    "Saves --endpoints, --cacert, --cert, --key and --user under a name, in a file that only you can read.\n\n" +
+    "Passwords are not stored. litectl prompts for the password, or reads the first line that --password-command prints.\n" +
+    "That command runs without a shell, so use sh -c '...' for pipes and variables.\n\n" +
+    "With --protected, you must type the context's name before changing its cluster, even if you give the cluster by\n" +
+    "address or as the destination of a command. Scripts pass --confirm-context instead. An unprotected context for the\n" +
+    "same cluster needs no confirmation.\n\n" +
+    '-w json prints {context, outcome: "added"}.';
   static override usage = "context add [options] <name>";
   static override examples = [
     "litectl context add staging --endpoints 10.0.0.7:2379",
@@ -31,10 +31,10 @@ export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
     const { changeContexts } = await import("../../../explore/connection/contexts.js");
     await changeContexts((known) => {
       if (!Object.hasOwn(known.contexts, name)) return { ...known, contexts: { ...known.contexts, [name]: added } };
-      throw badArguments(`there is a context ${name}; 'litectl context set ${name}' changes it`);
+      throw badArguments(`context ${name} already exists; change it with 'litectl context set ${name}'`);
     });
     const isKnown = await keepCluster(name, added);
-    const sentence = `Context ${name} added; 'litectl context use ${name}' makes it the usual one\n`;
+    const sentence = `Context ${name} added. To make it the default, run: litectl context use ${name}\n`;
     await writeOut(printer.print({ kind: "report", text: sentence, data: { context: name, outcome: "added" } }));
     if (!isKnown && isReadByPerson()) await writeError(unreached);
   }

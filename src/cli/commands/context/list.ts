@@ -1,4 +1,4 @@
-/** `context list`: the contexts, and which of them is used. */
+/** `context list`: lists the contexts and marks the active one. */
 import { type Context, readContexts } from "../../../explore/connection/contexts.js";
 import { badArguments, Failure } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
@@ -8,7 +8,7 @@ import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js"
 
 const flags = {} as const;
 
-/** A context as it is told. */
+/** One entry of the list. */
 interface Told {
   readonly name: string;
   readonly isUsed: boolean;
@@ -18,7 +18,7 @@ interface Told {
 export default class ContextList extends BaseCommand<typeof flags> {
   static override summary = "Lists the contexts";
   static override description =
-    "Lists the contexts, with * before the one that commands go to.\n\n" +
+    "Lists the contexts and marks the active one with *.\n\n" +
     'With -w json: {"contexts":[{"name":…,"used":true|false,"endpoints":[…],"user":…,"protected":true|false}]}.';
   static override usage = "context list";
   static override flags = oclifFlags(flags);
@@ -35,21 +35,21 @@ export default class ContextList extends BaseCommand<typeof flags> {
     const data = { contexts: all.map(dataOf) };
     await writeOut(printer.print({ kind: "report", text: listOf(all), data, ...tableOf(all) }));
     if (!isReadByPerson()) return;
-    if (all.length === 0) await writeError("There is no context yet: 'litectl help context add' says how to make one.");
+    if (all.length === 0) await writeError("No contexts yet. To learn how to add one, run: litectl help context add");
     else if (remark !== undefined) await writeError(remark);
   }
 
-  /** The context that a command without flags would go to, and why it is not the usual one. */
+  /** Returns the active context, or a remark that explains why the default context is not in use. */
   private async present(usual: string | undefined): Promise<{ used?: string; remark?: string }> {
     try {
       const { context } = await settingsOf(this.given, globalFlags);
       if (context !== undefined) return { used: context.name };
       return usual === undefined
         ? {}
-        : { remark: "A flag or ETCDCTL_ENDPOINTS says where commands go, so none is used." };
+        : { remark: "No context is active, because a flag or ETCDCTL_ENDPOINTS selects the cluster." };
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      return { remark: `None can be used: ${error.message}` };
+      return { remark: `No context is active: ${error.message}` };
     }
   }
 }

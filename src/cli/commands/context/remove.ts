@@ -1,4 +1,4 @@
-/** `context remove`: forgets a context. */
+/** `context remove`: deletes a context. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { keepCluster } from "../../tasks/context-flags.js";
@@ -7,8 +7,8 @@ import { writeOut } from "../../terminal/streams.js";
 const flags = {} as const;
 
 export default class ContextRemove extends BaseCommand<typeof flags> {
-  static override summary = "Forgets a context";
-  static override description = 'Forgets a context.\n\n-w json prints {context, outcome}, which is "removed".';
+  static override summary = "Removes a context";
+  static override description = 'Removes a context.\n\n-w json prints {context, outcome: "removed"}.';
   static override usage = "context remove <context>";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };

@@ -1,4 +1,4 @@
-/** `context rename`: gives a context another name. etcdctl has no such command. */
+/** `context rename`: renames a context. etcdctl has no such command. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { checkContextName } from "../../tasks/context-flags.js";
@@ -7,9 +7,9 @@ import { writeOut } from "../../terminal/streams.js";
 const flags = {} as const;
 
 export default class ContextRename extends BaseCommand<typeof flags> {
-  static override summary = "Gives a context another name";
+  static override summary = "Renames a context";
   static override description =
-    'Gives a context another name; it stays the usual one if it was.\n\n-w json prints {context, outcome}, which is "renamed".';
+    'Renames a context. If it was the default, it stays the default.\n\n-w json prints {context, outcome: "renamed"}.';
   static override usage = "context rename <context> <name>";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
@@ -17,14 +17,14 @@ export default class ContextRename extends BaseCommand<typeof flags> {
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     const [from, to] = args;
     if (from === undefined || to === undefined || args.length !== 2) {
-      throw badArguments("context rename takes two arguments: the context, and its new name");
+      throw badArguments("context rename takes two arguments: the old name and the new name");
     }
     checkContextName(to);
     const printer = await this.reportPrinter();
     const { changeContexts, contextNamed } = await import("../../../explore/connection/contexts.js");
     await changeContexts(({ contexts, current }) => {
       const context = contextNamed(from, { contexts });
-      if (Object.hasOwn(contexts, to)) throw badArguments(`there is a context ${to} already`);
+      if (Object.hasOwn(contexts, to)) throw badArguments(`context ${to} already exists`);
       const { [from]: _, ...others } = contexts;
       const usual = current === from ? to : current;
       return { ...(usual === undefined ? {} : { current: usual }), contexts: { ...others, [to]: context } };
@@ -32,6 +32,6 @@ export default class ContextRename extends BaseCommand<typeof flags> {
     const { renameCluster } = await import("../../../explore/connection/protected-clusters.js");
     await renameCluster(from, to);
     const data = { context: to, outcome: "renamed" };
-    await writeOut(printer.print({ kind: "report", text: `Context ${from} is now called ${to}\n`, data }));
+    await writeOut(printer.print({ kind: "report", text: `Context ${from} renamed to ${to}\n`, data }));
   }
 }

@@ -1,15 +1,15 @@
-/** `context set`: changes what a context stands for. etcdctl has no such command. */
+/** `context set`: changes the settings of a context. etcdctl has no such command. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { contextOf, contextOwnFlags, keepCluster, unreached } from "../../tasks/context-flags.js";
 import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js";
 
 export default class ContextSet extends BaseCommand<typeof contextOwnFlags> {
-  static override summary = "Changes what a context stands for";
+  static override summary = "Changes the settings of a context";
   static override description =
-    "Takes the flags of 'context add', and leaves alone what none of them names. An empty value takes something away. A new\n" +
-    "--user comes without the --password-command of the one before.\n\n" +
-    '-w json prints {context, outcome}, which is "set".';
+    "Takes the flags of 'context add' and changes only the given settings. An empty value clears a setting. Setting\n" +
+    "--user clears the previous --password-command.\n\n" +
+    '-w json prints {context, outcome: "set"}.';
   static override usage = "context set [options] <context>";
   static override examples = [
     "litectl context set prod --endpoints https://10.1.0.7:2379,https://10.1.0.8:2379",
@@ -26,9 +26,9 @@ export default class ContextSet extends BaseCommand<typeof contextOwnFlags> {
     const before = contextNamed(name, readContexts());
     const context = await contextOf(this.given, before);
     await changeContexts((known) => {
-      // Somebody else may have changed it meanwhile, of which the check above knows nothing.
+      // Another process may have changed the context since it was read and validated above.
       if (JSON.stringify(contextNamed(name, known)) !== JSON.stringify(before)) {
-        throw badArguments(`${name} was changed at this moment: look at it and try again`);
+        throw badArguments(`context ${name} was changed concurrently: check it and try again`);
       }
       return { ...known, contexts: { ...known.contexts, [name]: context } };
     });

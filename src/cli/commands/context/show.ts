@@ -1,4 +1,4 @@
-/** `context show`: what a context stands for. etcdctl has no such command. */
+/** `context show`: prints the settings of a context. etcdctl has no such command. */
 import type { Context } from "../../../explore/connection/contexts.js";
 import { badArguments, ExitCode, Failure } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
@@ -9,17 +9,17 @@ import { writeOut } from "../../terminal/streams.js";
 const flags = {} as const;
 
 export default class ContextShow extends BaseCommand<typeof flags> {
-  static override summary = "Shows what a context stands for";
+  static override summary = "Shows the settings of a context";
   static override description =
-    "Shows a context, or the one that commands go to. The exit code is 1 if they go to none.\n\n" +
-    "-w json prints {name, endpoints, cacert, cert, key, user, password_command, protected}; what it has not is left out.";
+    "Shows the given context, or the active one. The exit code is 1 if no context is active.\n\n" +
+    "-w json prints {name, endpoints, cacert, cert, key, user, password_command, protected}; unset fields are omitted.";
   static override usage = "context show [context]";
   static override examples = ["litectl context show", "litectl context show prod -w json"];
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    if (args.length > 1) throw badArguments("context show takes one context at most");
+    if (args.length > 1) throw badArguments("context show takes at most one context");
     const printer = await this.reportPrinter();
     const { name, ...context } = await this.chosen(args[0]);
     const { passwordCommand, protected: isProtected = false, ...place } = context;
@@ -34,12 +34,12 @@ export default class ContextShow extends BaseCommand<typeof flags> {
     await writeOut(printer.print({ kind: "report", text: lines.join(""), data }));
   }
 
-  /** Throws Failure (1) if commands go to no context. */
+  /** Returns the named context, or else the active one. Throws Failure (1) if none is active. */
   private async chosen(named: string | undefined): Promise<Context & { readonly name: string }> {
     const { contextNamed, readContexts } = await import("../../../explore/connection/contexts.js");
     if (named !== undefined) return { name: named, ...contextNamed(named, readContexts()) };
     const { context } = await settingsOf(this.given, globalFlags);
     if (context !== undefined) return context;
-    throw new Failure(ExitCode.Error, "commands go to no context: 'litectl context list' shows which there are");
+    throw new Failure(ExitCode.Error, "no context is active: list the contexts with 'litectl context list'");
   }
 }

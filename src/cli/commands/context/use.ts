@@ -1,4 +1,4 @@
-/** `context use`: makes a context the usual one. */
+/** `context use`: sets the default context. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { globalFlags } from "../../command-line/flags.js";
@@ -8,11 +8,11 @@ import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js"
 const flags = {} as const;
 
 export default class ContextUse extends BaseCommand<typeof flags> {
-  static override summary = "Makes a context the usual one";
+  static override summary = "Sets the default context";
   static override description =
-    "Commands go to this context from now on, unless a flag or a variable says where they go: --endpoints, --context,\n" +
-    "ETCDCTL_ENDPOINTS or LITECTL_CONTEXT. An empty name goes back to none.\n\n" +
-    '-w json prints {context, outcome}, which is "used".';
+    "Later commands use this context, unless --endpoints, --context, ETCDCTL_ENDPOINTS or LITECTL_CONTEXT selects\n" +
+    "another cluster. An empty name clears the default.\n\n" +
+    '-w json prints {context, outcome: "used"}.';
   static override usage = "context use <context>";
   static override examples = ["litectl context use prod", "litectl context use ''"];
   static override flags = oclifFlags(flags);
@@ -28,17 +28,17 @@ export default class ContextUse extends BaseCommand<typeof flags> {
     const { changeContexts, contextNamed, readContexts } = await import("../../../explore/connection/contexts.js");
     if (name === "") {
       await changeContexts(({ contexts }) => ({ contexts }));
-      return tell("No context is used\n");
+      return tell("Default context cleared\n");
     }
     const { endpoints } = contextNamed(name, readContexts());
     await changeContexts((known) => {
       contextNamed(name, known);
       return { ...known, current: name };
     });
-    await tell(`Context ${name} is used: ${endpoints.join(",")}\n`);
+    await tell(`Using context ${name}: ${endpoints.join(",")}\n`);
     if (!isReadByPerson()) return;
     const { context } = await settingsOf(this.given, globalFlags);
     if (context?.name === name) return;
-    await writeError("Not here, though: a flag, LITECTL_CONTEXT or ETCDCTL_ENDPOINTS names another place.");
+    await writeError("Note: a flag, LITECTL_CONTEXT or ETCDCTL_ENDPOINTS currently overrides the default context.");
   }
 }

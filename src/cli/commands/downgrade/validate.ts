@@ -1,4 +1,4 @@
-/** `downgrade validate`: asks whether a downgrade is possible. */
+/** `downgrade validate`: checks whether a downgrade is possible. */
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { downgradeTarget } from "../../command-line/argument-checks.js";
 

@@ -1,4 +1,4 @@
-/** `endpoint hashkv`: a hash of each member's key history. */
+/** `endpoint hashkv`: prints a hash of each member's key history. */
 import { ExitCode, type Failure } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { atFlag, endpointGroupFlags, integer } from "../../command-line/flags.js";

@@ -1,4 +1,4 @@
-/** `endpoint health`: whether each endpoint can commit a proposal and no alarm is raised. */
+/** `endpoint health`: checks that each endpoint can commit a proposal and has no active alarm. */
 import { ExitCode, Failure } from "../../../explore/failure.js";
 import { BaseCommand, oclifFlags } from "../../command.js";
 import { endpointGroupFlags } from "../../command-line/flags.js";
@@ -26,7 +26,7 @@ export default class EndpointHealthCheck extends BaseCommand<typeof flags> {
     await Promise.all(checks);
     await session.print({ kind: "endpointHealth", endpoints });
     const unhealthy = endpoints.filter((one) => !one.isHealthy);
-    // With a login, an endpoint may have failed only because the token is from another store.
+    // With a login, an endpoint may have failed only because the token was issued by a different cluster.
     const reached = endpoints.filter(({ isHealthy }) => isHealthy || session.user !== "");
     const { separateStoresProblem } = await import("../../../explore/health/diagnosis.js");
     const problem = await separateStoresProblem(
@@ -49,7 +49,7 @@ async function check(session: Session, endpoint: string): Promise<EndpointHealth
   return { endpoint, isHealthy: error === "", tookNs: elapsedNs(startedNs), error };
 }
 
-/** A linearizable read needs a quorum. Being denied the key is as good an answer as getting it. */
+/** A linearizable read needs a quorum. "Permission denied" also proves that the endpoint is healthy. */
 async function proposalProblem(session: Session, endpoint: string): Promise<string | undefined> {
   try {
     await session.raw.kv.range({ key: Buffer.from("health") }, session.at(endpoint, session.deadline()));
@@ -66,6 +66,6 @@ async function alarmProblem(session: Session, endpoint: string): Promise<string 
     const names = alarms.map(({ alarm }) => (alarm === 1 || alarm === 2 ? alarmName(alarm) : "UNKNOWN"));
     return `Active Alarm(s): ${names.map((name) => `${name} `).join("")}`;
   } catch {
-    return "Unable to fetch the alarm list"; // etcdctl's text, whatever the reason
+    return "Unable to fetch the alarm list"; // etcdctl's message for any cause
   }
 }

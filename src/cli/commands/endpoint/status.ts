@@ -1,4 +1,4 @@
-/** `endpoint status`: version, size, leader and Raft state of each endpoint. */
+/** `endpoint status`: prints the version, size, leader and Raft state of each endpoint. */
 import { ExitCode, quietFailure } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean, endpointGroupFlags } from "../../command-line/flags.js";
@@ -9,7 +9,7 @@ import { isAtTerminal, writeError } from "../../terminal/streams.js";
 
 const flags = {
   "litecd-version": boolean(
-    'also show the litecd version of each member ("none" for etcd); VERSION is that of the etcd API',
+    'also show the litecd version of each member ("none" for etcd); VERSION is the etcd API version',
   ),
 } as const;
 
@@ -48,7 +48,7 @@ export default class EndpointStatusList extends BaseCommand<typeof flags> {
 
 const unknownVersion = "unknown";
 
-/** Status has no field for litecd's own version, but every release has it on the `/version` page. Reports a failure on stderr. */
+/** Reads the litecd version from `/version`, which every release serves, because Status has no field for it. Prints errors to stderr. */
 async function readLitecdVersion(session: Session, endpoint: string): Promise<string> {
   const { readPage } = await import("../../../explore/members/web-pages.js");
   try {
@@ -63,10 +63,10 @@ async function readLitecdVersion(session: Session, endpoint: string): Promise<st
   }
 }
 
-/** A second is enough for names: without them, the table has the endpoints. */
+/** Timeout for fetching member names. It is short because the table can fall back to endpoints. */
 const namesMsMax = 1_000;
 
-/** Asks one that has just answered. */
+/** Fetches the member names from the first endpoint that responded. */
 async function memberNames(
   session: Session,
   [first]: readonly EndpointStatus[],

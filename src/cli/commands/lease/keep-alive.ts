@@ -1,4 +1,4 @@
-/** `lease keep-alive`: renews a lease, once or until it has expired or is revoked. */
+/** `lease keep-alive`: renews a lease once, or until it expires or is revoked. */
 import { status } from "../../../../proto/status.js";
 import { leaseId } from "../../../base/shown-numbers.js";
 import { badArguments, ExitCode, Failure } from "../../../explore/failure.js";
@@ -9,7 +9,7 @@ import { withoutLimit } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";
 
-const flags = { once: boolean("renew the lease once and end") } as const;
+const flags = { once: boolean("renew the lease once and exit") } as const;
 
 export default class LeaseKeepAlive extends BaseCommand<typeof flags> {
   static override summary = "Keeps leases alive (renew)";

@@ -1,4 +1,4 @@
-/** `lease list`: the ids of all leases. */
+/** `lease list`: lists the IDs of all leases. */
 import { ExitCode } from "../../../explore/failure.js";
 import { BaseCommand, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";

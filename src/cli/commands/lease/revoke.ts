@@ -1,17 +1,17 @@
-/** `lease revoke`: ends a lease and deletes its keys. */
+/** `lease revoke`: revokes a lease, which deletes its keys. */
 import { leaseId } from "../../../base/shown-numbers.js";
 import { badArguments, ExitCode } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
 
-const flags = { "dry-run": boolean("revoke nothing, and say which keys would be deleted") } as const;
+const flags = { "dry-run": boolean("show which keys would be deleted without revoking") } as const;
 
 export default class LeaseRevoke extends BaseCommand<typeof flags> {
   static override summary = "Revokes leases";
   static override description =
-    "Revokes leases: the keys that are attached to the lease are deleted.\n\n" +
-    "--dry-run prints in JSON: {endpoints, lease, deleted, first_keys: [{key}, ...], dry_run}.";
+    "Revokes a lease and deletes the keys attached to it.\n\n" +
+    "--dry-run -w json prints {endpoints, lease, deleted, first_keys: [{key}, ...], dry_run}.";
   static override usage = "lease revoke [options] <leaseID>";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };

@@ -1,4 +1,4 @@
-/** `lease timetolive`: the time that a lease has left, and the keys attached to it. */
+/** `lease timetolive`: prints a lease's remaining TTL and the keys attached to it. */
 import { badArguments, ExitCode } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";

@@ -1,11 +1,11 @@
-/** `member add`: announces a member that is to be started. */
+/** `member add`: adds a member to the cluster, before that member is started. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { peerUrls } from "../../command-line/argument-checks.js";
 import { boolean, text } from "../../command-line/flags.js";
 
 const flags = {
-  learner: boolean("add the member as a learner, without a vote"),
+  learner: boolean("add the member as a non-voting learner"),
   "peer-urls": text("comma separated peer URLs for the new member"),
 } as const;
 

@@ -1,4 +1,4 @@
-/** `member list`: the members of the cluster. */
+/** `member list`: lists the members of the cluster. */
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { type FlagTable, text } from "../../command-line/flags.js";
 import { getFlags, isSerializable } from "../get.js";
@@ -14,7 +14,7 @@ export default class MemberList extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ flags: { consistency } }: Call<typeof flags>): Promise<void> {
-    // The error names the default of get's flag instead of the given value, as in etcdctl.
+    // As in etcdctl, the error quotes the default of `get --consistency` instead of the given value.
     const linearizable = !isSerializable(consistency, getFlags.consistency.initial);
     await using session = await this.connect("memberList");
     const response = await session.raw.cluster.memberList({ linearizable }, session.deadline());

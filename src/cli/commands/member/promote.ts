@@ -1,4 +1,4 @@
-/** `member promote`: gives a learner a vote. */
+/** `member promote`: promotes a learner to a voting member. */
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { memberIdArgument, singleMember } from "../../command-line/argument-checks.js";
 import { memberLine } from "../../output/words.js";

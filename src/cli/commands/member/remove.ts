@@ -1,4 +1,4 @@
-/** `member remove`: takes a member out of the cluster. */
+/** `member remove`: removes a member from the cluster. */
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { memberIdArgument, singleMember } from "../../command-line/argument-checks.js";
 import { memberLine } from "../../output/words.js";

@@ -1,4 +1,4 @@
-/** `member update`: gives a member other peer URLs. */
+/** `member update`: changes a member's peer URLs. */
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { memberIdArgument, peerUrls, singleMember } from "../../command-line/argument-checks.js";
 import { text } from "../../command-line/flags.js";

@@ -1,4 +1,4 @@
-/** `role get`: the permissions of a role. */
+/** `role get`: prints the permissions of a role. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";

@@ -1,4 +1,4 @@
-/** `role list`: the names of all roles. */
+/** `role list`: lists the names of all roles. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";

@@ -1,4 +1,4 @@
-/** `role revoke-permission`: takes a permission back. */
+/** `role revoke-permission`: removes a permission from a role. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";

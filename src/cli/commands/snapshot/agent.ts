@@ -1,28 +1,28 @@
-/** `snapshot agent`: takes and verifies snapshots on schedule and removes old ones. etcdctl has no such command. */
+/** `snapshot agent`: takes and verifies snapshots on a schedule and removes old ones. etcdctl has no such command. */
 import { milliseconds } from "../../../base/go.js";
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean, durationWithDays, integer, text } from "../../command-line/flags.js";
 
 const flags = {
-  "after-save": text("shell command to run for each new snapshot, whose file is $1 in it"),
-  "after-save-timeout": durationWithDays("time that this command may take", 600n),
-  interval: durationWithDays("time from one snapshot to the next", 3600n),
-  keep: integer("snapshots to keep; 0 is any number", { initial: 24n, sign: "unsigned" }),
-  "keep-for": durationWithDays("age at which a snapshot goes, whatever --keep says; 0 is any age", 0n),
-  once: boolean("take one snapshot now and end, for cron"),
+  "after-save": text("shell command to run for each new snapshot; $1 is the file"),
+  "after-save-timeout": durationWithDays("timeout for --after-save", 600n),
+  interval: durationWithDays("time between snapshots", 3600n),
+  keep: integer("snapshots to keep; 0 is no limit", { initial: 24n, sign: "unsigned" }),
+  "keep-for": durationWithDays("remove snapshots older than this, regardless of --keep; 0 is no limit", 0n),
+  once: boolean("take one snapshot and exit, for cron"),
 } as const;
 
 export default class SnapshotAgentCommand extends BaseCommand<typeof flags> {
-  static override summary = "Takes snapshots on schedule, verifies them and removes old ones";
+  static override summary = "Takes snapshots on a schedule, verifies them and removes old ones";
   static override usage = "snapshot agent [options] <directory>";
   static override description =
-    "Saves a snapshot of the first endpoint that answers into the directory, checks it, and only then removes what is more\n" +
-    "than --keep or older than --keep-for; the newest one always stays. What fails is tried again, sooner than --interval.\n" +
-    "--after-save is for a copy on another machine. While it fails, or has not ended in --after-save-timeout, it is tried\n" +
-    "again, until the snapshot is gone; --keep holds for snapshots that were not sent, too. With --once the exit code is 5.\n" +
-    "Prints a line for each event (-w json: an object), and ends when it gets SIGTERM or SIGINT. Other files in the\n" +
-    "directory are left alone; every cluster needs a directory of its own.";
+    "Saves a snapshot from the first endpoint that responds, verifies it, and then removes snapshots beyond --keep or\n" +
+    "older than --keep-for. The newest is always kept. A failed snapshot is retried without waiting for --interval.\n" +
+    "Use --after-save to copy snapshots to another machine. If it fails or times out, it is retried until the snapshot is\n" +
+    "removed; --keep also applies to snapshots that were not copied. With --once, a failure gives exit code 5.\n" +
+    "Prints one line per event (an object with -w json) and exits on SIGTERM or SIGINT. Other files in the directory are\n" +
+    "left alone. Use a separate directory for each cluster.";
   static override examples = [
     "litectl snapshot agent --interval 1h --keep 48 /var/backups/etcd",
     "litectl snapshot agent --after-save 'aws s3 cp \"$1\" s3://backups/etcd/' /var/backups/etcd",

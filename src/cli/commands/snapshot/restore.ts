@@ -1,4 +1,4 @@
-/** `snapshot restore`: the command of etcdutl, which etcdctl 3.5 has as well. */
+/** `snapshot restore`: the etcdutl command, which etcdctl 3.5 also has. */
 import { oclifFlags } from "../../command.js";
 import { type FlagTable, globalFlags } from "../../command-line/flags.js";
 import UtlSnapshotRestore, { restoreFlags } from "../utl/snapshot/restore.js";

@@ -14,9 +14,9 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
   static override summary = "Stores an etcd node backend snapshot to a given file";
   static override usage = "snapshot save <filename>";
   static override description =
-    "Saves the data of one member: of a context, the first one that answers, or the one that --member names. The file\n" +
-    "appears when it is whole, and only its owner can read it. What is no regular file, such as a pipe, is written into;\n" +
-    "- is stdout, and remarks go to stderr then.";
+    "Saves the data of one member. With a context, uses the first member that responds, unless --member selects one.\n" +
+    "The file appears only when complete, and only its owner can read it. A pipe or device is written to directly. Use\n" +
+    "- for stdout; messages then go to stderr.";
   static override examples = [
     "litectl snapshot save backup.db",
     "litectl snapshot save - | ssh backup.example.com 'cat > backup.db'",
@@ -38,7 +38,7 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
     const call = endpoints.length === 1 ? limit : session.at(endpoint, limit);
     const toStdout = isStandardOutput(path);
     if (toStdout && process.stdout.isTTY)
-      throw badArguments("a snapshot is no text for a terminal: name a file or a pipe");
+      throw badArguments("cannot write a snapshot to a terminal: give a file name or use a pipe");
     const target = toStdout ? "-" : path;
     const version = await withProgress((onProgress) => saveSnapshot(session, { path: target, call, onProgress }));
     const message = `Snapshot saved at ${path}${version === "" ? "" : `\nServer version ${version}`}`;
@@ -47,7 +47,7 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
   }
 }
 
-/** The snapshot is saved, so a Status that fails is no reason to fail. */
+/** Warns if the member has no leader. The snapshot is already saved, so a failed Status call is ignored. */
 async function warnIfStale(session: Session, endpoint: string): Promise<void> {
   const status = await session.raw.maintenance
     .status({}, session.at(endpoint, { timeoutMs: 1_000 }))

@@ -1,4 +1,4 @@
-/** `snapshot status`: the command of etcdutl, which etcdctl 3.5 has as well. */
+/** `snapshot status`: the etcdutl command, which etcdctl 3.5 also has. */
 import { oclifFlags } from "../../command.js";
 import { type FlagTable, globalFlags } from "../../command-line/flags.js";
 import UtlSnapshotStatus from "../utl/snapshot/status.js";

@@ -1,4 +1,4 @@
-/** `snapshot verify`: whether a snapshot is complete and unchanged. etcdctl has no such command. */
+/** `snapshot verify`: checks the integrity of a snapshot. etcdctl has no such command. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { textName } from "../../../base/file-names.js";
@@ -12,17 +12,17 @@ import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
 const flags = {
-  "max-age": durationWithDays("fail if the snapshot is older than this; 0 is any age", 0n),
+  "max-age": durationWithDays("fail if the snapshot is older than this; 0 is no limit", 0n),
 } as const;
 
 export default class SnapshotVerify extends UtlCommand<typeof flags> {
-  static override summary = "Checks that a snapshot is as it was saved, and sound";
+  static override summary = "Verifies the integrity of a snapshot";
   static override usage = "snapshot verify [options] <filename>";
   static override description =
-    "Checks the digest at the end of a snapshot, which `snapshot status` does not look at, then the structure of the database,\n" +
-    "its checksums and the consistency of its tables, and prints what `snapshot status` does.\nIt takes snapshots of litecd and of etcd.\n\n" +
-    "Of a directory it looks at the newest snapshot, so that a monitor hears of it when there are none any more: the exit\n" +
-    "code is 1 if it is older than --max-age, or if there is none.";
+    "Checks the digest at the end of a snapshot, which `snapshot status` ignores, then the database's structure,\n" +
+    "checksums and table consistency. Prints the same output as `snapshot status`. Accepts litecd and etcd snapshots.\n\n" +
+    "Given a directory, checks the newest snapshot in it. The exit code is 1 if there is none or if it is older than\n" +
+    "--max-age, so that monitoring can detect that backups have stopped.";
   static override examples = [
     "litectl snapshot verify backup.db",
     "litectl snapshot verify --max-age 2h /var/backups/etcd",
@@ -41,7 +41,7 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
     if (ageNsMax > 0n && ageNs > ageNsMax) {
       throw new Failure(
         ExitCode.Error,
-        `${name} is ${formatDuration(ageNs)} old, and may be ${formatDuration(ageNsMax)}`,
+        `${name} is ${formatDuration(ageNs)} old, which exceeds --max-age ${formatDuration(ageNsMax)}`,
       );
     }
     const status = await offline((tools) => tools.verifySnapshot(name));
@@ -49,11 +49,11 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
   }
 }
 
-/** The file itself, or the newest one in a directory. What is wrong with a file that is not there is told by whoever reads it. */
+/** Returns the file at `path`, or the newest snapshot if `path` is a directory. A missing file is reported later, when it is read. */
 async function snapshotAt(path: string): Promise<KeptSnapshot> {
   const stats = await stat(path).catch(() => undefined);
   if (stats?.isDirectory() !== true) return { name: path, takenMs: stats?.mtimeMs ?? Date.now() };
   const newest = await newestSnapshot(path);
-  if (newest === undefined) throw new Failure(ExitCode.Error, `there is no snapshot in ${path}`);
+  if (newest === undefined) throw new Failure(ExitCode.Error, `no snapshot found in ${path}`);
   return { ...newest, name: join(path, newest.name) };
 }

@@ -6,16 +6,16 @@ import { withoutLimit } from "../../session/each-endpoint.js";
 import { askNewPassword, mustBeText, readPassword } from "../../terminal/passwords.js";
 
 const flags = {
-  interactive: boolean("ask for the password; otherwise read it from stdin", { initial: true }),
-  "new-user-password": text("the password of the new user"),
-  "no-password": boolean("create a user without a password (for certificates)"),
+  interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
+  "new-user-password": text("password of the new user"),
+  "no-password": boolean("create a user without a password (certificate login only)"),
 } as const;
 
 export default class UserAdd extends BaseCommand<typeof flags> {
   static override summary = "Adds a new user";
   static override description =
     "Adds a new user.\n\n" +
-    "With --interactive=false the first line of stdin is the password, blanks included; etcdctl stops at the first blank.";
+    "With --interactive=false the first line of stdin is the password, including spaces; etcdctl stops at a space.";
   static override usage = "user add <user name or user:password> [options]";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };

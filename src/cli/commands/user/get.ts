@@ -1,4 +1,4 @@
-/** `user get`: the roles of a user, with `--detail` also what they permit. */
+/** `user get`: prints a user's roles and, with `--detail`, their permissions. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean } from "../../command-line/flags.js";
@@ -22,7 +22,7 @@ export default class UserGet extends BaseCommand<typeof flags> {
     const { auth } = session.raw;
     const response = await auth.userGet({ name: user }, withoutLimit);
     if (!detail) return await session.print({ kind: "userGet", response, user });
-    // Plain text stands between the responses in every format, as in etcdctl.
+    // As in etcdctl, plain text separates the responses in every output format.
     await writeOut(`User: ${user}\n`);
     for (const role of response.roles) {
       await writeOut("\n");

@@ -1,4 +1,4 @@
-/** `user grant-role`: gives a user a role. */
+/** `user grant-role`: grants a role to a user. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";

@@ -1,4 +1,4 @@
-/** `user list`: the names of all users. */
+/** `user list`: lists the names of all users. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";

@@ -1,4 +1,4 @@
-/** `user passwd`: gives a user another password. */
+/** `user passwd`: changes a user's password. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean } from "../../command-line/flags.js";
@@ -6,14 +6,14 @@ import { withoutLimit } from "../../session/each-endpoint.js";
 import { askNewPassword, mustBeText, readPassword } from "../../terminal/passwords.js";
 
 const flags = {
-  interactive: boolean("ask for the password; otherwise read it from stdin", { initial: true }),
+  interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
 } as const;
 
 export default class UserPasswd extends BaseCommand<typeof flags> {
   static override summary = "Changes password of user";
   static override description =
-    "Changes password of user.\n\n" +
-    "With --interactive=false the first line of stdin is the password, blanks included; etcdctl stops at the first blank.";
+    "Changes a user's password.\n\n" +
+    "With --interactive=false the first line of stdin is the password, including spaces; etcdctl stops at a space.";
   static override usage = "user passwd <user name> [options]";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };

@@ -1,4 +1,4 @@
-/** `user revoke-role`: takes a role from a user. */
+/** `user revoke-role`: revokes a role from a user. */
 import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { withoutLimit } from "../../session/each-endpoint.js";

@@ -1,4 +1,4 @@
-/** `utl completion`: the script that makes a shell complete `etcdutl`, as an alias of `litectl utl`. */
+/** `utl completion`: prints the shell completion script for `etcdutl`, used as an alias of `litectl utl`. */
 import { type Call, oclifFlags } from "../../command.js";
 import { scriptFor } from "../../completion/shell-scripts.js";
 import { writeOut } from "../../terminal/streams.js";

@@ -1,4 +1,4 @@
-/** `utl defrag`: releases the disk space that the database of a stopped member does not use. */
+/** `utl defrag`: releases the unused disk space in a stopped member's database. */
 import { Failure } from "../../../explore/failure.js";
 import { type Call, oclifFlags } from "../../command.js";
 import { text } from "../../command-line/flags.js";
@@ -6,13 +6,13 @@ import { offline } from "../../tasks/offline-files.js";
 import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
 
-const flags = { "data-dir": text("data directory of a member that does not run (required)") } as const;
+const flags = { "data-dir": text("data directory of a stopped member (required)") } as const;
 
 export default class UtlDefrag extends UtlCommand<typeof flags> {
   static override summary = "Defragments the storage of the etcd";
   static override usage = "utl defrag --data-dir <directory>";
   static override description =
-    "Waits --timeout for a member that has the directory open. A directory of etcd's own (bbolt) is refused with exit code 4.";
+    "Waits up to --timeout if a member has the directory open. An etcd (bbolt) directory is rejected with exit code 4.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
   protected readonly tables = { own: flags };
 

@@ -1,4 +1,4 @@
-/** `utl hashkv`: a hash of the key history in a file or in the data directory of a stopped member. */
+/** `utl hashkv`: prints a hash of the key history in a file or in a stopped member's data directory. */
 import { textName } from "../../../base/file-names.js";
 import { type Call, oclifFlags } from "../../command.js";
 import { integer } from "../../command-line/flags.js";
@@ -12,8 +12,8 @@ export default class UtlHashKv extends UtlCommand<typeof flags> {
   static override summary = "Prints the KV history hash of a given file";
   static override usage = "utl hashkv <filename>";
   static override description =
-    "Prints what `litectl endpoint hashkv` would, of a snapshot, a state file, or the data directory of a member that does\n" +
-    "not run, be it of litecd or of etcd. For files of etcd's own it needs about their size of room among temporary files.";
+    "Like `litectl endpoint hashkv`, but for a snapshot, a state file or a stopped member's data directory, from litecd\n" +
+    "or etcd. An etcd file needs about its own size in temporary disk space.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
   protected readonly tables = { own: flags };
 

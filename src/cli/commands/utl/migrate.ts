@@ -7,8 +7,8 @@ import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
 
 const flags = {
-  "data-dir": text("data directory of a member that does not run (required)"),
-  force: boolean("accepted and without effect: what an older version could not read in the log is dropped in any case"),
+  "data-dir": text("data directory of a stopped member (required)"),
+  force: boolean("ignored: log entries that the older version cannot read are always dropped"),
   "target-version": text("storage version to migrate to, X.Y (required)"),
 } as const;
 
@@ -17,9 +17,9 @@ export default class UtlMigrate extends UtlCommand<typeof flags> {
     "Migrates schema of etcd data dir files to make them compatible with different etcd version";
   static override usage = "utl migrate --data-dir <directory> --target-version <X.Y>";
   static override description =
-    "Gives the files the form that an older litecd reads, as a member does when it stops during a downgrade. Versions that no\n" +
-    "litecd had, and files of a cluster that was not prepared for the older one, are refused with exit code 4. Files of an older\n" +
-    "litecd are brought up to date when the member starts.";
+    "Converts the files to the format of an older litecd, as a member does when it stops during a downgrade. Exits with\n" +
+    "code 4 if no litecd release used that version, or if the cluster was not prepared for the downgrade. Older files are\n" +
+    "upgraded automatically when the member starts.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
   protected readonly tables = { own: flags };
 

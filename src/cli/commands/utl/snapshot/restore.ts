@@ -1,4 +1,4 @@
-/** `utl snapshot restore`: a data directory for a new cluster, made from a snapshot. */
+/** `utl snapshot restore`: creates a data directory for a new cluster from a snapshot. */
 import { textName } from "../../../../base/file-names.js";
 import { goQuote } from "../../../../base/go.js";
 import { hexId } from "../../../../base/shown-numbers.js";
@@ -13,19 +13,19 @@ import { writeLog } from "../../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../../utl-command.js";
 
 export const restoreFlags = {
-  "bump-revision": integer("how much to raise the latest revision", { sign: "unsigned" }),
+  "bump-revision": integer("amount to add to the latest revision", { sign: "unsigned" }),
   "data-dir": text("directory to write; <name>.etcd by default"),
   "initial-advertise-peer-urls": text("peer URLs of this member", { initial: "http://localhost:2380" }),
   "initial-cluster": text("members of the new cluster", { initial: "default=http://localhost:2380" }),
-  "initial-cluster-token": text("token of the new cluster; goes into the ids", { initial: "etcd-cluster" }),
-  "initial-memory-map-size": integer("accepted and without effect: SQLite maps no memory here", {
+  "initial-cluster-token": text("token of the new cluster, used to derive its IDs", { initial: "etcd-cluster" }),
+  "initial-memory-map-size": integer("ignored; accepted for compatibility with etcdutl", {
     initial: 10_737_418_240n,
     sign: "unsigned",
   }),
-  "mark-compacted": boolean("mark the raised revision as compacted (goes together with --bump-revision)"),
+  "mark-compacted": boolean("mark the bumped revision as compacted (required with --bump-revision)"),
   name: text("name of this member", { initial: "default" }),
-  "skip-hash-check": boolean("do not check the digest (for a file that was copied from a data directory)"),
-  "wal-dir": text("directory for the log, which must not exist; in the data directory if empty"),
+  "skip-hash-check": boolean("skip the digest check (for a file copied from a data directory)"),
+  "wal-dir": text("log directory, which must not exist; by default inside the data directory"),
 } as const;
 type RestoreFlags = typeof restoreFlags;
 
@@ -33,10 +33,9 @@ export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
   static override summary = "Restores an etcd member snapshot to an etcd directory";
   static override usage = "utl snapshot restore <filename> [options]";
   static override description =
-    "Writes a data directory that a litecd starts from as a member of a new cluster, with the snapshot's keys, leases and\n" +
-    "users and with ids of its own. Every member of the cluster is restored from the same snapshot with the same\n" +
-    "--initial-cluster. Alarms are not restored. Snapshots of an etcd can be restored, too, and with --skip-hash-check the\n" +
-    "file member/snap/db of an etcd that does not run.";
+    "Creates a litecd data directory for a member of a new cluster, with the snapshot's keys, leases and users, and new\n" +
+    "cluster and member IDs. Restore every member from the same snapshot with the same --initial-cluster. Alarms are not\n" +
+    "restored. Also accepts etcd snapshots and, with --skip-hash-check, the member/snap/db file of a stopped etcd.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...restoreFlags });
   protected readonly tables = { own: restoreFlags };
 
@@ -70,7 +69,7 @@ export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
   }
 }
 
-/** Shows progress in numbers while the snapshot is copied, which takes most of the time of a large one. */
+/** Shows progress while the snapshot is copied, which is the slowest step for a large snapshot. */
 async function withProgress<T>(
   work: (tools: Offline, onProgress: (done: number, total: number) => void, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
@@ -99,7 +98,7 @@ interface ClusterMember {
   readonly peerUrls: readonly string[];
 }
 
-/** The members that the flags name, checked as etcdutl does it. Throws Failure (1) with its messages. */
+/** Parses and validates the initial cluster as etcdutl does. Throws Failure (1) with etcdutl's messages. */
 function initialCluster(given: FlagValues<RestoreFlags>): readonly ClusterMember[] {
   const advertised = checkedUrls(given["initial-advertise-peer-urls"].split(","));
   const members = membersOf(given["initial-cluster"]);
@@ -116,7 +115,7 @@ function initialCluster(given: FlagValues<RestoreFlags>): readonly ClusterMember
   return members;
 }
 
-/** Reads `name=url,…`; a name with several URLs stands there several times. */
+/** Parses `name=url,…`. A member with several URLs appears once per URL. */
 function membersOf(list: string): readonly ClusterMember[] {
   const urls = new Map<string, string[]>();
   for (const item of list === "" ? [] : list.split(",")) {
@@ -146,7 +145,7 @@ function mismatch({ name, peerUrls }: ClusterMember, advertised: readonly string
   }
   const surplus = advertised.filter((url) => !peerUrls.includes(url));
   if (surplus.length === 0) return undefined;
-  // Like etcdutl, this names the advertised URLs where one expects those of --initial-cluster.
+  // Like etcdutl, prints the advertised URLs where the URLs of --initial-cluster would be expected.
   return `--initial-advertise-peer-urls has ${surplus.join(",")} but missing from --initial-cluster=${named(advertised)}`;
 }
 

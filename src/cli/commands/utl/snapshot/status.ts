@@ -1,4 +1,4 @@
-/** `utl snapshot status`: hash, revision, size and version of a snapshot. */
+/** `utl snapshot status`: prints the hash, revision, size and version of a snapshot. */
 import { textName } from "../../../../base/file-names.js";
 import { badArguments } from "../../../../explore/failure.js";
 import { type Call, oclifFlags } from "../../../command.js";
@@ -12,8 +12,8 @@ export default class UtlSnapshotStatus extends UtlCommand<typeof flags> {
   static override summary = "Gets backend snapshot status of a given file";
   static override usage = "utl snapshot status <filename>";
   static override description =
-    "Checks a snapshot and prints its hash, revision, number of keys, size and storage version. The hash is the same for\n" +
-    "equal states, whatever their files look like. Of a snapshot that an etcd has made, it says what etcdutl says.";
+    "Checks a snapshot and prints its hash, revision, key count, size and storage version. The hash depends only on the\n" +
+    "data, not on the file layout. For an etcd snapshot, the output matches etcdutl's.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
   protected readonly tables = { own: flags };
 
