@@ -1,4 +1,4 @@
-/** The tree of litectl's commands: every leaf is a file of `commands/`, loaded when it is called. */
+/** litectl's command tree. Each leaf is a file in `commands/`, loaded on demand. */
 import type { Group, Leaf, Root, Title } from "./command-line/command-nodes.js";
 import { contextFlags, endpointGroupFlags, type FlagTable, globalFlags } from "./command-line/flags.js";
 
@@ -6,7 +6,7 @@ function leaf(title: Title, load: Leaf["load"]): Leaf {
   return { kind: "command", title, load };
 }
 
-/** A command that etcdctl does not have, and that came after others. */
+/** A litectl-only command, which has lower priority when abbreviations are resolved. */
 export function extra(title: Title, load: Leaf["load"]): Leaf {
   return { kind: "command", title, load, givesWay: true };
 }
@@ -16,7 +16,7 @@ function group(title: Title, summary: string, children: Record<string, Leaf["loa
   return { kind: "group", title, summary, flags, children: Object.fromEntries(leaves) };
 }
 
-/** etcdutl, for files at rest. */
+/** The etcdutl commands, which work on files offline. */
 const offlineTool: Group = {
   kind: "group",
   program: "etcdutl",
@@ -58,7 +58,7 @@ export const commandTree: Root = {
     completion: leaf("utility", () => import("./commands/completion.js")),
     console: extra("cluster", () => import("./commands/console.js")),
     context: {
-      ...group("utility", "Names for clusters, and which of them is used", {
+      ...group("utility", "Manage named cluster connections", {
         add: () => import("./commands/context/add.js"),
         list: () => import("./commands/context/list.js"),
         remove: () => import("./commands/context/remove.js"),
@@ -129,7 +129,7 @@ export const commandTree: Root = {
       "revoke-permission": () => import("./commands/role/revoke-permission.js"),
     }),
     shell: extra("utility", () => import("./commands/shell.js")),
-    snapshot: group("cluster", "Snapshots of a member's data", {
+    snapshot: group("cluster", "Save, verify and restore snapshots", {
       agent: () => import("./commands/snapshot/agent.js"),
       restore: () => import("./commands/snapshot/restore.js"),
       save: () => import("./commands/snapshot/save.js"),

@@ -1,6 +1,6 @@
 /**
- * The base class of all commands: oclif commands whose arguments are read in etcdctl's grammar. A command checks its arguments,
- * connects, sends, and hands the response to the printer.
+ * The base class of all commands: an oclif command that parses its arguments with etcdctl's grammar. A command validates its arguments,
+ * connects, sends its requests and passes the response to the printer.
  */
 import type { Config, Interfaces } from "@oclif/core";
 import { Command } from "@oclif/core/command";
@@ -30,7 +30,7 @@ import { writeError, writeLog, writeOut } from "./terminal/streams.js";
 /** The parsed command line, for `execute`. */
 export interface Call<Table extends FlagTable> {
   readonly args: readonly string[];
-  /** How many arguments stand before `--`; undefined without it. */
+  /** Number of arguments before `--`; undefined if there is no `--`. */
   readonly argsBeforeDashes: number | undefined;
   /** The command's own flags. */
   readonly flags: FlagValues<Table>;
@@ -49,7 +49,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   protected readonly globals: FlagTable = globalFlags;
   protected given: ReadonlyMap<string, FlagValue> = new Map();
   private args: readonly string[] = [];
-  /** For commands that run others. */
+  /** Lets a command run other commands. */
   protected readonly program: Program;
 
   constructor(argv: string[], config: Config, program: Program) {
@@ -57,11 +57,11 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     this.program = program;
   }
 
-  /** The work of the command. Throws Failure, or what a call throws, which is printed in etcdctl's words. */
+  /** Runs the command. Throws Failure, or a client error, which is printed with etcdctl's message. */
   protected abstract execute(call: Call<Table>): Promise<void>;
 
   override async run(): Promise<void> {
-    this.parsed = true; // oclif's own parser does not know etcdctl's grammar
+    this.parsed = true; // oclif's parser does not support etcdctl's grammar
     const { given, args, argsBeforeDashes, wantsHelp } = await this.readLine();
     if (wantsHelp) return writeOut(this.helpText());
     this.given = given;
@@ -70,8 +70,8 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   }
 
   /**
-   * Connects, once whoever has to be asked whether the command may change anything has said so. The caller closes the session. `kind`
-   * is what the command will print, if that is known. `known` is the result of `sessionFacts`, if the command has called that.
+   * Opens a session, after prompting for any confirmation that the command needs. The caller must close it. `kind` is the kind of result
+   * that the command will print, if known. Pass `known` if the command has already called `sessionFacts`.
    */
   protected async connect(kind?: ResultKind, known?: SessionFacts): Promise<Session> {
     const facts = known ?? (await this.sessionFacts(kind));
@@ -87,7 +87,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     return mustBeAllowedThere(line, session);
   }
 
-  /** The revision that `--at` or the flag beside it names, once there is a cluster to ask; 0n for none. Throws Failure (128). */
+  /** Returns a function that resolves `--at` or the revision flag to a revision, or to 0n if neither is set. Throws Failure (128). */
   protected async lookBack(given: GivenPast): Promise<(session: Session) => Promise<bigint>> {
     if (this.given.get("at") === "" && given.at === "") await writeError("Warning: --at is empty and is ignored");
     if (given.at === "") return async () => given.revision;
@@ -95,7 +95,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     return lookBack(given);
   }
 
-  /** Adds the flags of the environment, and checks whether the output format can show `kind`. */
+  /** Merges in the flags from the environment and the context, and checks that the output format supports `kind`. */
   protected async sessionFacts(kind?: ResultKind): Promise<SessionFacts> {
     const { given, context } = await this.settings();
     const values = valuesOf(globalFlags, given);
@@ -107,8 +107,8 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   }
 
   /**
-   * Prints reports in the format that a flag or a variable asks for, for commands that go nowhere. Where commands go is left aside: it may
-   * be what is to be put right. Throws Failure (4) for a format that is unknown, or that cannot show this.
+   * Returns a printer for commands that do not connect. Ignores the context, because the command may be about to fix a broken one. Throws
+   * Failure (4) if the format is unknown or does not support reports.
    */
   protected async reportPrinter(): Promise<ResultPrinter> {
     const asked = new Map([...this.given].filter(([name]) => name === "write-out")).set("context", "");
@@ -129,7 +129,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     }
   }
 
-  /** Prints the error of a line that the parser refuses, and the usage after it. */
+  /** Prints a parse error followed by the usage, and returns the failure to throw. */
   protected async refusal(message: string): Promise<Failure> {
     await writeError(`Error: ${message}\n${this.helpText("usage")}`);
     return quietFailure(ExitCode.Error, message);
@@ -164,7 +164,7 @@ const shadowedText =
   "conflicting environment variable is shadowed by corresponding command-line flag " +
   "(either unset environment variable or disable flag))";
 
-/** `--debug`: prints every inherited flag as its variable. The session then logs its calls. */
+/** For `--debug`: prints every inherited flag as an environment variable. The session then logs its calls. */
 async function showFlags(table: FlagTable, given: ReadonlyMap<string, FlagValue>): Promise<void> {
   for (const [name, flag] of Object.entries(table).toSorted(([left], [right]) => (left < right ? -1 : 1))) {
     const line = await withoutSecret(name, shown(flag, given.get(name) ?? flag.initial));
@@ -172,10 +172,10 @@ async function showFlags(table: FlagTable, given: ReadonlyMap<string, FlagValue>
   }
 }
 
-/** Hides passwords and tokens, which etcdctl shows: logs are read by people who may not log in. */
+/** Masks passwords and tokens. etcdctl prints them, but people without access to the cluster may read the logs. */
 async function withoutSecret(flagName: string, line: string): Promise<string> {
   if (flagName === "endpoints") {
-    // From the client, which no command loads before it needs it.
+    // Imported lazily, so that the client is loaded only when needed.
     const { endpointsIn } = await import("../client/transport/endpoint-forms.js");
     return `[${endpointsIn([line.slice(1, -1)]).join(",")}]`;
   }
@@ -185,7 +185,7 @@ async function withoutSecret(flagName: string, line: string): Promise<string> {
   return isSecret && line !== "" ? secret : line;
 }
 
-/** A flag table in oclif's terms, for its manifest. */
+/** Converts a flag table to oclif's format, for its manifest. */
 export function oclifFlags(table: FlagTable): Interfaces.FlagInput {
   return Object.fromEntries(Object.entries(table).map(([name, flag]) => [name, oclifFlag(name, flag)]));
 }
@@ -200,16 +200,13 @@ function oclifFlag(name: string, flag: Flag): Interfaces.Flag<unknown> {
   return { ...common, ...kind } as Interfaces.Flag<unknown>;
 }
 
-/** A value as etcdctl shows it: Go's durations, lists in brackets. */
+/** Formats a value as etcdctl does: Go durations, and lists in brackets. */
 function shown(flag: Flag, value: FlagValue): string {
   if (flag.kind === "duration") return formatDuration(value as bigint);
   return Array.isArray(value) ? `[${value.join(",")}]` : String(value);
 }
 
-/**
- * For commands whose exit code is an answer: as with diff(1), 1 means that there are differences, and 2 or more that it could not be
- * found out. The same failure, but never with 1.
- */
+/** Changes a failure's exit code from 1 to 2. For commands that, like diff(1), use 1 for a result and 2 or more for an error. */
 export async function asTrouble(error: unknown): Promise<unknown> {
   if (error instanceof Failure) {
     const { exitCode, message, cause, isTold } = error;

@@ -1,30 +1,31 @@
-/** The `litectl` process. */
+/** Entry point of `litectl`. */
 import { systemText } from "../base/system-errors.js";
 import { ExitCode } from "../explore/failure.js";
 import { versionText } from "./version.js";
 
 endWithReader();
-process.noDeprecation = true; // users cannot do anything about the interfaces of Node that litectl uses
-// An unforeseen failure ends the process with its stack, as any unhandled rejection does.
+process.noDeprecation = true; // users cannot act on Node's deprecation warnings
+// An unexpected error becomes an unhandled rejection, which prints the stack and exits.
 void main(process.argv.slice(2));
 
 async function main(argv: readonly string[]): Promise<void> {
-  // Scripts ask for the version often, so the answer loads nothing else.
+  // Fast path: scripts often check the version, so load nothing else.
   if (argv.length === 1 && argv[0] === "version") return void process.stdout.write(versionText());
-  // Keeps the process alive while a command waits for something that does not, such as a back-off. The command ends the process.
+  // Keeps the event loop alive while a command waits on something unreferenced, such as a backoff timer. The process exits explicitly
+  // below.
   setInterval(() => {}, 2 ** 31 - 1);
   const { exitCodeOf } = await import("./program.js");
   process.exit(await exitCodeOf(argv));
 }
 
 /**
- * Ends the process when stdout or stderr cannot be written: quietly if its reader has gone away, as SIGPIPE ends a Go program, and
- * with an error for another reason, such as a full disk.
+ * Exits when stdout or stderr cannot be written: silently on a broken pipe, as a Go program does on SIGPIPE, and with an error otherwise,
+ * such as on a full disk.
  */
 function endWithReader(): void {
   process.stdout.on("error", (error: NodeJS.ErrnoException) => {
     if (error.code === "EPIPE") process.exit(ExitCode.BrokenPipe);
-    // Written without waiting: oclif listens to this event, too, and throws.
+    // Do not wait for the write: oclif also listens to this event, and throws.
     process.stderr.write(`Error: write /dev/stdout: ${systemText(error)}\n`);
     process.exit(ExitCode.Error);
   });

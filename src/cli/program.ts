@@ -1,4 +1,4 @@
-/** From the words of a command line to its exit code: finds the command, runs it, and says what went wrong. */
+/** Runs a command line: resolves the command, runs it, reports errors and returns the exit code. */
 import { Config } from "@oclif/core/config";
 import { InputError } from "../base/go.js";
 import { exactArguments } from "../base/typed-bytes.js";
@@ -18,7 +18,7 @@ import { commandTree } from "./command-tree.js";
 import { type HelpSection, helpSummary, listHelp } from "./output/help.js";
 import { isReadByPerson, writeError, writeOut } from "./terminal/streams.js";
 
-/** Runs a command line, prints its failure, and returns its exit code. */
+/** Runs a command line, prints any error, and returns the exit code. */
 export async function exitCodeOf(words: readonly string[]): Promise<number> {
   const argv = exactArguments(words);
   try {
@@ -29,7 +29,7 @@ export async function exitCodeOf(words: readonly string[]): Promise<number> {
   }
 }
 
-/** Throws Failure, and what a call threw. */
+/** Throws Failure or a client error. */
 async function run(argv: readonly string[]): Promise<void> {
   const [first = "", ...rest] = argv;
   if (Object.hasOwn(completionHelpers, first)) return answerShell(rest, completionHelpers[first] ?? "notes");
@@ -48,7 +48,7 @@ async function run(argv: readonly string[]): Promise<void> {
   }
 }
 
-/** The hidden commands of completion scripts, as in etcdctl: offers with descriptions or without. */
+/** The hidden commands that completion scripts call, as in etcdctl. They print candidates with or without descriptions. */
 const completionHelpers: Readonly<Record<string, "notes" | "words">> = {
   __complete: "notes",
   __completeNoDesc: "words",
@@ -72,13 +72,13 @@ async function resolve(argv: readonly string[]): Promise<Resolved<TreeNode>> {
   }
 }
 
-/** What etcd's programs are called here. */
+/** The litectl equivalent of each etcd program. */
 const programs: ReadonlyMap<string, string> = new Map([
   ["etcdctl", "litectl"],
   ["etcdutl", "litectl utl"],
 ]);
 
-/** What fingers know from shells, and from other stores. */
+/** Command names familiar from shells and other stores, and the command to suggest for each. */
 const familiar: ReadonlyMap<string, string> = new Map([
   ["cat", "get"],
   ["cp", "copy"],
@@ -90,12 +90,12 @@ const familiar: ReadonlyMap<string, string> = new Map([
   ["set", "put"],
 ]);
 
-/** oclif's configuration as far as a command looks at it; loading it in full would only cost time. */
+/** Returns a minimal oclif configuration. Commands need no more, and loading it fully would slow down startup. */
 function configuration(): Config {
   return new Config({ root: import.meta.dirname });
 }
 
-/** A group ignores arguments that name no command of it, but not wrong flags. */
+/** Parses a group's arguments. Unknown subcommands are ignored, but invalid flags are an error. */
 async function groupArguments(node: Group | Root, path: readonly string[], words: readonly string[]) {
   try {
     return parseCommandLine(words, { ...globalFlags, ...node.flags }).args;
@@ -110,7 +110,7 @@ function usageOf(node: Group | Root, path: readonly string[]): string {
   return `Usage:\n  ${["litectl", ...path, "[command]"].join(" ")}\n\nCommands: ${Object.keys(node.children).join(" ")}`;
 }
 
-/** `help`, `help COMMAND` and `help GROUP COMMAND`. `top` is the path to the tree of another program, and otherwise empty. */
+/** Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `top` is the path of a nested program, such as `utl`, or empty. */
 async function topic(top: readonly string[], words: readonly string[]): Promise<void> {
   const { node: around } = await resolve(top);
   const names = around.kind === "root" || around.kind === "group" ? Object.keys(around.children) : [];
@@ -130,7 +130,7 @@ async function groupHelp(node: Group | Root, path: readonly string[], args: read
   await remarkOn(args[0], path, Object.keys(node.children));
 }
 
-/** Tells a person about a word that names no command. etcdctl only shows the help. */
+/** On a terminal, prints a hint about an unknown subcommand. etcdctl only shows the help. */
 async function remarkOn(word: string | undefined, path: readonly string[], known: readonly string[]): Promise<void> {
   if (word === undefined || !isReadByPerson()) return;
   const { unknownWord } = await import("./advice/known-failures.js");
@@ -166,12 +166,12 @@ async function summaryOf(node: Group | Leaf | HelpNode): Promise<string> {
   }
 }
 
-/** Prints the failure as etcdctl does, and what to do about it. Returns the exit code. */
+/** Prints the error as etcdctl does, followed by hints. Returns the exit code. */
 async function report(error: unknown, argv: readonly string[]): Promise<number> {
   const exitCode = error instanceof Failure ? error.exitCode : ExitCode.Error;
   if (error instanceof Failure) {
     if (!error.isTold) await writeError(`Error: ${error.message}`);
-    // Advice loads the client. It is only for people, and for what a call has said.
+    // Hints load the client, so skip them unless stderr is a terminal or the failure has a cause.
     if (error.cause === undefined && !isReadByPerson()) return exitCode;
   } else {
     const { errorText } = await import("../explore/error-text.js");

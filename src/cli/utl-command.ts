@@ -1,24 +1,24 @@
-/** The base class of the commands that stand for etcdutl. */
+/** The base class of the `utl` commands, which replace etcdutl. */
 import { BaseCommand } from "./command.js";
 import { duration, type FlagTable, type FlagValues, text } from "./command-line/flags.js";
 import { valuesOf } from "./command-line/parse.js";
 import { formatOf, printerOf, ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
 
-/** The flags that all commands of etcdutl have. */
+/** The global flags of etcdutl. */
 export const utlGlobalFlags = {
-  timeout: duration("time to wait for a database that another process has open; 0 waits for ever", 10n),
-  "write-out": text("output format: simple, fields, json, protobuf, table, or wide for all its columns", {
+  timeout: duration("time to wait for a database locked by another process; 0 waits forever", 10n),
+  "write-out": text("output format: simple, fields, json, protobuf, table, or wide (all columns)", {
     short: "w",
     initial: "simple",
   }),
 } as const satisfies FlagTable;
 
-/** These commands work on files, and know no environment variables. */
+/** These commands work on files and ignore the ETCDCTL_* variables. */
 export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends BaseCommand<Table> {
   protected override readonly globals: FlagTable = utlGlobalFlags;
 
-  /** Throws the exit-4 failure of a format that is unknown, or cannot show results of this kind. */
+  /** Returns the printer. Throws Failure (4) if the format is unknown or does not support `kind`. */
   protected async printer(kind: ResultKind): Promise<ResultPrinter> {
     const format = formatOf(this.common["write-out"]);
     const printer = new ResultPrinter(format, await printerOf(format), { hex: false });

@@ -1,10 +1,10 @@
-/** What `version` prints: the level of etcdctl that litectl is a drop-in for, and our own version as build metadata. */
+/** The output of `version`: the etcdctl version that litectl is compatible with, plus litectl's own version as build metadata. */
 import { litecdVersion } from "../base/versions.js";
 
-/** The version of etcdctl whose command line, outputs and exit codes litectl has. */
+/** The etcdctl version whose command line, output and exit codes litectl matches. */
 const etcdctlLevel = "3.7.0";
 
-/** `program` is the tool of etcd that litectl stands for. */
+/** `program` is the etcd tool that litectl is replacing. */
 export function versionText(program: "etcdctl" | "etcdutl" = "etcdctl"): string {
   const apiVersion = etcdctlLevel.split(".").slice(0, 2).join(".");
   return `${program} version: ${etcdctlLevel}+litectl.${litecdVersion}\nAPI version: ${apiVersion}\n`;

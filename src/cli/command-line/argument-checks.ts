@@ -1,10 +1,10 @@
-/** Arguments and values of flags that several commands check alike: keys and ranges, ids, peer URLs, versions. */
+/** Validation of arguments and flag values that several commands share: keys and ranges, IDs, peer URLs and versions. */
 import { bytesOf, goQuote, InputError, parseInteger } from "../../base/go.js";
 import { prefixEnd } from "../../base/keys.js";
 import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
 import { boolean, type FlagTable, type FlagValues } from "./flags.js";
 
-/** Keys as a command line selects them. */
+/** A key range as given on the command line. */
 interface RangeSelection {
   readonly key: string;
   readonly end?: string | undefined;
@@ -12,7 +12,7 @@ interface RangeSelection {
   readonly fromKey?: boolean;
 }
 
-/** The fields of a request that select these keys. An empty key with `prefix` or `fromKey` means all keys. */
+/** Returns the `key` and `rangeEnd` of a request. An empty key with `prefix` or `fromKey` selects all keys. */
 export function keyRange({ key, end, prefix, fromKey }: RangeSelection): { key: Uint8Array; rangeEnd: Uint8Array } {
   if (prefix !== true && fromKey !== true) {
     return { key: bytesOf(key), rangeEnd: end === undefined ? new Uint8Array() : bytesOf(end) };
@@ -21,20 +21,20 @@ export function keyRange({ key, end, prefix, fromKey }: RangeSelection): { key: 
   return { key: bytesOf(key), rangeEnd: fromKey === true ? zeroByte : prefixEnd(bytesOf(key)) };
 }
 
-/** A single zero byte: as a key the smallest one there is, as a range end "no upper end". */
+/** A single zero byte. As a key it is the smallest possible key; as a range end it means "no upper bound". */
 const zeroByte = Uint8Array.of(0);
 
 type PermissionFlags = FlagValues<typeof permissionFlags>;
 
 /** The flags of `role grant-permission` and `role revoke-permission`. */
 export const permissionFlags = {
-  "from-key": boolean("all keys from this key on"),
-  prefix: boolean("all keys that start with this key"),
+  "from-key": boolean("all keys greater than or equal to this key"),
+  prefix: boolean("all keys with this prefix"),
 } as const satisfies FlagTable;
 
 /**
- * The keys of a permission, from the arguments `[key, end]` and the flags. An empty key without a flag means the key of one zero byte.
- * Throws Failure (128).
+ * Returns the key range of a permission from the arguments `[key, end]` and the flags. An empty key without a flag means the single key
+ * `\x00`. Throws Failure (128).
  */
 export function permissionRange(args: readonly string[], flags: PermissionFlags) {
   const [key = "", end] = args;
@@ -48,24 +48,24 @@ export function permissionRange(args: readonly string[], flags: PermissionFlags)
   return keyRange({ key: key === "" ? (prefix || fromKey ? "" : "\0") : key, prefix, fromKey });
 }
 
-/** A lease id in hex. Throws Failure (128) with etcdctl's words. */
+/** Parses a hexadecimal lease ID. Throws Failure (128) with etcdctl's message. */
 export function leaseIdArgument(text: string): bigint {
   return hexArgument(text, "signed", (problem) => `bad lease ID arg (${problem}), expecting ID in Hex`);
 }
 
-/** The only argument, a member. Throws Failure (128) with etcdctl's words. */
+/** Returns the single member argument. Throws Failure (128) with etcdctl's message. */
 export function singleMember(args: readonly string[]): string {
   const [text] = args;
   if (text === undefined || args.length !== 1) throw badArguments("member ID is not provided");
   return text;
 }
 
-/** Throws Failure (128) with etcdctl's words for what is no id. */
+/** Parses a hexadecimal member ID. Throws Failure (128) with etcdctl's message. */
 export function memberIdArgument(text: string): bigint {
   return hexArgument(text, "unsigned", (problem) => `bad member ID arg (${problem}), expecting ID in Hex`);
 }
 
-/** The member id of `move-leader`. Throws Failure (128) with the bare words of the parser. */
+/** Parses the member ID of `move-leader`. Throws Failure (128) with only the parser's message. */
 export function transfereeArgument(text: string): bigint {
   return hexArgument(text, "unsigned", String);
 }
@@ -79,7 +79,7 @@ function hexArgument(text: string, sign: "signed" | "unsigned", words: (problem:
   }
 }
 
-/** The URLs of `--peer-urls`. Throws Failure: 128 for none, 1 for one that is no peer URL. */
+/** Parses `--peer-urls`. Throws Failure with exit code 128 if it is empty, or 1 if a URL is invalid. */
 export function peerUrls(flag: string): string[] {
   if (flag === "") throw badArguments("member peer urls not provided");
   const urls = flag.split(",");
@@ -90,7 +90,7 @@ export function peerUrls(flag: string): string[] {
   return urls;
 }
 
-/** What Go's URL parser, or etcd after it, has against a URL. */
+/** Returns the error that Go's URL parser or etcd's validation reports for a peer URL, or undefined if the URL is valid. */
 export function peerUrlProblem(url: string): string | undefined {
   const syntax = syntaxProblem(url);
   if (syntax !== undefined) return `parse ${goQuote(url)}: ${syntax}`;
@@ -115,14 +115,17 @@ function syntaxProblem(url: string): string | undefined {
   return /^(?::\d*)?$/.test(lastPort) ? undefined : `invalid port ${goQuote(lastPort)} after host`;
 }
 
-/** The scheme in lower case, what follows it, and the host and path in that. */
+/** Splits a URL into its lowercase scheme and the rest, and extracts the host and path from the rest. */
 function partsOf(url: string): { scheme: string; rest: string; host: string; path: string } {
   const [, scheme = "", rest = ""] = /^(?:([a-zA-Z][a-zA-Z0-9+.-]*):)?([^?#]*)/s.exec(url) ?? [];
   const [, authority = "", path = ""] = /^\/\/([^/]*)(.*)$/s.exec(rest) ?? [];
   return { scheme: scheme.toLowerCase(), rest, host: authority.slice(authority.lastIndexOf("@") + 1), path };
 }
 
-/** The argument of `downgrade validate` and `downgrade enable`, unchecked: the server judges it. Throws Failure (128) if it is missing. */
+/**
+ * Returns the version argument of `downgrade validate` and `downgrade enable`. The server validates it. Throws Failure (128) if it is
+ * missing.
+ */
 export function downgradeTarget(args: readonly string[]): string {
   const [version] = args;
   if (version === undefined) throw badArguments("TARGET_VERSION not provided");
@@ -131,7 +134,7 @@ export function downgradeTarget(args: readonly string[]): string {
   return version;
 }
 
-/** The target of `utl migrate`: X.Y without leading zeros. Throws Failure (128) in etcdutl's words. */
+/** Validates the target version of `utl migrate`: X.Y without leading zeros. Throws Failure (128) with etcdutl's message. */
 export function targetVersion(text: string): string {
   const parts = text.split(".");
   if (parts.length !== 2) {
@@ -147,5 +150,5 @@ export function targetVersion(text: string): string {
   return text;
 }
 
-/** The oldest version that `utl migrate` takes. */
+/** The oldest version that `utl migrate` accepts. */
 const oldest = { major: 3, minor: 5 } as const;

@@ -1,16 +1,16 @@
-/** What the tree of commands is made of, and which flags a place in it accepts. */
+/** Node types of the command tree, and the flags that each node accepts. */
 import type { Config } from "@oclif/core";
 import type { CommandNode } from "./find-command.js";
 import type { FlagTable } from "./flags.js";
 
-/** What runs command lines. Commands are given it, for those that take such lines themselves. */
+/** Runs command lines. It is passed to every command, for those that run other commands, such as `shell`. */
 export interface Program {
   readonly tree: Root;
-  /** Runs a command line, prints its failure, and returns its exit code. */
+  /** Runs a command line, prints any error, and returns the exit code. */
   readonly exitCodeOf: (words: readonly string[]) => Promise<number>;
 }
 
-/** What a file of `commands/` exports. */
+/** The default export of a file in `commands/`. */
 export interface CommandClass {
   new (argv: string[], config: Config, program: Program): { run(): Promise<unknown> };
   readonly summary?: string | undefined;
@@ -20,7 +20,7 @@ export interface CommandClass {
   readonly flags: Readonly<Record<string, OclifFlag>>;
 }
 
-/** A flag as a command tells oclif. */
+/** A flag definition in oclif's format. */
 interface OclifFlag {
   readonly type: string;
   readonly char?: string;
@@ -35,16 +35,16 @@ export interface Leaf extends CommandNode {
   readonly load: () => Promise<{ readonly default: CommandClass }>;
 }
 
-/** Commands under a common first word. */
+/** A group of subcommands, such as `lease`. */
 export interface Group extends CommandNode {
   readonly kind: "group";
   readonly title: Title;
   readonly summary: string;
-  /** Its commands do not accept the flags of the nodes above. */
+  /** If set, the group's commands do not accept the flags of its ancestors. */
   readonly inheritsNoFlags?: true;
   readonly children: Readonly<Record<string, Node>>;
 }
-/** `help`, which program.ts answers, because it knows the whole tree. */
+/** The `help` command. program.ts implements it, because it needs the whole tree. */
 export interface HelpNode extends CommandNode {
   readonly kind: "help";
   readonly title: Title;
@@ -54,10 +54,10 @@ export interface Root extends CommandNode {
   readonly children: Readonly<Record<string, Node>>;
 }
 
-/** What can stand under a name. */
+/** A child of the root or of a group. */
 type Node = Leaf | Group | HelpNode;
 
-/** Any place in the tree. */
+/** Any node of the tree. */
 export type TreeNode = Root | Group | Leaf | HelpNode;
 
 /** Headings of the root help. */
@@ -70,7 +70,7 @@ export const titles = {
 } as const;
 export type Title = keyof typeof titles;
 
-/** The flags that a command accepts: its own, and those of every node above it. */
+/** Returns the flags that a command accepts: its own and those of its ancestors. */
 export function acceptedFlags(tree: Root, path: readonly string[], CommandClass: CommandClass | undefined): FlagTable {
   return { ...inheritedFlags(tree, path), ...ownFlags(CommandClass) };
 }
@@ -89,7 +89,10 @@ function inheritedFlags(tree: Root, path: readonly string[]): FlagTable {
   return table;
 }
 
-/** A command's own flags, as its class tells oclif. Only their names and kinds are right, and not their defaults. */
+/**
+ * Rebuilds a command's own flags from its oclif definitions. Only the names and whether a flag takes a value are accurate; defaults are
+ * not.
+ */
 function ownFlags(CommandClass: CommandClass | undefined): FlagTable {
   const entries = Object.entries(CommandClass?.flags ?? {}).map(([name, { type, char, summary = "" }]) => {
     const common = { summary, ...(char === undefined ? {} : { short: char }) };

@@ -1,26 +1,32 @@
-/** Which command a line means: words among flags, prefixes of names, near misses. And how a line is split into words. Pure. */
+/**
+ * Resolves a command line to a command: skips flags, expands abbreviated names and suggests similar ones. Also splits the input lines of
+ * `txn` and `watch -i` into words. No I/O.
+ */
 import { goQuote, InputError, unquote } from "../../base/go.js";
 import { suggestions } from "../../base/nearest.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 import type { FlagTable } from "./flags.js";
 
-/** What has to be known of a command or a group of commands to find it. */
+/** The properties of a command or group that resolution needs. */
 export interface CommandNode {
-  /** Flags that this node and everything below it accept. */
+  /** Flags accepted by this node and all its descendants. */
   readonly flags?: FlagTable;
   readonly children?: Readonly<Record<string, CommandNode>>;
-  /** The name of the program that this node stands for. Below it, a word that names no command is an error. */
+  /** Set if this node acts as a program of its own, to that program's name. An unknown subcommand is then an error. */
   readonly program?: string;
-  /** Whether the name gives way: a prefix that fits an older command as well means that one, and only whole names are told. */
+  /**
+   * Marks a command that etcdctl does not have. If an abbreviation also matches an unmarked command, that command wins. Marked commands are
+   * never suggested.
+   */
   readonly givesWay?: true;
 }
 
-/** The first word names no command. */
+/** Thrown when a word is not the name of a command. */
 export class UnknownCommand extends InputError {
   readonly program: string;
   readonly word: string;
 
-  /** `near` are the commands that may have been meant. */
+  /** `near` lists similar commands to suggest. */
   constructor(program: string, word: string, near: readonly string[]) {
     const hint = near.length === 0 ? "" : `\n\nDid you mean this?\n${near.map((name) => `\t${name}\n`).join("")}`;
     super(`unknown command ${goQuote(word)} for "${program}"${hint}`);
@@ -31,13 +37,13 @@ export class UnknownCommand extends InputError {
 
 export interface Resolved<Node extends CommandNode> {
   readonly node: Node;
-  /** Full names from the root down; empty for the root itself. */
+  /** Unabbreviated names from the root down; empty for the root itself. */
   readonly path: readonly string[];
-  /** The words without those that named the command. */
+  /** The remaining words, without the command names. */
   readonly words: readonly string[];
 }
 
-/** Follows the words from the root as far as they name commands. Throws UnknownCommand if the first names none. */
+/** Walks down the tree as long as the words name commands. Throws UnknownCommand if the first word names none. */
 export function resolveCommand<Node extends CommandNode>(
   root: Node & { readonly children: Readonly<Record<string, Node>> },
   argv: readonly string[],
@@ -63,7 +69,7 @@ export function resolveCommand<Node extends CommandNode>(
   }
 }
 
-/** The index of the first word that is neither a flag nor the value of one. An unknown flag is taken to have a value. */
+/** Returns the index of the first word that is neither a flag nor a flag's value. An unknown flag is assumed to take a value. */
 function indexOfName(words: readonly string[], flags: FlagTable): number | undefined {
   for (let index = 0; index < words.length; index++) {
     const word = words[index] ?? "";
@@ -81,7 +87,7 @@ function takesNextWord(word: string, flags: FlagTable): boolean {
   return Object.values(flags).find((flag) => flag.short === word[1])?.kind !== "boolean";
 }
 
-/** The full name for an exact name or an unambiguous prefix. */
+/** Returns the full name for an exact name or an unambiguous prefix. */
 function match(children: Readonly<Record<string, CommandNode>>, name: string): string | undefined {
   if (Object.hasOwn(children, name)) return name;
   const fitting = Object.keys(children).filter((child) => child.startsWith(name));
@@ -90,15 +96,15 @@ function match(children: Readonly<Record<string, CommandNode>>, name: string): s
   return candidates.length === 1 ? candidates[0] : undefined;
 }
 
-/** Names that may be shortened first. Others may not, so that litectl understands and suggests the same as etcdctl. */
+/** Returns the names that take precedence for abbreviations and are suggested, so that litectl resolves and suggests as etcdctl does. */
 function ownNames(children: Readonly<Record<string, CommandNode>>): string[] {
   return Object.keys(children).filter((name) => !children[name]?.givesWay && children[name]?.program === undefined);
 }
 
-/** A "…" literal, a '…' string, or anything up to the next blank. A quote that is never closed belongs to no word and is dropped. */
+/** Matches a "…" literal, a '…' string, or anything up to the next whitespace. An unclosed quote character is dropped. */
 const wordPattern = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*/gsu;
 
-/** The words of a line of `txn` or of an interactive `watch`, as byte text. Throws Failure (3) for a "…" with a bad escape. */
+/** Splits a line of `txn` or `watch -i` into words, as byte text. Throws Failure (3) for an invalid escape in a "…" literal. */
 export function splitWords(line: string): readonly string[] {
   return (line.match(wordPattern) ?? []).map((word) => {
     if (word.startsWith("'")) return word.slice(1, -1);

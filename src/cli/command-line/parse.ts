@@ -1,6 +1,6 @@
 /**
- * Flags from a command line and from the environment, in the grammar of etcdctl's parser and not oclif's: flags and arguments in any
- * order, `-wjson`, clustered short flags, `--flag=false`, `--`. Pure: words and a flag table in, values out.
+ * Parses flags from the command line and the environment with etcdctl's grammar instead of oclif's: flags and arguments in any order,
+ * `-wjson`, combined short flags, `--flag=false` and `--`. No I/O.
  */
 import { goQuote, InputError, parseBoolean, parseDuration, parseInteger } from "../../base/go.js";
 import { environmentName, type Flag, type FlagTable, type FlagValue, type FlagValues } from "./flags.js";
@@ -9,17 +9,17 @@ export interface CommandLine {
   /** Values of the flags that were given, by long name. */
   readonly given: ReadonlyMap<string, FlagValue>;
   readonly args: readonly string[];
-  /** How many arguments stand before `--`; undefined if there is none. */
+  /** Number of arguments before `--`; undefined if there is no `--`. */
   readonly argsBeforeDashes: number | undefined;
   readonly wantsHelp: boolean;
 }
 
-/** Throws InputError with the parser's words. */
+/** Throws InputError with pflag's messages. */
 export function parseCommandLine(words: readonly string[], table: FlagTable): CommandLine {
   return new LineParser(words, { ...table, help: helpFlag }).parse();
 }
 
-/** Every flag of the table with its value: as given, or its default. */
+/** Returns the value of every flag in the table, using the default for flags that were not given. */
 export function valuesOf<Table extends FlagTable>(table: Table, given: ReadonlyMap<string, FlagValue>) {
   const entries = Object.entries(table).map(([name, flag]) => [name, given.get(name) ?? flag.initial]);
   return Object.fromEntries(entries) as FlagValues<Table>;
@@ -63,7 +63,7 @@ class LineParser {
     else this.set(name, flag, this.nextWord(`--${name}`));
   }
 
-  /** Short flags written together; one that takes a value takes the rest of the word, or else the next word. */
+  /** Parses combined short flags. A flag that needs a value takes the rest of the word, or else the next word. */
   private cluster(letters: string): void {
     let rest = letters;
     while (rest !== "") {
@@ -97,7 +97,7 @@ class LineParser {
   }
 }
 
-/** The value of one use of a flag. `before` is what earlier uses gave. Throws InputError. */
+/** Parses one occurrence of a flag. `before` is the value from earlier occurrences. Throws InputError. */
 function parseValue(flag: Flag, value: string, before?: FlagValue): FlagValue {
   switch (flag.kind) {
     case "boolean":
@@ -116,7 +116,7 @@ function parseValue(flag: Flag, value: string, before?: FlagValue): FlagValue {
   }
 }
 
-/** The seconds of a time with a unit; undefined if it is none, or has a part of a second. */
+/** Converts a duration with a unit to seconds. Returns undefined if it is invalid or not a whole number of seconds. */
 function wholeSeconds(value: string): bigint | undefined {
   const ns = /[a-z]$/.test(value) ? attempt(() => parseDuration(value, { days: true })) : undefined;
   return ns === undefined || ns % second !== 0n ? undefined : ns / second;
@@ -124,7 +124,7 @@ function wholeSeconds(value: string): bigint | undefined {
 
 const second = 1_000_000_000n;
 
-/** The values of a list flag: one record as Go's encoding/csv reads it, none for an empty text. Throws InputError with Go's words. */
+/** Parses a list flag as one record of Go's encoding/csv. An empty string gives an empty list. Throws InputError with Go's messages. */
 export function parseRecord(line: string): readonly string[] {
   if (line === "") return [];
   const fields: string[] = [];
@@ -139,7 +139,7 @@ export function parseRecord(line: string): readonly string[] {
 
 interface Field {
   readonly value: string;
-  /** Where the comma after it is, or the end of the line. */
+  /** Index of the comma after the field, or the end of the line. */
   readonly end: number;
 }
 
@@ -171,22 +171,22 @@ function misplaced(line: string, index: number, problem: string): InputError {
   return new InputError(`parse error on line 1, column ${column}: ${problem}`);
 }
 
-/** What the ETCDCTL_* variables say. */
+/** The result of reading the ETCDCTL_* variables. */
 interface EnvironmentValues {
-  /** Values of the flags that only the environment gives. */
+  /** Flag values from the environment. */
   readonly values: ReadonlyMap<string, FlagValue>;
-  /** Variables of flags that the command line gives, too. etcdctl refuses to run then. */
+  /** Variables whose flag is also on the command line. etcdctl treats that as a fatal error. */
   readonly conflicts: readonly string[];
-  /** ETCDCTL_* variables without a meaning. Names only: a value may be a password. */
+  /** Unrecognized ETCDCTL_* variables. Names only, because a value may be a password. */
   readonly unknown: readonly string[];
 }
 
-/** Variables that etcdctl knows although they stand for no flag; they draw no warning. */
+/** Variables that etcdctl recognizes although they have no flag. They cause no warning. */
 const special: readonly string[] = ["ETCDCTL_API", "ETCDCTL_COMPAT", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
 /**
- * Reads `inherited` flags from the environment. As in etcdctl, a value that cannot be parsed counts as not set, but for a boolean flag
- * as false: ETCDCTL_INSECURE_TRANSPORT=no is one that Go cannot parse.
+ * Reads the `inherited` flags from the environment. As in etcdctl, an invalid value counts as unset, except that an invalid boolean, such
+ * as ETCDCTL_INSECURE_TRANSPORT=no, counts as false.
  */
 export function readEnvironment(
   env: Readonly<Record<string, string | undefined>>,
@@ -213,7 +213,7 @@ function truth(value: string): boolean {
   return attempt(() => parseBoolean(value)) ?? false;
 }
 
-/** The result of a parser, or undefined if it refuses the text. */
+/** Returns the result of `parse`, or undefined if it throws InputError. */
 export function attempt<Value>(parse: () => Value): Value | undefined {
   try {
     return parse();

@@ -1,33 +1,33 @@
 /**
- * Words of a line as a POSIX shell makes them: blanks, quotes, backslashes, comments, and ~ for the home directory. What a shell would do
- * beyond that, such as pipes and variables, is refused, so that no line means something else here. Pure.
+ * Splits a line into words like a POSIX shell: whitespace, quotes, backslashes, comments, and ~ for the home directory. Other shell syntax,
+ * such as pipes and variables, is rejected so that no line means something different than in a shell. No I/O.
  */
 import { InputError } from "../../base/go.js";
 
-/** What the line ends in the middle of. */
+/** The quote or escape that is still open at the end of the line. */
 type Open = "'" | '"' | "\\" | undefined;
 
 export interface SplitLine {
   readonly words: readonly string[];
-  /** Where the last word begins; the length of the line if a blank ends it. */
+  /** Start index of the last word, or the length of the line if it ends in whitespace. */
   readonly lastStart: number;
   readonly open: Open;
 }
 
-/** Throws InputError for what only a shell can do, and for a quote that is not closed. */
+/** Splits a complete line. Throws InputError for unsupported shell syntax or an unclosed quote. */
 export function wordsOf(line: string, home = ""): readonly string[] {
   const { words, open } = splitLine(line, home);
-  if (open === "\\") throw new InputError("a backslash ends the line");
-  if (open !== undefined) throw new InputError(`a quote is not closed: ${open}`);
+  if (open === "\\") throw new InputError("the line ends with a backslash");
+  if (open !== undefined) throw new InputError(`unclosed quote: ${open}`);
   return words;
 }
 
-/** The words so far of a line that is being typed. Throws InputError for what only a shell can do. */
+/** Splits a line that may be incomplete. Throws InputError for unsupported shell syntax. */
 export function splitLine(line: string, home = ""): SplitLine {
   return new Splitter(line, home).split();
 }
 
-/** The word with backslashes, as it has to be typed. */
+/** Escapes a word with backslashes so that it parses as one word. */
 export function typedWord(word: string): string {
   if (word === "") return "''";
   return word.replace(/[^\w@%+=:,./*?[\]{}!^-]/gu, (character) =>
@@ -36,7 +36,7 @@ export function typedWord(word: string): string {
 }
 
 const special = "|&;<>()`";
-/** After these, $ is more than a dollar. */
+/** Matches a `$` that would start an expansion in a shell. */
 const expanded = /^\$[\w{(@*#?$!'"-]/;
 
 class Splitter {
@@ -44,7 +44,7 @@ class Splitter {
   private readonly home: string;
   private readonly words: string[] = [];
   private at = 0;
-  /** The word so far; undefined between words. */
+  /** The current word; undefined between words. */
   private word: string | undefined;
   private start = 0;
   private open: Open;
@@ -116,5 +116,5 @@ class Splitter {
 }
 
 function shellOnly(character: string): InputError {
-  return new InputError(`only a real shell knows what ${character} does: quote it with ' if it belongs to the word`);
+  return new InputError(`shell syntax ${character} is not supported: put it in single quotes to use it literally`);
 }

@@ -1,6 +1,6 @@
 /**
- * Parses the value of `--at`: a duration, a time of day, ISO 8601, or the output of litectl, `date` or `git log`. The forms are spelled
- * out here because libraries for natural-language dates skip what they do not understand, such as the zone in git's format.
+ * Parses the value of `--at`: a duration, a time of day, ISO 8601, or the output of litectl, `date` or `git log`. The formats are listed
+ * explicitly because natural-language date libraries silently skip parts that they cannot parse, such as the zone in git's format.
  */
 import { goQuote } from "../../base/go.js";
 import type { PastTime } from "../../base/revision-at.js";
@@ -39,7 +39,7 @@ const units = [
   [/^ms$/, 1],
 ] as const;
 
-/** In the local time zone, unless another is named. Throws Failure (128) for a time that is invalid, ambiguous or in the future. */
+/** Uses the local time zone unless the text names one. Throws Failure (128) for a time that is invalid, ambiguous or in the future. */
 export function parseTime(words: string, now: Date): PastTime {
   const text = words
     .toLowerCase()
@@ -56,7 +56,7 @@ export function parseTime(words: string, now: Date): PastTime {
   throw invalid(`it is in the future${advice}`);
 }
 
-/** As for `date` and git, a bare "yesterday" has the present time of day. */
+/** As in `date` and git, a bare "yesterday" means the current time of day, one day ago. */
 function yesterday(now: Date): string {
   return `yesterday ${now.toTimeString().slice(0, 8)}`;
 }
@@ -94,7 +94,7 @@ function calendarTime(fields: Fields, now: Date, invalid: (reason: string) => Er
       `${zoneName.toUpperCase()} is not the local time zone at that time; use UTC or an offset such as +0200`,
     );
   }
-  if (time === undefined) throw invalid("the clocks skipped that local time; add UTC or an offset such as +0200");
+  if (time === undefined) throw invalid("a clock change skipped that local time; add UTC or an offset such as +0200");
   if (other !== undefined && other <= now) {
     throw invalid(
       `that local time occurred twice; add ${offsetText(time)} for the first or ${offsetText(other)} for the second`,
@@ -103,7 +103,7 @@ function calendarTime(fields: Fields, now: Date, invalid: (reason: string) => Er
   return { time, isWholeSecond: fraction === undefined };
 }
 
-/** The date and time as if they were in UTC, which `today` is too. Undefined if the calendar or the clock has no such value. */
+/** Returns the date and time interpreted as UTC, as `today` is. Returns undefined if the date or time is out of range. */
 function wallClockMs(fields: Fields, today: Date): number | undefined {
   const { hour = "0", minute = "0", second = "0", half, fraction } = fields;
   const isHour = half === undefined ? Number(hour) < 24 : Number(hour) >= 1 && Number(hour) <= 12;
@@ -134,7 +134,7 @@ function indexOfName(names: readonly string[], given: string): number {
   return names.findIndex((name) => given.length >= 3 && name.startsWith(given));
 }
 
-/** Undefined unless the zone is UTC or a valid offset. */
+/** Returns undefined unless the zone is UTC or a valid offset. */
 function zoneOffsetMs(name: string): number | undefined {
   if (["z", "utc", "gmt"].includes(name)) return 0;
   const [, sign, hours, minutes = "0"] = /([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?$/.exec(name) ?? [];
@@ -145,7 +145,7 @@ function localOffsetMs(timeMs: number): number {
   return -new Date(timeMs).getTimezoneOffset() * 60_000;
 }
 
-/** The times at which local clocks showed this reading, in order: none or two where daylight saving time starts or ends. */
+/** Returns the instants that have this local wall-clock time, in order. There are none or two at a daylight saving transition. */
 function localTimes(wallMs: number): readonly Date[] {
   const offsets = new Set([-86_400_000, 86_400_000].map((awayMs) => localOffsetMs(wallMs + awayMs)));
   return [...offsets]
@@ -154,8 +154,8 @@ function localTimes(wallMs: number): readonly Date[] {
 }
 
 /**
- * Abbreviations that `date` may print for the local zone. Others are refused, since CST or IST name several zones. Each English
- * locale has only those of its region, and the initials of the full name cover zones such as JST.
+ * Returns the abbreviations that `date` may print for the local zone. Others are rejected, because CST or IST can mean several zones. Each
+ * English locale has only the abbreviations of its region; the initials of the full name cover zones such as JST.
  */
 function localZoneNames(time: Date): readonly string[] {
   const nameIn = (locale: string, timeZoneName: "short" | "long"): string =>

@@ -1,10 +1,10 @@
-/** What `--debug` tells on stderr: connections, logins and calls, as they happen. */
+/** The `--debug` log: prints connections, logins and calls to stderr as they happen. */
 import { formatDuration } from "../../base/go.js";
 import { observe } from "../../client/index.js";
 import { errorText } from "../../explore/error-text.js";
 import { writeLog } from "../terminal/streams.js";
 
-/** Logs until it is disposed of. No line holds a key, a value, a password or a token. */
+/** Logs until disposed. Never logs keys, values, passwords or tokens. */
 export function logCalls(): Disposable {
   const observers = [
     observe("litecd:connection", ({ type, endpoint, durationMs, cause }) => {
@@ -33,7 +33,7 @@ function log(message: string, { endpoint, durationMs, error }: Happened): void {
   });
 }
 
-/** In nanoseconds, as Go counts, without digits that mean nothing. */
+/** Rounds to whole microseconds and returns nanoseconds, the unit of Go durations. */
 function microseconds(ms: number): bigint {
   return BigInt(Math.round(ms * 1_000)) * 1_000n;
 }

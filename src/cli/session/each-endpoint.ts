@@ -1,11 +1,12 @@
-/** For commands that go to endpoints one by one: which endpoints, how long calls may take, and how long they took. */
+/** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
 import { badArguments, ExitCode } from "../../explore/failure.js";
 import type { Session } from "./session.js";
 
-/** The endpoints of the command line, or with `cluster` the client URLs of all members. Throws Failure (1). */
+/** Returns the configured endpoints or, with `cluster`, the client URLs of all members. Throws Failure (1). */
 export async function chosenEndpoints(session: Session, cluster: boolean): Promise<readonly string[]> {
   if (!cluster) return session.endpoints;
-  if (session.given.has("member")) throw badArguments("--cluster asks every member, and --member one: choose one");
+  if (session.given.has("member"))
+    throw badArguments("--cluster and --member cannot be set at the same time, choose one");
   try {
     const { members } = await session.raw.cluster.memberList({ linearizable: true }, session.deadline());
     return members.flatMap((member) => member.clientURLs);
@@ -21,5 +22,5 @@ export function elapsedNs(startedNs: bigint): bigint {
   return process.hrtime.bigint() - startedNs;
 }
 
-/** For calls without a deadline. As in etcdctl, they wait for ever for an endpoint that does not answer. */
+/** Options for calls without a deadline. As in etcdctl, they wait forever for an unresponsive endpoint. */
 export const withoutLimit = { timeoutMs: Number.POSITIVE_INFINITY } as const;

@@ -1,25 +1,25 @@
-/** What a shell keeps for all of its commands: flags that count for each of them, and connections that outlive them. */
+/** State that `litectl shell` shares between its commands: default flags and cached connections. */
 import type { EtcdClient } from "../../client/index.js";
 import type { Connection } from "../../explore/connection/connection.js";
 import type { FlagValue, GlobalValues } from "../command-line/flags.js";
 
 export interface Kept {
-  /** Flags that count for every command, as if they stood on its line. */
+  /** Flags that apply to every command, as if typed on its line. */
   readonly flags: ReadonlyMap<string, FlagValue>;
-  /** The connection that an earlier command with these flags has opened, or that `open` opens. */
+  /** Returns the cached connection for these flags, or opens one with `open`. */
   readonly connection: (values: GlobalValues, open: () => Promise<Connection>) => Promise<Connection>;
-  /** The client of a connection, which outlives the command. */
+  /** Returns the cached client of a connection, or creates one. The client outlives the command. */
   readonly client: (connection: Connection, create: () => EtcdClient) => EtcdClient;
 }
 
 let find: () => Kept | undefined = () => undefined;
 
-/** What is kept for the command that calls; undefined if it has a process for itself. */
+/** Returns the shell state of the calling command, or undefined outside a shell. */
 export function kept(): Kept | undefined {
   return find();
 }
 
-/** From now on, `finder` says what is kept for a caller. */
+/** Sets the function that looks up the caller's shell state. */
 export function findKeptBy(finder: () => Kept | undefined): void {
   find = finder;
 }

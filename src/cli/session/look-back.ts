@@ -1,4 +1,4 @@
-/** `--at` beside `--rev`: the revision of the past that a command looks at, goes back to, or goes on from. */
+/** Resolves `--at`, the time-based alternative to `--rev`, to a revision. */
 import { findRevision, type PastTime } from "../../base/revision-at.js";
 import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
 import { parseTime } from "../command-line/time-words.js";
@@ -7,21 +7,21 @@ import { writeError } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
 export interface GivenPast {
-  /** 0n for none. */
+  /** 0n if not set. */
   readonly revision: bigint;
   readonly at: string;
-  /** The flag beside `--at`. */
+  /** Name of the revision flag that `--at` replaces. */
   readonly flag?: string;
 }
 
-/** The revision that is meant, once there is a cluster to ask. Throws Failure (128) for flags that are wrong. */
+/** Validates the flags and returns a function that looks up the revision. Throws Failure (128) for invalid flags. */
 export function lookBack({ revision, at, flag = "--rev" }: GivenPast): (session: Session) => Promise<bigint> {
   if (revision !== 0n) throw badArguments(`\`--at\` and \`${flag}\` cannot be set at the same time, choose one`);
   const time = parseTime(at, new Date());
   return (session) => revisionAt(session, time, flag);
 }
 
-/** The newest revision at that time. Throws Failure (1) if the server does not know. */
+/** Returns the latest revision at that time. Throws Failure (1) if the server cannot determine it. */
 async function revisionAt(session: Session, past: PastTime, flag: string): Promise<bigint> {
   const format = past.isWholeSecond ? timeText : exactTimeText;
   const { revision, earliest, missing, unordered } = await findRevision(
@@ -30,12 +30,13 @@ async function revisionAt(session: Session, past: PastTime, flag: string): Promi
     format,
   ).catch((error: unknown) => {
     if (!session.isError(error, "Unsupported")) throw error;
-    const problem = `this server does not keep the times of its revisions, as litecd does: give the revision with ${flag}`;
+    const problem = `this server does not record revision timestamps (litecd does): give a revision with ${flag}`;
     throw new Failure(ExitCode.Error, problem, { cause: error });
   });
   if (revision === 0n) {
-    const known = earliest === undefined ? "no revision has a time yet" : `the earliest is ${format(earliest)}`;
-    throw new Failure(ExitCode.Error, `the keys as of ${format(past.time)} are not known: ${known}`);
+    const known =
+      earliest === undefined ? "no revision has a timestamp yet" : `the earliest available time is ${format(earliest)}`;
+    throw new Failure(ExitCode.Error, `no revision found for ${format(past.time)}: ${known}`);
   }
   if (missing !== undefined) await writeError(`Warning: ${missing}`);
   if (unordered !== undefined) await writeError(`Warning: ${unordered}. To choose a revision, use ${flag}.`);

@@ -1,13 +1,13 @@
-/** A member on the command line: by its id, as etcdctl wants it, or by its name. */
+/** Resolves a member argument, which is either an ID, as in etcdctl, or a name. */
 import { badArguments, Failure } from "../../explore/failure.js";
 import type { Session } from "./session.js";
 
-/** An id of a member has 16 digits, and seldom a few less. A shorter text that could be one may be a name. */
+/** A member ID has 16 hex digits, rarely a few less. A hex string shorter than this may be a name. */
 const idDigitsMin = 12;
 
 /**
- * The id that is meant. `idIn` reads one, and throws Failure (128) for what is none: so ends a command for which nobody has such a name,
- * as it does in etcdctl.
+ * Resolves `text` to a member ID. `idIn` parses an ID and throws Failure (128) if it is invalid. That error, which is etcdctl's, is thrown
+ * if no member has the name either.
  */
 export async function memberId(session: Session, text: string, idIn: (text: string) => bigint): Promise<bigint> {
   const id = attemptId(text, idIn);
@@ -15,12 +15,13 @@ export async function memberId(session: Session, text: string, idIn: (text: stri
   const { members } = await session.raw.cluster
     .memberList({ linearizable: false }, session.deadline())
     .catch((error: unknown) => {
-      if (typeof id === "bigint") return { members: [] }; // the command itself says what is wrong
+      if (typeof id === "bigint") return { members: [] }; // the command's own request will report the error
       throw new Failure(id.exitCode, id.message, { cause: error });
     });
   if (members.some(({ ID }) => ID === id)) return id as bigint;
   const [named, second] = members.filter(({ name }) => name === text);
-  if (second !== undefined) throw badArguments(`several members are called ${JSON.stringify(text)}: give the id`);
+  if (second !== undefined)
+    throw badArguments(`several members are named ${JSON.stringify(text)}: give the ID instead`);
   if (named !== undefined) return named.ID;
   if (typeof id === "bigint") return id;
   throw id;

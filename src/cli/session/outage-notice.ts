@@ -1,4 +1,4 @@
-/** The person at the terminal while a command connects: asked for a password, and told which server is waited for. */
+/** User interaction while a command connects: the password prompt, and notices about unreachable servers. */
 import type { EtcdClient, StatusEvent } from "../../client/index.js";
 import type { Person } from "../../explore/connection/connection.js";
 import { inFlags } from "../../explore/error-text.js";
@@ -6,7 +6,7 @@ import { harmlessLine } from "../terminal/control-characters.js";
 import { askPassword } from "../terminal/passwords.js";
 import { isReadByPerson, writeError, writeLog, writeStyled } from "../terminal/streams.js";
 
-/** `passwordCommand` prints the password, so that nobody has to type it. */
+/** If set, `passwordCommand` supplies the password instead of a prompt. */
 export function personWith(passwordCommand: readonly string[] | undefined): Person {
   return {
     passwordCommand,
@@ -19,8 +19,9 @@ export function personWith(passwordCommand: readonly string[] | undefined): Pers
 const patienceMs = 1_000;
 
 /**
- * Says on stderr what a client waits for while it has no connection, and nothing twice in a row. A person hears of it soon. A script only
- * hears what somebody has to mend, such as a certificate that has run out, in the form of etcdctl's own log lines. Its owner disposes of it.
+ * Reports on stderr why a client has no connection, without repeating a message. A terminal gets a notice after a short delay. A script
+ * gets a log line in etcdctl's format, and only for problems that need intervention, such as an expired certificate. The owner must dispose
+ * of it.
  */
 export class OutageNotice implements Disposable {
   private readonly client: EtcdClient;
@@ -31,7 +32,7 @@ export class OutageNotice implements Disposable {
   private reason = "";
   private told: string | undefined;
 
-  /** The client is about to be used. */
+  /** Create the notice just before the client is used. */
   constructor(client: EtcdClient) {
     this.client = client;
     this.wasConnected = client.state === "connected";
@@ -69,9 +70,9 @@ export class OutageNotice implements Disposable {
       this.timer = undefined;
       const { endpoints, state } = this.client;
       if (state === "connected" || state === "closed") return;
-      const reason = this.reason === "" ? `${endpoints.join(", ")}: no answer yet` : this.reason;
+      const reason = this.reason === "" ? `${endpoints.join(", ")}: no response yet` : this.reason;
       this.tell(reason, (text) => {
-        // A line there may show progress, of which nothing is to be left.
+        // Erase any rest of a progress line.
         void writeStyled(`waiting for ${harmlessLine(Buffer.from(text))}\u001b[K\n`, "stderr");
       });
     }, patienceMs).unref();

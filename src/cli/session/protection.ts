@@ -1,6 +1,6 @@
 /**
- * Who has to be asked before a command deletes or overwrites anything: in the cluster of a protected context a person types the context's
- * name, and in a shell a person is asked before `del`.
+ * Confirmation before destructive commands. For the cluster of a protected context, the user must type the context's name. In `litectl
+ * shell`, `del` asks for a yes.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { standIn } from "../../base/command-process.js";
@@ -11,16 +11,16 @@ import { askLine, mayGoOn } from "../terminal/questions.js";
 import { isReadByPerson, writeError } from "../terminal/streams.js";
 import type { Session, SessionFacts } from "./session.js";
 
-/** What has to be typed before a change may go on. */
+/** The confirmation that a change requires. */
 type Caution =
-  /** Nothing: the command does what it is told. */
+  /** No confirmation. */
   | { readonly kind: "none" }
-  /** Yes: a person types the command in a shell, where nothing stands between a slip and its effect. */
+  /** A yes/no prompt, in the interactive shell, where a typo would take effect immediately. */
   | { readonly kind: "yes" }
-  /** The name of the protected context that the command goes to. */
+  /** The user must type the name of the protected context. */
   | { readonly kind: "name"; readonly name: string };
 
-/** Takes a session, or what it is opened with. `--confirm-context` with the right name makes it "none". */
+/** Returns the required confirmation for a session or its configuration. A matching `--confirm-context` makes it "none". */
 function cautionOf({ context, given }: Pick<SessionFacts, "context" | "given">): Caution {
   if (context?.protected === true) {
     return given.get("confirm-context") === context.name ? { kind: "none" } : { kind: "name", name: context.name };
@@ -29,8 +29,8 @@ function cautionOf({ context, given }: Pick<SessionFacts, "context" | "given">):
 }
 
 /**
- * Commands that delete and overwrite nothing of anybody: by the words before their arguments. All others, also those that are yet to be
- * written, have to be allowed in a protected context.
+ * Commands that never delete or overwrite existing data. All others, including commands added later, need confirmation in a protected
+ * context.
  */
 const harmless: ReadonlySet<string> = new Set(
   [
@@ -41,17 +41,17 @@ const harmless: ReadonlySet<string> = new Set(
   ].flat(),
 );
 
-/** A command line as far as this file looks at it. */
+/** The parts of a command line that determine the confirmation. */
 interface Line {
-  /** The command's usage, which begins with its name. */
+  /** The command's usage line, which starts with its name. */
   readonly usage: string;
   readonly args: readonly string[];
   readonly given: ReadonlyMap<string, FlagValue>;
 }
 
-/** Whether the line may delete or overwrite anything of anybody. The console changes what its user tells it to. */
+/** Whether the command may delete or overwrite data. `console --write` counts as destructive. */
 function changes({ usage, given }: Line): boolean {
-  // With another destination, this cluster is only read.
+  // With `--dest-context`, this cluster is only read.
   if (given.get("dry-run") === true || given.has("dest-context")) return false;
   return !harmless.has(commandOf(usage)) || given.get("write") === true;
 }
@@ -60,7 +60,7 @@ function commandOf(usage: string): string {
   return /^[a-z-]+(?: [a-z-]+)*/.exec(usage)?.[0] ?? "";
 }
 
-/** Asks if that is needed. Throws Failure if the command may not go on. */
+/** Prompts for confirmation if required. Throws Failure if the command must not proceed. */
 export async function mustBeAllowed(line: Line, facts: SessionFacts): Promise<void> {
   const caution = cautionOf(facts);
   const isDeletion = commandOf(line.usage) === "del";
@@ -71,8 +71,8 @@ export async function mustBeAllowed(line: Line, facts: SessionFacts): Promise<vo
 }
 
 /**
- * The same for a cluster whose address was given, and not the name of a context. Returns the session, and closes it if the command may
- * not go on.
+ * Like `mustBeAllowed`, for a cluster selected by address instead of by context. Returns the session, or closes it and throws if the
+ * command must not proceed.
  */
 export async function mustBeAllowedThere(line: Line, session: Session): Promise<Session> {
   try {
@@ -88,7 +88,7 @@ export async function mustBeAllowedThere(line: Line, session: Session): Promise<
   }
 }
 
-/** For a cluster that is the destination of a command: by the name of its context, or by its address. */
+/** Prompts for confirmation if a command's destination cluster, given by context or by address, is protected. */
 export async function destinationMayChange(destination: Session, given: Line["given"]): Promise<void> {
   const { context } = destination;
   if (context === undefined) return mayChangeAt(destination, given, "");
@@ -96,7 +96,7 @@ export async function destinationMayChange(destination: Session, given: Line["gi
   await mustType({ name: context.name, deed: "", isNamed: true });
 }
 
-/** What was found out about a client, for a shell, whose commands share one. */
+/** Caches the protected contexts that match each client's cluster, because the commands of a shell share a client. */
 const found = new WeakMap<EtcdClient, readonly string[]>();
 
 async function mayChangeAt(session: Session, given: Line["given"], deed: string): Promise<void> {
@@ -113,7 +113,7 @@ async function mayChangeAt(session: Session, given: Line["given"], deed: string)
 
 const learningMsMax = 1_000;
 
-/** Finds out which cluster a protected context is for, if it did not answer when that was added. */
+/** Records the identity of a protected context's cluster, if the cluster was unreachable when the context was added. */
 async function learnIdentity(session: Session): Promise<void> {
   const { context } = session;
   if (context?.protected !== true) return;
@@ -122,17 +122,17 @@ async function learnIdentity(session: Session): Promise<void> {
   );
   const { name, ...rest } = context;
   if (!isIdentityMissing(name, rest)) return;
-  // If it does not answer now either, the command itself says so.
+  // If the cluster is still unreachable, the command itself reports the error.
   const identity = await identityOf(session.client, { timeoutMs: learningMsMax }).catch(() => undefined);
   if (identity !== undefined) await rememberCluster(name, rest, identity);
 }
 
-/** What has to be typed, and why. */
+/** The parameters of the prompt for a protected context's name. */
 interface Demand {
   readonly name: string;
-  /** What a person is asked about besides; may be empty. */
+  /** Description of the action, shown before the prompt; may be empty. */
   readonly deed: string;
-  /** Whether the context was named, and not the address of its cluster. */
+  /** Whether the cluster was selected by context name instead of by address. */
   readonly isNamed: boolean;
 }
 
@@ -140,22 +140,22 @@ async function mustType({ name, deed, isNamed: wasNamed }: Demand): Promise<void
   if (!process.stdin.isTTY || !isReadByPerson()) {
     const quoted = JSON.stringify(name);
     const what = wasNamed
-      ? `the context ${quoted} is protected`
-      : `this is the cluster of the protected context ${quoted}`;
-    throw new Failure(ExitCode.Error, `${what}: --confirm-context ${name} lets the command change it`);
+      ? `context ${quoted} is protected`
+      : `this cluster belongs to the protected context ${quoted}`;
+    throw new Failure(ExitCode.Error, `${what}: pass --confirm-context ${name} to change it`);
   }
-  const what = wasNamed ? `The context ${name} is protected.` : `This is the cluster of ${name}, which is protected.`;
-  const typed = await inTime(askLine(`${deed === "" ? "" : `${deed}? `}${what} Type its name to go on: `));
+  const what = wasNamed ? `Context ${name} is protected.` : `This cluster belongs to the protected context ${name}.`;
+  const typed = await inTime(askLine(`${deed === "" ? "" : `${deed}? `}${what} Type its name to continue: `));
   if (typed === name) return;
   if (typed === undefined) {
-    const way = `--confirm-context ${name} answers at once`;
-    throw new Failure(ExitCode.Error, `nobody answered, so nothing was changed (${way})`);
+    const way = `use --confirm-context ${name} to skip it`;
+    throw new Failure(ExitCode.Error, `the prompt timed out, so nothing was changed (${way})`);
   }
-  await writeError("That is not its name. Nothing was changed.");
+  await writeError("The name does not match. Nothing was changed.");
   throw quietFailure(ExitCode.Error);
 }
 
-/** Scripts run in terminals, too, and would wait for ever. In a shell there is a person. */
+/** Prompt timeout, because a script that runs in a terminal would otherwise wait forever. It does not apply in `litectl shell`. */
 const patienceMs = 60_000;
 
 function inTime(answer: Promise<string>): Promise<string | undefined> {

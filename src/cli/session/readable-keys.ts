@@ -1,4 +1,4 @@
-/** What a command reads keys through: the client, or for a user who may read only some of them, those, which is told. */
+/** Key readers for users with partial read permission: they read only the permitted ranges, and a warning lists those ranges. */
 import { common, type Interval, intervalBelow, isEmpty, keyText } from "../../base/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import type { KeyReader } from "../../explore/keys/ranges.js";
@@ -6,18 +6,21 @@ import { everything, isEverything, ReadablePart, rangeText, readableBy } from ".
 import { isReadByPerson, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
-/** For the keys that begin with a prefix. */
+/** Returns a reader for the keys with a prefix. */
 export async function readerBelow(session: Session, prefix: Uint8Array): Promise<KeyReader> {
   return readerOf(session, await readableOf(session, intervalBelow(keyText(prefix))));
 }
 
-/** How the keys of two clusters are compared that begin with a prefix here, and with another one there. */
+/** The source and destination prefixes of a comparison. */
 interface Pairing {
   readonly prefix: Uint8Array;
   readonly destPrefix: Uint8Array;
 }
 
-/** For both sides of a comparison: a key that only one of the users may read is neither missing nor surplus. */
+/**
+ * Returns readers for both sides of a comparison, limited to the keys that both users may read, so that other keys do not show as
+ * differences.
+ */
 export async function readersOfBoth(
   here: Session,
   there: Session,
@@ -44,7 +47,10 @@ function readerOf({ client }: Session, intervals: readonly Interval[]): KeyReade
   return isEverything(intervals) ? client : new ReadablePart(client, intervals);
 }
 
-/** What a user may read. Everything also if all that is wanted is allowed, and if nobody tells: the server then says what it refuses. */
+/**
+ * Returns the ranges that the user may read. Returns `everything` if all or none of `wanted` is readable, or if the permissions are
+ * unavailable. The server then reports any denial.
+ */
 async function readableOf(session: Session, wanted: Interval): Promise<readonly Interval[]> {
   const { user, values } = session;
   if (user === "" && values.cert === "" && values["auth-jwt-token"] === "") return everything;
@@ -57,12 +63,12 @@ async function readableOf(session: Session, wanted: Interval): Promise<readonly 
   if (isWhole || parts.length === 0) return everything;
   const keys = parts.map(rangeText).join(", ");
   await (isReadByPerson()
-    ? writeError(`Not all keys may be read. Looked at are: ${keys}`)
-    : writeLog("warn", "not all keys may be read", { keys }));
+    ? writeError(`You do not have permission to read all keys. Reading only: ${keys}`)
+    : writeLog("warn", "no permission to read all keys", { keys }));
   return intervals;
 }
 
-/** The keys of an interval under another prefix. */
+/** Maps an interval from one prefix to another. */
 function moved(interval: Interval, from: string, to: string): Interval {
   if (from === to) return interval;
   const { start, end } = common(interval, intervalBelow(from));

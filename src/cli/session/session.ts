@@ -1,4 +1,4 @@
-/** What a command works with once its arguments are right: a client, a printer, and the deadline of its calls. */
+/** The session of a running command: its client, its printer and the deadlines of its calls. */
 import { milliseconds } from "../../base/go.js";
 import { loginBehind } from "../../base/token-passwords.js";
 import {
@@ -27,27 +27,27 @@ import { OutageNotice, personWith } from "./outage-notice.js";
 
 export interface SessionFacts {
   readonly values: GlobalValues;
-  /** Flags that the command line, the environment or the context gave. */
+  /** Flags set on the command line, in the environment or by the context. */
   readonly given: ReadonlyMap<string, FlagValue>;
-  /** What says where the command goes, if no flag and no variable does. */
+  /** The active context, if any. */
   readonly context?: NamedContext | undefined;
   readonly printer: ResultPrinter;
 }
 
-/** Long enough for an election among the servers, which must not end long work. */
+/** Long enough to outlast a leader election, which must not abort a long-running command. */
 const longDeadlineMs = 30_000;
 
-/** Owns the client. A command opens it, and closes it at its end. */
+/** Owns the client. A command opens a session and closes it when done. */
 export class Session implements AsyncDisposable, ReachedCluster {
   readonly printer: ResultPrinter;
   readonly values: GlobalValues;
   readonly context: NamedContext | undefined;
   private readonly connection: Connection;
-  /** Keeps the client for the next command. */
+  /** Set in `litectl shell`, which keeps the client open for the next command. */
   private readonly kept: Kept | undefined = kept();
-  /** Flags that the command line, the environment or the context gave. */
+  /** Flags set on the command line, in the environment or by the context. */
   readonly given: ReadonlyMap<string, FlagValue>;
-  /** What `--debug` prints. */
+  /** The `--debug` call log. */
   private readonly log: Disposable | undefined;
   private opened: EtcdClient | undefined;
   private outage: OutageNotice | undefined;
@@ -61,7 +61,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
     this.connection = connection;
   }
 
-  /** Throws Failure if a flag, a file, DNS or the login stands against a connection. */
+  /** Throws Failure for invalid flags or files, a failed DNS lookup or a failed login. */
   static async open(facts: SessionFacts): Promise<Session> {
     const log = facts.values.debug ? (await import("./call-log.js")).logCalls() : undefined;
     const member = String(facts.given.get("member") ?? "");
@@ -80,7 +80,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
     }
   }
 
-  /** Throws Failure (2) if there is no endpoint to talk to. */
+  /** Throws Failure (2) if there are no endpoints. */
   get client(): EtcdClient {
     const { endpoints, options, address } = this.connection;
     if (endpoints.length === 0) throw new Failure(ExitCode.BadConnection, "etcdclient: no available endpoints");
@@ -92,7 +92,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
     return this.opened;
   }
 
-  /** A new client that logs in at this endpoint only, for the caller to close; undefined without a password. */
+  /** Returns a new client that logs in only at this endpoint, or undefined if there is no password. The caller must close it. */
   loginAt(endpoint: string): EtcdClient | undefined {
     const { options, address } = this.connection;
     const auth = options.auth !== undefined && "token" in options.auth ? loginBehind(options.auth.token) : undefined;
@@ -104,17 +104,17 @@ export class Session implements AsyncDisposable, ReachedCluster {
     return this.client.as(bytes);
   }
 
-  /** The RPCs on etcd's own messages. */
+  /** The raw RPC client, which uses etcd's protobuf messages. */
   get raw(): RawClient {
     return this.client.raw;
   }
 
-  /** Values of the flags that a group hands down to its commands, such as `--cluster`. */
+  /** Returns the values of flags inherited from the command's group, such as `--cluster`. */
   inherited<Table extends FlagTable>(table: Table): FlagValues<Table> {
     return valuesOf(table, this.given);
   }
 
-  /** Whether a context says where this goes, and nothing else does. */
+  /** Whether the endpoints come from a context and are not overridden. */
   get isNamed(): boolean {
     return this.values.endpoints === this.context?.endpoints && this.values["discovery-srv"] === "";
   }
@@ -123,77 +123,77 @@ export class Session implements AsyncDisposable, ReachedCluster {
     return this.context?.name;
   }
 
-  /** The name of `--user`; empty without one. */
+  /** The user name from `--user`; empty if not set. */
   get user(): string {
     return this.values.user.split(":")[0] ?? "";
   }
 
-  /** Endpoints as they were written. */
+  /** The endpoints as the user wrote them. */
   get endpoints(): readonly string[] {
     return this.connection.endpoints;
   }
 
-  /** A fresh `--command-timeout`, running from now. */
+  /** Returns call options with a full `--command-timeout`. */
   deadline(): CallOptions & { readonly timeoutMs: number } {
     return { timeoutMs: milliseconds(this.values["command-timeout"]) };
   }
 
-  /** For each of the many calls of long work: `--command-timeout` if the user chose one, and otherwise more than its default. */
+  /** Returns call options for each call of a long-running command: `--command-timeout` if set, or else a longer default. */
   longDeadline(): CallOptions {
     return this.isDeadlineGiven ? this.deadline() : { timeoutMs: longDeadlineMs };
   }
 
-  /** One `--command-timeout` for several calls: each call of the result gives what is left of it. */
+  /** Shares one `--command-timeout` between several calls. The returned function gives the time left. */
   remaining(): () => CallOptions {
     const endMs = performance.now() + milliseconds(this.values["command-timeout"]);
     return () => ({ timeoutMs: Math.max(0, endMs - performance.now()) });
   }
 
   /**
-   * Waits for any answer, but no longer than `--dial-timeout`. For commands whose calls have no deadline. Throws what the client found
-   * out about endpoints that do not answer.
+   * Waits up to `--dial-timeout` for any response, for commands whose calls have no deadline. On timeout, throws the client's error with
+   * its details about the endpoints.
    */
   async reach(): Promise<void> {
     const request = { key: Uint8Array.of(0), serializable: true, countOnly: true };
     try {
       await this.raw.kv.range(request, { timeoutMs: milliseconds(this.values["dial-timeout"]) });
     } catch (error) {
-      // A refusal is an answer, too: the command's own requests show what the user may do.
+      // An error response also proves that the server is reachable. The command's own requests will report missing permissions.
       if (this.isDeadline(error)) throw error;
     }
   }
 
-  /** Where the HTTP pages of an endpoint are, and with which certificates. */
+  /** Returns the HTTP URL and TLS options of an endpoint. */
   web(endpoint: string): Web {
     return { url: this.connection.address(endpoint), tls: this.connection.options.tls ?? {} };
   }
 
-  /** True if the user chose the deadline. */
+  /** True if `--command-timeout` is set explicitly. */
   get isDeadlineGiven(): boolean {
     return this.given.has("command-timeout");
   }
 
-  /** True if a person reads the results: a terminal, for which no format was asked for. Everybody else gets etcdctl's bytes. */
+  /** True if stdout is a terminal and no output format was requested. Otherwise the output matches etcdctl's byte for byte. */
   get isForPerson(): boolean {
     return isAtTerminal() && !this.given.has("write-out");
   }
 
-  /** Aims a call at one endpoint, in the user's spelling. */
+  /** Returns call options that target one endpoint, given as the user wrote it. */
   at(endpoint: string, options: CallOptions): CallOptions {
     return { ...options, target: { endpoint: this.connection.address(endpoint) } };
   }
 
-  /** A call's failure under another exit code or in other words. */
+  /** Wraps a call's error in a Failure with this exit code, optionally rewording the message. A Failure is returned unchanged. */
   failure(error: unknown, exitCode: number, words: (text: string) => string = String): Failure {
     return error instanceof Failure ? error : new Failure(exitCode, words(errorText(error)), { cause: error });
   }
 
-  /** True for the server's error of this name. */
+  /** True if `error` is an etcd error with this code. */
   isError(error: unknown, code: EtcdErrorCode): boolean {
     return isEtcdError(error, code);
   }
 
-  /** True if the deadline has passed. The request may still take effect. */
+  /** True if `error` is a timeout. The request may still take effect. */
   isDeadline(error: unknown): boolean {
     return errorText(error) === deadlineText;
   }
@@ -203,7 +203,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
     await (typeof printed !== "string" && this.printer.format === "protobuf" ? writeBytes(printed) : writeOut(printed));
   }
 
-  /** Says nothing more beside what the command itself writes, as when it draws the whole screen. */
+  /** Stops the outage notices, for example while the command draws a full-screen view. */
   hush(): void {
     this.outage?.[Symbol.dispose]();
   }

@@ -1,6 +1,6 @@
 /**
- * What a command goes by: the flags on its line, then those of the shell that it is typed in, then ETCDCTL_* variables, then the context.
- * Who names endpoints in any of etcdctl's ways gets no context, and so exactly what etcdctl would do.
+ * Resolves a command's settings, in order of precedence: its own flags, the flags of `litectl shell`, ETCDCTL_* variables, then the
+ * context. If endpoints are set in any way that etcdctl supports, the default context is ignored, so litectl behaves exactly like etcdctl.
  */
 import { existsSync } from "node:fs";
 import { exactEnvironment } from "../../base/typed-bytes.js";
@@ -14,21 +14,21 @@ import { kept } from "./kept-connections.js";
 type Given = ReadonlyMap<string, FlagValue>;
 
 export interface Settings {
-  /** Flags that the line, the shell, the environment or the context gives. */
+  /** Flags set by the command line, the shell, the environment or the context. */
   readonly given: Given;
-  /** The context that says where the command goes; undefined if none does. */
+  /** The active context, if any. */
   readonly context: NamedContext | undefined;
-  /** See `readEnvironment`. With conflicts, no context is looked for. */
+  /** See `readEnvironment`. If there are conflicts, no context is loaded. */
   readonly conflicts: readonly string[];
   readonly unknown: readonly string[];
 }
 
-/** Names the context for every command that names none and no endpoints. */
+/** Selects the context for commands that set neither `--context` nor endpoints. */
 const contextVariable = "LITECTL_CONTEXT";
 
 /**
- * The settings of a command line with the flags `onLine`. `inherited` are the flags that have variables. Throws Failure if the
- * context cannot be used.
+ * Resolves the settings for the command-line flags `onLine`. `inherited` lists the flags that have environment variables. Throws Failure if
+ * the context cannot be used.
  */
 export async function settingsOf(onLine: Given, inherited: FlagTable): Promise<Settings> {
   const typed = withShellFlags(onLine);
@@ -40,7 +40,7 @@ export async function settingsOf(onLine: Given, inherited: FlagTable): Promise<S
   return { ...settledBy(context, given), ...complaints };
 }
 
-/** A line that says itself where it goes, or as whom, takes nothing of that from the shell. */
+/** Adds the shell's flags. A line that selects its own cluster inherits none of the shell's connection flags. */
 function withShellFlags(onLine: Given): Given {
   const flags = kept()?.flags ?? new Map<string, FlagValue>();
   if (flags.size === 0) return onLine;
@@ -50,7 +50,7 @@ function withShellFlags(onLine: Given): Given {
 
 async function contextOf(typed: Given, given: Given): Promise<NamedContext | undefined> {
   const onLine = typed.get("context");
-  // A variable that makes no sense counts, too: etcdctl goes to its default then.
+  // A variable with an invalid value counts too, because etcdctl then uses its default endpoint.
   const variables = ["endpoints", "discovery-srv"]
     .map(environmentName)
     .filter((name) => (process.env[name] ?? "") !== "");
@@ -58,12 +58,12 @@ async function contextOf(typed: Given, given: Given): Promise<NamedContext | und
   if (onLine === "" || (onLine === undefined && isAimed)) return undefined;
   if (onLine !== undefined && variables.length > 0) {
     throw new Failure(
-      ExitCode.Error, // as when a flag and its variable contradict each other
-      `--context and ${variables[0]} name two places: unset the variable, or leave out the flag`,
+      ExitCode.Error, // same code as for a flag that conflicts with its variable
+      `--context conflicts with ${variables[0]}: unset the variable or remove the flag`,
     );
   }
   const wanted = String(onLine ?? process.env[contextVariable] ?? "");
-  // Most users have no contexts, and every command asks.
+  // Fast path: this runs for every command, and most users have no contexts.
   if (wanted === "" && !existsSync(ownFile("config", "contexts.json") ?? "")) return undefined;
   const { contextNamed, readContexts } = await import("../../explore/connection/contexts.js");
   const contexts = readContexts();

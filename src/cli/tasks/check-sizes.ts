@@ -1,39 +1,39 @@
-/** The flags and the loads of `check`. They stand apart from the checks, which are loaded when they run and bring the client. */
+/** Flags and workloads of `check`. They are separate from the checks, which import the client and are loaded only when they run. */
 import { badFeature } from "../../explore/failure.js";
 import { boolean, type FlagValues, text } from "../command-line/flags.js";
 
-/** `name` is that of the check, and part of the default prefix of its keys. */
+/** Returns the flags of a check. `name` is part of the default key prefix. */
 export function checkFlags(name: "perf" | "datascale") {
   return {
-    "auto-compact": boolean("compact the history up to the last write of the check"),
-    "auto-defrag": boolean("defragment the storage of the endpoints after the check"),
-    load: text("size of the work: s (small), m (medium), l (large) or xl (xLarge)", { initial: "s" }),
-    prefix: text("prefix of the keys that the check writes, and deletes", { initial: `/etcdctl-check-${name}/` }),
+    "auto-compact": boolean("compact the history up to the check's last write"),
+    "auto-defrag": boolean("defragment the endpoints after the check"),
+    load: text("workload size: s (small), m (medium), l (large) or xl (xLarge)", { initial: "s" }),
+    prefix: text("prefix of the keys that the check writes and deletes", { initial: `/etcdctl-check-${name}/` }),
   } as const;
 }
 
 export type CheckValues = FlagValues<ReturnType<typeof checkFlags>>;
 
-/** The load of `check perf`: puts at a fixed rate. */
+/** The workload of `check perf`: puts at a fixed rate. */
 export interface PerfLoad {
   readonly writesPerSecond: number;
-  /** Puts under way at a time. */
+  /** Maximum concurrent puts. */
   readonly clients: number;
   readonly durationMs: number;
 }
 
-/** The load of `check datascale`: a fixed number of pairs, as fast as the server takes them. */
+/** The workload of `check datascale`: a fixed number of key-value pairs, written as fast as the server accepts them. */
 export interface DataLoad {
   readonly pairs: number;
   readonly clients: number;
 }
 
-/** The load for a value of `--load`. Throws Failure (4). */
+/** Returns the workload for a `--load` value. Throws Failure (4). */
 export function perfLoad(name: string): PerfLoad {
   return perfLoads[sizeOf(name)];
 }
 
-/** The load for a value of `--load`. Throws Failure (4). */
+/** Returns the workload for a `--load` value. Throws Failure (4). */
 export function dataLoad(name: string): DataLoad {
   return dataLoads[sizeOf(name)];
 }
@@ -44,7 +44,7 @@ function sizeOf(name: string): Size {
   return size;
 }
 
-/** By the size of the installation that a load stands for. */
+/** The deployment size that a workload simulates. */
 type Size = "s" | "m" | "l" | "xl";
 
 const sizes: ReadonlyMap<string, Size> = new Map([

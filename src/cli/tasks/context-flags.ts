@@ -1,4 +1,4 @@
-/** A context as `context add` and `context set` are told it by flags, and the cluster behind a protected one. */
+/** Builds a context from the flags of `context add` and `context set`, and records the cluster identity of a protected context. */
 import { resolve } from "node:path";
 import { InputError } from "../../base/go.js";
 import type { Context } from "../../explore/connection/contexts.js";
@@ -7,27 +7,27 @@ import { boolean, type FlagValue, globalFlags, text } from "../command-line/flag
 import { valuesOf } from "../command-line/parse.js";
 
 export const contextOwnFlags = {
-  "password-command": text("program, with its arguments, that prints the password of --user"),
-  protected: boolean("ask for the context's name before anything in it is deleted or overwritten"),
+  "password-command": text("command that prints the password of --user"),
+  protected: boolean("require typing the context's name before deleting or overwriting data"),
 } as const;
 
-/** What a context keeps of the flags that every command has. */
+/** The flags that a context stores. */
 const kept: readonly string[] = ["endpoints", "cacert", "cert", "key", "user", ...Object.keys(contextOwnFlags)];
 
-/** Throws Failure (128) for a name that would have to be quoted. */
+/** Throws Failure (128) for a name that would need shell quoting. */
 export function checkContextName(name: string): void {
   if (/^\w[\w.-]*$/.test(name)) return;
-  throw badArguments(`a context's name has letters, digits, '.', '_' and '-' only: ${JSON.stringify(name)}`);
+  throw badArguments(`a context name may contain only letters, digits, '.', '_' and '-': ${JSON.stringify(name)}`);
 }
 
 /**
- * What the flags make of a context, `before` if there is one. An empty text takes something away. A user comes without the password
- * command of another one. Throws Failure as a connection would.
+ * Builds a context from the flags, on top of `before` if given. An empty value clears a setting, and setting the user clears the previous
+ * password command. Throws the Failure that connecting would throw for invalid endpoints or certificates.
  */
 export async function contextOf(given: ReadonlyMap<string, FlagValue>, before?: Context): Promise<Context> {
   const idle = [...given.keys()].find((flag) => !kept.includes(flag) && flag !== "write-out");
-  if (idle === "password") throw badArguments("a context keeps no password: --password-command names what prints it");
-  if (idle !== undefined) throw badArguments(`a context does not keep --${idle}`);
+  if (idle === "password") throw badArguments("a context cannot store a password: use --password-command");
+  if (idle !== undefined) throw badArguments(`a context cannot store --${idle}`);
   const told = { ...valuesOf(globalFlags, given), ...valuesOf(contextOwnFlags, given) };
   const endpoints = given.has("endpoints") ? told.endpoints : before?.endpoints;
   if (endpoints === undefined) throw badArguments("a context needs --endpoints");
@@ -36,7 +36,7 @@ export async function contextOf(given: ReadonlyMap<string, FlagValue>, before?: 
     return file === "" ? [] : [[flag, file] as const];
   });
   const user = given.has("user") ? told.user : (before?.user ?? "");
-  if (user.includes(":")) throw badArguments("a context keeps no password: --user is the name alone");
+  if (user.includes(":")) throw badArguments("a context cannot store a password: give only the name in --user");
   const command = given.has("password-command")
     ? await commandWords(told["password-command"])
     : given.has("user")
@@ -77,13 +77,13 @@ async function commandWords(command: string): Promise<readonly string[] | undefi
     if (!(error instanceof InputError)) throw error;
     throw badArguments(`--password-command: ${error.message}`);
   }
-  throw badArguments("--password-command names no program");
+  throw badArguments("--password-command must name a program");
 }
 
-/** A person waits, and a cluster that is down is no reason not to keep where it is. */
+/** Short, because the user is waiting and the context is saved even if its cluster is down. */
 const askingMsMax = 2_000;
 
-/** Keeps which cluster is behind a protected context, and forgets that of another one. Returns whether it has answered. */
+/** Records the cluster identity of a protected context, or clears it for any other. Returns false if the cluster was unreachable. */
 export async function keepCluster(name: string, context: Context | undefined): Promise<boolean> {
   const { identityOf, rememberCluster } = await import("../../explore/connection/protected-clusters.js");
   if (context?.protected !== true) {
@@ -92,7 +92,7 @@ export async function keepCluster(name: string, context: Context | undefined): P
   }
   const { openConnection } = await import("../../explore/connection/connection.js");
   const { createClient } = await import("../../client/index.js");
-  // Who the members are is told without a login.
+  // Fetching the cluster's identity needs no login.
   const { endpoints, options, address } = await openConnection(placeOf(context), new Map());
   await using client = createClient({ ...options, endpoints: endpoints.map(address) });
   const identity = await identityOf(client, { timeoutMs: askingMsMax }).catch(() => undefined);
@@ -100,6 +100,6 @@ export async function keepCluster(name: string, context: Context | undefined): P
   return identity !== undefined;
 }
 
-/** For a person, after a protected context was kept. */
+/** Shown on a terminal when a protected context was saved but its cluster was unreachable. */
 export const unreached =
-  "Its cluster does not answer now. Until a command has reached it through this context, it is known by its addresses alone.";
+  "The cluster is unreachable. Until a command connects through this context, protection matches it by address only.";

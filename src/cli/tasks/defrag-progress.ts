@@ -1,18 +1,18 @@
-/** How far `defrag` has come, on terminals. */
+/** Shows the progress of `defrag` on a terminal. */
 import { milliseconds } from "../../base/go.js";
 import { humanSize } from "../../base/shown-numbers.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
 
-/** The progress line of `defrag`. Members do not report progress, so the time left is estimated from their databases' sizes. */
+/** The progress line of `defrag`. Members do not report progress, so the time left is estimated from their database sizes. */
 export class DefragProgress implements Disposable {
   private readonly endpoints: readonly string[];
-  /** Bytes of the databases, in the order of the endpoints; undefined where a member did not answer or was not asked. */
+  /** Database size of each endpoint in bytes; undefined if the member did not respond or was not queried. */
   private readonly sizes: readonly (number | undefined)[];
   private readonly line: ProgressLine;
   private at = -1;
   private startedMs = performance.now();
-  /** Totals of the members that are done and whose size is known. */
+  /** Totals for the finished members whose size is known. */
   private readonly finished = { bytes: 0, ms: 0 };
 
   private constructor(endpoints: readonly string[], sizes: readonly (number | undefined)[]) {
@@ -21,25 +21,25 @@ export class DefragProgress implements Disposable {
     this.line = new ProgressLine(() => this.text(performance.now()));
   }
 
-  /** Asks the members for the sizes of their databases, unless there is no terminal to show progress on. */
+  /** Fetches the database sizes, unless there is no terminal to show progress on. */
   static async begin(session: Session, endpoints: readonly string[]): Promise<DefragProgress> {
     if (!showsProgress()) return new DefragProgress(endpoints, []);
     const options = { timeoutMs: milliseconds(session.values["dial-timeout"]) };
     const answers = await Promise.allSettled(
       endpoints.map((endpoint) => session.raw.maintenance.status({}, session.at(endpoint, options))),
     );
-    // A member that does not answer is reported when its turn to defragment comes.
+    // An unreachable member is reported later, when defragmenting it fails.
     const sizes = answers.map((answer) => (answer.status === "fulfilled" ? Number(answer.value.dbSize) : undefined));
     return new DefragProgress(endpoints, sizes);
   }
 
-  /** Call it before each endpoint, in their order. */
+  /** Call before each endpoint, in order. */
   next(): void {
     this.at++;
     this.startedMs = performance.now();
   }
 
-  /** Call it when the endpoint is done or has failed, before its result is written. */
+  /** Call when an endpoint has finished or failed, before printing its result. */
   done(): void {
     const sizeBytes = this.sizes[this.at];
     if (sizeBytes !== undefined) {
@@ -62,7 +62,7 @@ export class DefragProgress implements Disposable {
     return left === undefined ? start : `${start}, ${left}`;
   }
 
-  /** Rate and time left, once a member is done; all members are assumed to be equally fast. */
+  /** Formats the rate and time left once a member has finished. Assumes that all members are equally fast. */
   private left(passedMs: number): string | undefined {
     const { bytes, ms } = this.finished;
     if (bytes === 0 || ms === 0) return undefined;

@@ -1,4 +1,4 @@
-/** `--dry-run` of what puts and deletes keys: reads in place of writes, and what they say of the writes. */
+/** `--dry-run` for `put`, `del`, `txn` and `lease revoke`: reads the affected keys and reports what would change. */
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -17,13 +17,13 @@ import { withoutLimit } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { escapeLineFeeds } from "../terminal/control-characters.js";
 
-/** What would be done, for people and in JSON. */
+/** A dry-run report, as text lines and as JSON. */
 interface Told {
   readonly lines: readonly string[];
   readonly data: ReportData;
 }
 
-/** How many keys a rehearsal names. */
+/** Maximum keys listed in a report. */
 const namedMax = 10;
 
 function print(session: Session, { lines, data }: Told): Promise<void> {
@@ -44,7 +44,7 @@ function doomedBy({
   return { key, rangeEnd, keysOnly: true, limit: BigInt(namedMax) };
 }
 
-/** Keys that would go: the first of them, and how many there are. */
+/** The keys that would be deleted: the first few, and the total count. */
 interface Doomed {
   readonly keys: readonly Uint8Array[];
   readonly count: bigint;
@@ -54,7 +54,7 @@ function deletionTold(session: Session, { keys, count }: Doomed): Told {
   const named = keys.slice(0, namedMax);
   const others = Number(count) - named.length;
   const lines = [
-    `Would delete ${counted(Number(count), "key")} of ${session.endpoints.join(",")}`,
+    `Would delete ${counted(Number(count), "key")} from ${session.endpoints.join(",")}`,
     ...named.map((key) => `  ${byteText(key)}`),
     ...(others === 0 ? [] : [`  and ${counted(others, "other")}`]),
   ];
@@ -68,7 +68,7 @@ export async function rehearsePut(session: Session, request: PutRequest): Promis
   await print(session, putTold(request, { there, store: header?.revision ?? 0n }));
 }
 
-/** Throws Failure (1) in the server's words for a put that it would refuse. `there` is undefined for a key that is not. */
+/** Throws Failure (1) with the server's message if the server would reject the put. `there` is undefined if the key does not exist. */
 async function mustBePossible(session: Session, request: PutRequest, there: bigint | undefined): Promise<void> {
   const { lease, ignoreLease, ignoreValue } = request;
   if (ignoreLease && lease !== 0n) throw new Failure(ExitCode.Error, status.LeaseProvided.message);
@@ -79,7 +79,7 @@ async function mustBePossible(session: Session, request: PutRequest, there: bigi
   if (TTL < 0n) throw new Failure(ExitCode.Error, status.LeaseNotFound.message);
 }
 
-/** Revisions at which the key is, if it is there, and the store. */
+/** The key's mod revision, if the key exists, and the store's revision. */
 interface Place {
   readonly there: bigint | undefined;
   readonly store: bigint;
@@ -94,7 +94,7 @@ function putTold({ key }: PutRequest, { there, store }: Place): Told {
       };
 }
 
-/** Throws Failure (1) in the words of a revocation that fails. */
+/** Throws Failure (1) with the message of `lease revoke` if the lease does not exist. */
 export async function rehearseRevocation(session: Session, lease: bigint): Promise<void> {
   const { TTL, keys } = await session.raw.lease.leaseTimeToLive({ ID: lease, keys: true }, session.deadline());
   if (TTL < 0n) throw new Failure(ExitCode.Error, `failed to revoke lease (${status.LeaseNotFound.message})`);
@@ -106,7 +106,7 @@ export async function rehearseRevocation(session: Session, lease: bigint): Promi
   });
 }
 
-/** Compares as the transaction would, and tells what the requests would change whose turn it is. */
+/** Evaluates the compares and reports what the selected branch would change. */
 export async function rehearseTxn(session: Session, request: Pick<TxnRequest, "compare" | "success" | "failure">) {
   const { compare, success, failure } = request;
   for (const requests of [success, failure]) mustNotMeet(requests);
@@ -123,13 +123,13 @@ export async function rehearseTxn(session: Session, request: Pick<TxnRequest, "c
       changes.push(putTold(change.value, { there, store: header?.revision ?? 0n }));
     }
   }
-  const way = succeeded ? "SUCCESS: the compares hold" : "FAILURE: not all compares hold";
+  const way = succeeded ? "SUCCESS: all compares are true" : "FAILURE: at least one compare is false";
   const lines = changes.length === 0 ? ["Would change nothing"] : changes.flatMap((change) => change.lines);
   const data = { endpoints: session.endpoints, succeeded, changes: changes.map((change) => change.data) };
   await print(session, { lines: [way, ...lines], data });
 }
 
-/** The read that stands for a request. One for a `get` fails if that would, and brings no keys. */
+/** Returns the read that replaces a request in a dry run. The read for a `get` fails if the `get` would, but returns no keys. */
 function look({ request }: RequestOp) {
   switch (request?.$case) {
     case "requestPut":
@@ -140,7 +140,7 @@ function look({ request }: RequestOp) {
       return read({ ...request.value, countOnly: true });
     case "requestTxn":
     case undefined:
-      throw new Failure(ExitCode.InvalidInput, "a transaction has no such request");
+      throw new Failure(ExitCode.InvalidInput, "unsupported request type in the transaction");
   }
 }
 
@@ -153,7 +153,10 @@ function rangeIn(answer: ResponseOp | undefined) {
   return response?.$case === "responseRange" ? response.value : { kvs: [], count: 0n };
 }
 
-/** Throws Failure (1), as the server does, if a key is put twice, or put and deleted. Reads may meet, so it cannot be asked. */
+/**
+ * Throws Failure (1), like the server, if a key is put twice, or both put and deleted. The server cannot check this in a dry run, because
+ * reads may overlap.
+ */
 function mustNotMeet(requests: readonly RequestOp[]): void {
   const deleted = requests.flatMap(({ request }) => {
     return request?.$case === "requestDeleteRange" ? [intervalOf(request.value.key, request.value.rangeEnd)] : [];

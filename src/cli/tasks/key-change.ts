@@ -1,4 +1,4 @@
-/** Shows changes of keys as differences, and what became of them. */
+/** Prints the diff and the outcome of a key change, for `edit` and `revert`, and runs `revert --prefix`. */
 import { bytesOf, byteText } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
 import { beforeDying } from "../../base/signals.js";
@@ -15,20 +15,20 @@ import { painted } from "../terminal/colours.js";
 import { harmless } from "../terminal/control-characters.js";
 import { writeError, writeStyled } from "../terminal/streams.js";
 
-/** The key at a revision, or now. */
+/** Reads a key at `revision`, or at the latest revision. */
 export function stateOf(session: Session, key: Uint8Array, revision?: bigint): Promise<State> {
   const at = revision === undefined ? {} : { revision };
   return session.store.get(key, { ...session.deadline(), ...at });
 }
 
-/** What differs, by lines, of which JSON has many; of what is no text only the size is told. */
+/** Returns a line diff of two values. Single-line JSON is indented first, and for binary values only the sizes are shown. */
 export function changeLines(before: Uint8Array | undefined, after: Uint8Array | undefined): readonly string[] {
   const [old, next] = [before, after].map((value) => (value === undefined ? "" : textOf(value)));
   if (old !== undefined && next !== undefined) return differenceLines(...inLines(old, next));
   return isSameValue(before, after) ? [] : [...sizeLine("-", before), ...sizeLine("+", after)];
 }
 
-/** JSON in one line is compared as it is edited, if both are. */
+/** Indents single-line JSON as the editor does, but only if both values are single-line JSON or empty. */
 function inLines(before: string, after: string): [string, string] {
   const forms = [editedForm(before).text, editedForm(after).text] as const;
   const areMany = (before === "" || forms[0] !== before) && (after === "" || forms[1] !== after);
@@ -40,13 +40,13 @@ function sizeLine(mark: string, value: Uint8Array | undefined): readonly string[
 }
 
 interface Ending {
-  /** The revision at which the key is what it was to be. */
+  /** The revision at which the key has the intended value. */
   readonly revision: bigint;
-  /** "rehearsed" has changed nothing. */
+  /** "rehearsed" is a dry run. */
   readonly mode: "done" | "rehearsed";
 }
 
-/** Prints the difference and what became of it. */
+/** Prints the diff and the outcome. */
 export async function report(session: Session, change: KeyChange, { revision, mode }: Ending): Promise<void> {
   const { key, before, after } = change;
   const isSame = isSameValue(before?.value, after);
@@ -62,14 +62,14 @@ const sentences = {
   rehearsed: { written: "Would write this", deleted: "Would delete the key", unchanged: "No change" },
 } as const;
 
-/** A line of a difference, in colour if a person reads it. */
+/** Formats a diff line, in colour on a terminal. */
 export function paintedLine({ isForPerson }: Pick<Session, "isForPerson">, line: string): string {
   if (!isForPerson) return byteText(Buffer.from(line));
   const colour = differencePaints[line[0] as "-"];
   return colour === undefined ? harmless(bytesOf(line)) : painted(colour, line);
 }
 
-/** Tells each key as it is done, and then how many there were. Throws Failure (1) if somebody else has changed one meanwhile. */
+/** Reverts a prefix, printing each key as it is processed and then a summary. Throws Failure (1) if a key changed concurrently. */
 export async function revertPrefix(
   session: Session,
   { prefix, ...rest }: Omit<RevertPlan, "range"> & { readonly prefix: Uint8Array },
@@ -78,7 +78,7 @@ export async function revertPrefix(
   const plan = { ...rest, range: scanRange(prefix) };
   const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
   const { isRehearsal, revision: then } = plan;
-  // A time such as "10m" would be another one at the next attempt.
+  // Suggest a revision, because a relative time such as "10m" would mean something else on the next attempt.
   const advice = `To finish it, repeat the command with --to ${then}.`;
   using _ = reportingInterruption(() => {
     const done = counted(counts.written + counts.deleted, "key");
@@ -99,20 +99,20 @@ export async function revertPrefix(
     throw error;
   }
   if (session.printer.format === "simple") {
-    const keys = `${counted(counts.written, "key")} as at revision ${then}, and ${counted(counts.deleted, "key")} deleted`;
+    const keys = `${counted(counts.written, "key")} restored to revision ${then}, and ${counted(counts.deleted, "key")} deleted`;
     const isSame = counts.written + counts.deleted === 0;
-    const text = isSame ? "No change" : isRehearsal ? `Would leave ${keys}` : `OK, ${keys}`;
+    const text = isSame ? "No change" : isRehearsal ? `Dry run: ${keys}` : `OK, ${keys}`;
     const skipped = counts.expired + counts.lock + counts.taken;
     const note =
       skipped === 0 ? "" : `; skipped ${counted(skipped, "key")} with a lease (--no-leases restores such keys)`;
     const held = counts.held === 0 ? "" : `; skipped ${counted(counts.held, "key")} in use by a lock or an election`;
-    const conflicts = counts.conflict === 0 ? "" : `; skipped ${counted(counts.conflict, "key")} changed meanwhile`;
+    const conflicts = counts.conflict === 0 ? "" : `; skipped ${counted(counts.conflict, "key")} changed concurrently`;
     await session.print({ kind: "report", text: `${text}${note}${held}${conflicts}\n`, data: {} });
   }
   if (counts.conflict > 0) throw quietFailure(ExitCode.Error);
 }
 
-/** Until it is disposed, calls `warn` before a signal or a closed stdout ends the process. */
+/** Until disposed, calls `warn` before a signal or a closed stdout ends the process. */
 function reportingInterruption(warn: () => void): Disposable {
   const forget = beforeDying(warn);
   process.once("exit", warn);
@@ -134,8 +134,8 @@ export const skipTexts = {
 const asides = {
   written: "",
   deleted: "",
-  kept: ": created since, and left alone (--delete-new deletes it)",
-  conflict: ": changed by somebody else at this moment, and left alone",
+  kept: ": kept, because it was created later (--delete-new deletes it)",
+  conflict: ": skipped, because it was changed concurrently",
   expired: `: skipped, because ${skipTexts.expired}`,
   lock: `: skipped, because ${skipTexts.lock}`,
   held: `: skipped, because ${skipTexts.held}`,

@@ -1,6 +1,6 @@
 /**
- * The queue of `lock` and `elect`, as etcd's recipes keep it: one key a contender under the name of the lock, bound to a lease, first
- * come first served by create revision.
+ * The wait queue of `lock` and `elect`, compatible with etcd's concurrency recipes. Each contender has one leased key under the lock's
+ * name, and the lowest create revision goes first.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { bytesOf } from "../../base/go.js";
@@ -9,20 +9,20 @@ import { hexId } from "../../base/shown-numbers.js";
 import type { CallOptions, Lease, RawClient } from "../../client/index.js";
 import { withoutLimit } from "../session/each-endpoint.js";
 
-// Numbers of the protocol.
+// Enum values of the protocol.
 const descending = 2;
 const ascending = 1;
 const byCreateRevision = 2;
 const deleted = 1;
 
-/** The first place of the queue, as a contender has reached it. */
+/** The result of reaching the front of the queue. */
 export interface QueuePosition {
   readonly key: Uint8Array;
-  /** Of the response that showed that the place is the first. */
+  /** Revision of the response that showed the key at the front. */
   readonly revision: bigint;
 }
 
-/** A place in the queue of `name`. Its key is deleted by `leave`, or with the lease. */
+/** An entry in the queue of `name`. Its key is deleted by `leave` or when the lease ends. */
 export class QueuePlace {
   private readonly raw: RawClient;
   private readonly prefix: Uint8Array;
@@ -36,7 +36,7 @@ export class QueuePlace {
     this.key = bytesOf(`${name}/${hexId(lease.id)}`);
   }
 
-  /** Takes the last place and waits until it is the first. Leaves the queue and rejects if `signal` aborts or the lease ends. */
+  /** Joins the queue and waits to reach the front. Leaves the queue and rejects if `signal` aborts or the lease ends. */
   async reachFront(value: Uint8Array, signal: AbortSignal): Promise<QueuePosition> {
     const options = { ...withoutLimit, signal: AbortSignal.any([signal, this.lease.signal]) };
     try {
@@ -49,12 +49,12 @@ export class QueuePlace {
     }
   }
 
-  /** Deletes the key, unless it has ended with the lease. */
+  /** Deletes the key, unless the lease has already ended. */
   async leave(): Promise<void> {
     if (!this.lease.signal.aborted) await this.raw.kv.deleteRange({ key: this.key }, withoutLimit);
   }
 
-  /** Creates the key, and returns its create revision. A repeated request finds the key of the first one. */
+  /** Creates the key and returns its create revision. Idempotent: a retry finds the key from the first attempt. */
   private async enter(value: Uint8Array, options: CallOptions): Promise<bigint> {
     const { key } = this;
     const response = await this.raw.kv.txn(
@@ -70,7 +70,7 @@ export class QueuePlace {
     return found?.createRevision ?? response.header?.revision ?? 0n;
   }
 
-  /** Waits until no key of the queue is older. Returns the revision at which that was seen, undefined if there was no wait. */
+  /** Waits until the queue has no older key. Returns the revision at which that was observed, or undefined if there was no wait. */
   private async waitForOthers(maxCreateRevision: bigint, options: CallOptions): Promise<bigint | undefined> {
     let seen: bigint | undefined;
     for (;;) {
@@ -97,11 +97,11 @@ export class QueuePlace {
     for await (const { events, header } of watch) {
       if (events.some((event) => event.type === deleted)) return header?.revision ?? startRevision;
     }
-    return startRevision; // the server has ended the watch, and the caller looks again
+    return startRevision; // the server ended the watch, so the caller checks again
   }
 }
 
-/** The first key of the queue, and each change of it, until `signal` aborts. */
+/** Yields the current leader and every change of the leader or its value, until `signal` aborts. */
 export async function* leaders(raw: RawClient, name: string, signal: AbortSignal) {
   const prefix = bytesOf(`${name}/`);
   const range = { key: prefix, rangeEnd: prefixEnd(prefix) };
@@ -123,7 +123,7 @@ export async function* leaders(raw: RawClient, name: string, signal: AbortSignal
   }
 }
 
-/** The new values of the leader, until its key is deleted. */
+/** Yields the leader's new values until its key is deleted. */
 async function* proclamations(
   raw: RawClient,
   { leader, startRevision }: { leader: KeyValue; startRevision: bigint },

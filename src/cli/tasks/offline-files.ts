@@ -1,11 +1,11 @@
-/** Data directories and snapshots, without a server: loads what works on them, and words what it refuses. */
+/** Loads the offline tools for data directories and snapshots, and converts their errors to CLI failures. */
 import { systemText } from "../../base/system-errors.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 
-/** What works on data directories and snapshots. */
+/** The module of offline tools. */
 export type Offline = typeof import("../../server/offline/index.js");
 
-/** Loads what works on files, SQLite with it, and lets `work` use it. Throws Failure in etcdutl's words. */
+/** Loads the offline tools, and with them SQLite, and passes them to `work`. Throws Failure with etcdutl's messages. */
 export async function offline<T>(work: (face: Offline) => T | Promise<T>, operation = "open"): Promise<T> {
   const face = await import("../../server/offline/index.js");
   try {
@@ -15,7 +15,7 @@ export async function offline<T>(work: (face: Offline) => T | Promise<T>, operat
   }
 }
 
-/** The server's texts start with "etcdserver: ", those of the offline tool do not. */
+/** Converts an error to a Failure. Strips the "etcdserver: " prefix, which etcdutl's messages do not have. */
 function offlineFailure(face: Offline, error: unknown, operation: string): unknown {
   if (error instanceof face.WireError) return new Failure(ExitCode.Error, error.message.replace(/^etcdserver: /, ""));
   if (error instanceof face.OfflineRefused) {

@@ -1,17 +1,16 @@
-/** Writers that keep a rate, and what their writes took. */
+/** Load generator for `check`: concurrent writers, a rate limiter and latency statistics. */
 import { setTimeout as delay } from "node:timers/promises";
 import { errorText } from "../../explore/error-text.js";
 
-/** What writers do. */
 interface Writing {
   readonly clients: number;
-  /** Resolves when the next write may begin; false ends the writer. */
+  /** Resolves when the next write may start. False stops the writer. */
   readonly turn: () => boolean | Promise<boolean>;
   readonly write: () => Promise<unknown>;
   readonly clock: Pick<Clock, "now">;
 }
 
-/** The rate and the latencies of the writes that succeeded, and the number of errors of each text. */
+/** Throughput and latency of the successful writes, and error counts by message. */
 export interface Summary {
   readonly perSecond: number;
   readonly slowestSeconds: number;
@@ -19,7 +18,7 @@ export interface Summary {
   readonly errors: ReadonlyMap<string, number>;
 }
 
-/** Writers side by side, and the result of their writes. */
+/** Runs concurrent writers and collects their results. */
 export class Writers {
   private readonly writing: Writing;
   private readonly latenciesMs: number[] = [];
@@ -30,12 +29,12 @@ export class Writers {
     this.writing = writing;
   }
 
-  /** Writes that have succeeded or failed. */
+  /** Number of completed writes, including failed ones. */
   get done(): number {
     return this.latenciesMs.length + [...this.errors.values()].reduce((sum, count) => sum + count, 0);
   }
 
-  /** Resolves when the last writer has ended. */
+  /** Resolves when all writers have stopped. */
   async run(): Promise<Summary> {
     const { clock, clients } = this.writing;
     const startedMs = clock.now();
@@ -73,9 +72,9 @@ function summary(latenciesMs: readonly number[], tookMs: number, errors: Readonl
   };
 }
 
-/** The time; tests bring their own. */
+/** A time source that tests can replace. */
 export interface Clock {
-  /** Milliseconds on a clock that never goes back. */
+  /** Monotonic time in milliseconds. */
   now(): number;
   sleep(ms: number): Promise<unknown>;
 }
@@ -85,14 +84,14 @@ export const realClock: Clock = { now: () => performance.now(), sleep: (ms) => d
 interface PaceOptions {
   readonly perSecond: number;
   readonly durationMs: number;
-  /** How many turns can be made up for after no writer was free. Those that were missed before are lost. */
+  /** Maximum missed slots that can be made up after all writers were busy. Older slots are dropped. */
   readonly backlogMax: number;
   readonly clock: Clock;
-  /** Ends the turns, after the one that is being waited for. */
+  /** Stops granting slots. A wait that is in progress is not cut short. */
   readonly signal: AbortSignal;
 }
 
-/** A fixed rate for many writers, each of which asks for its turn. */
+/** A rate limiter shared by all writers. */
 export class Pace {
   private readonly options: PaceOptions;
   private readonly intervalMs: number;
@@ -106,7 +105,7 @@ export class Pace {
     this.endMs = this.nextMs + options.durationMs;
   }
 
-  /** Resolves when it is the caller's turn; false when there are no more turns. */
+  /** Waits for the caller's next slot. Returns false when the run is over. */
   async turn(): Promise<boolean> {
     const { backlogMax, clock, signal } = this.options;
     const nowMs = clock.now();

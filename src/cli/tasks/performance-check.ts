@@ -1,6 +1,6 @@
 /**
- * The load checks: `check perf` puts keys at a fixed rate for a minute, `check datascale` measures how much memory a server needs to
- * hold so many pairs. Both write under a prefix of their own, and delete what they have written.
+ * The load checks. `check perf` puts keys at a fixed rate for a minute, and `check datascale` measures the memory that a server needs for a
+ * number of keys. Both write under their own prefix and delete their keys afterwards.
  */
 import { randomBytes } from "node:crypto";
 import { bytesOf, goQuote } from "../../base/go.js";
@@ -18,7 +18,7 @@ import { Pace, realClock, type Summary, Writers } from "./paced-writers.js";
 const perfPair = { keyBytes: 256, valueBytes: 1024 };
 const deleteTimeoutMs = 30_000;
 
-/** Prints what was measured; false if the cluster does not pass. An interrupt only shortens the minute. */
+/** Runs the check and prints the results. Returns false if the cluster fails it. An interrupt only shortens the run. */
 export async function checkPerf(session: Session, load: PerfLoad, flags: CheckValues): Promise<boolean> {
   const { prefix } = flags;
   await refuseKeys(session, prefix, `'etcdctl del --prefix ${prefix}'`);
@@ -46,7 +46,10 @@ async function putAtRate(session: Session, load: PerfLoad, prefix: string): Prom
 
 const datascalePair = { keyBytes: 512, valueBytes: 512 };
 
-/** Prints what was measured; false if that was impossible or if writes failed. After an interrupt, the keys are deleted all the same. */
+/**
+ * Runs the check and prints the results. Returns false if memory could not be measured or writes failed. Deletes the keys even after an
+ * interrupt.
+ */
 export async function checkDatascale(session: Session, load: DataLoad, flags: CheckValues): Promise<boolean> {
   const { prefix } = flags;
   await refuseKeys(session, prefix, `etcdctl del --prefix ${prefix}`);
@@ -73,7 +76,7 @@ async function unreadable(when: "before" | "after"): Promise<false> {
   return false;
 }
 
-/** Puts all pairs, or those for which there is time until `stop`. */
+/** Puts all pairs, or as many as possible until `stop` aborts. */
 async function putAll(
   session: Session,
   { pairs, clients }: DataLoad,
@@ -91,13 +94,13 @@ async function putAll(
   return ProgressLine.during(line, () => writers.run(), "ends-itself");
 }
 
-/** For the question whether the prefix is empty. */
+/** Timeout for checking that the prefix is empty. */
 const readTimeoutMs = 60_000;
-/** For one write: longer than a working server takes, so that only a dead one ends the check. */
+/** Timeout of one write. It is long so that only an unresponsive server hits it. */
 const writeTimeoutMs = 30_000;
 const compactTimeoutMs = 30_000;
 
-/** Throws Failure (3) if there are keys under the prefix, which the check would delete. `advice` is the command that deletes them. */
+/** Throws Failure (3) if the prefix has keys, because the check would delete them. `advice` is the delete command to suggest. */
 async function refuseKeys(session: Session, prefix: string, advice: string): Promise<void> {
   await session.reach();
   const request = { ...keyRange({ key: prefix, prefix: true }), limit: 1n, keysOnly: true };
@@ -106,7 +109,7 @@ async function refuseKeys(session: Session, prefix: string, advice: string): Pro
     throw new Failure(ExitCode.InvalidInput, `prefix ${goQuote(prefix)} has keys. Delete with ${advice} first`);
 }
 
-/** Returns what puts a pair of this size, each time under another key. */
+/** Returns a function that puts a pair of this size under a new random key. */
 function putter(session: Session, prefix: string, size: { keyBytes: number; valueBytes: number }) {
   const start = bytesOf(prefix);
   const value = new Uint8Array(size.valueBytes);
@@ -118,13 +121,13 @@ function putter(session: Session, prefix: string, size: { keyBytes: number; valu
   };
 }
 
-/** Deletes what the check has written. Returns the revision of the deletion. */
+/** Deletes the check's keys and returns the revision of the deletion. */
 async function deleteKeys(session: Session, prefix: string, timeoutMs: number): Promise<bigint> {
   const { header } = await session.raw.kv.deleteRange(keyRange({ key: prefix, prefix: true }), { timeoutMs });
   return header?.revision ?? 0n;
 }
 
-/** Compacts and defragments as the flags demand, and says so. */
+/** Compacts and defragments if the flags request it, printing each step. */
 async function reclaim(session: Session, revision: bigint, flags: CheckValues): Promise<void> {
   const options = { timeoutMs: compactTimeoutMs };
   if (flags["auto-compact"]) {
@@ -143,25 +146,25 @@ async function reclaim(session: Session, revision: bigint, flags: CheckValues): 
 const metricsTimeoutMs = 10_000;
 const sample = /^process_resident_memory_bytes(?:\{[^}]*\})?\s+(\S+)/m;
 
-/** The memory of a server in bytes, from its metrics; undefined, with a remark on stderr, if the endpoint does not tell. */
+/** Reads a server's resident memory in bytes from its metrics. Logs a warning and returns undefined if it is unavailable. */
 async function residentBytes(session: Session, endpoint: string): Promise<number | undefined> {
   try {
     const value = Number(sample.exec((await readPage(session.web(endpoint), "/metrics", metricsTimeoutMs)).text)?.[1]);
     if (value > 0) return value;
-    await writeLog("warn", "the metrics of the endpoint do not tell its memory", { endpoint });
+    await writeLog("warn", "the endpoint's metrics do not include its memory usage", { endpoint });
   } catch (error) {
-    await writeLog("warn", "the metrics of the endpoint cannot be read", { endpoint, error: String(error) });
+    await writeLog("warn", "failed to read the endpoint's metrics", { endpoint, error: String(error) });
   }
   return undefined;
 }
 
-/** What a check prints of its result. */
+/** The output and result of a check. */
 interface Verdict {
   readonly lines: readonly string[];
   readonly isPassed: boolean;
 }
 
-/** The share of the intended rate that must be reached. */
+/** Minimum fraction of the target rate needed to pass. */
 const throughputMin = 0.9;
 const slowestSecondsMax = 0.5;
 const stddevSecondsMax = 0.1;
@@ -183,7 +186,7 @@ export function perfVerdict(result: Summary, writesPerSecond: number): Verdict {
   return { lines, isPassed };
 }
 
-/** `usedBytes` is how much the memory of the server has grown. */
+/** `usedBytes` is the growth of the server's memory. */
 export function dataVerdict(result: Summary, usedBytes: number): Verdict {
   if (result.errors.size > 0) return { lines: errorLines(result), isPassed: false };
   const used = (usedBytes / (1024 * 1024)).toFixed(2);

@@ -1,4 +1,4 @@
-/** `put --ttl`: a key with a lease of its own. A put that fails leaves no lease behind. */
+/** `put --ttl`: puts a key with a new lease, and revokes the lease if the put fails. */
 import { randomBytes } from "node:crypto";
 import type { PutRequest, PutResponse } from "../../../proto/gen/etcd/rpc.js";
 import { leaseId } from "../../base/shown-numbers.js";
@@ -11,13 +11,13 @@ import { writeLog } from "../terminal/streams.js";
 interface LeasedPut {
   readonly response: PutResponse;
   readonly lease: bigint;
-  /** Seconds, as the server granted them. */
+  /** The TTL that the server granted, in seconds. */
   readonly ttl: bigint;
 }
 
-/** Puts under a lease that lasts `ttl` seconds. Rejects with what a call throws; a signal ends the process after the clean-up. */
+/** Puts the key with a new lease of `ttl` seconds. Rejects with the client's error. On a signal, revokes the lease and then exits. */
 export async function putWithLease(session: Session, request: PutRequest, ttl: bigint): Promise<LeasedPut> {
-  // The id is ours, so that the lease can be taken back even if the answer to the grant is lost.
+  // Choose the ID here, so that the lease can be revoked even if the grant's response is lost.
   const lease = BigInt.asUintN(63, randomBytes(8).readBigUInt64BE()) || 1n;
   const signal = interruption();
   const bounds = session.remaining();
@@ -38,13 +38,13 @@ export async function putWithLease(session: Session, request: PutRequest, ttl: b
   }
 }
 
-/** A put whose answer was lost may have been applied: its key then goes with the lease, as it would have a little later. */
+/** Revokes the lease. If the put was applied but its response was lost, this also deletes the key, which would have expired anyway. */
 async function takeBack(session: Session, lease: bigint): Promise<void> {
   try {
     await session.raw.lease.leaseRevoke({ ID: lease }, session.deadline());
   } catch (error) {
     if (session.isError(error, "LeaseNotFound")) return;
     const facts = { lease: leaseId(lease), error: errorText(error) };
-    await writeLog("warn", "the lease could not be revoked, and ends when its time is over", facts);
+    await writeLog("warn", "failed to revoke the lease; it will expire after its TTL", facts);
   }
 }

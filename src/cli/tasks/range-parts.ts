@@ -1,7 +1,7 @@
 /**
- * A range of any size in parts that fit into memory, all of one revision: what `get` prints piece by piece. The first part is a page
- * and brings the header. The rest is the SDK's scan, which takes a RangeStream where the server offers it and pages elsewhere. What
- * the server must sort or filter as a whole comes in one response.
+ * Reads a range of any size at a single revision, in chunks that fit in memory, for `get` to print incrementally. The first chunk is a page
+ * that provides the header. The rest comes from the SDK's scan, which uses RangeStream if the server supports it and pagination otherwise.
+ * A range that the server must sort or filter comes in one response.
  */
 import type { RangeRequest, RangeResponse, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { after } from "../../base/timers.js";
@@ -15,12 +15,12 @@ import type { Session } from "../session/session.js";
 type Pairs = RangeResponse["kvs"];
 type Chunk = Pick<RangeResponse, "kvs" | "count" | "more">;
 
-/** A range of up to this many keys takes one request. The server limits values to 1.5 MiB by default, which makes 96 MiB at most. */
+/** A range of up to this many keys takes one request. At the server's default limit of 1.5 MiB per value, that is at most 96 MiB. */
 export const firstPageKeys = 64;
-/** Keys that are turned into text at a time. */
+/** Number of keys formatted at a time. */
 const partKeys = 512;
 
-/** At least one part; the last is `whole` or `last`. Rejects with what a call throws, also after the first parts. */
+/** Yields at least one part; the final one is `whole` or `last`. Can throw a client error even after yielding parts. */
 export async function* rangeParts(session: Session, request: RangeRequest): AsyncGenerator<RangePart> {
   if (!isScannable(request)) {
     yield* slices(await session.raw.kv.range(request, session.deadline()));
@@ -39,33 +39,33 @@ export async function* rangeParts(session: Session, request: RangeRequest): Asyn
 }
 
 /**
- * The same by the RangeStream call alone, which fails if the server does not know it. Pairs in another order than that of keys come in
- * one response: etcd 3.7 sorts each part of a stream by itself, so that keys repeat and others are missing.
+ * Like `rangeParts`, but uses only RangeStream and fails if the server lacks it. A range that is not sorted by key comes in one response,
+ * because etcd 3.7 sorts each chunk of a stream separately, which repeats some keys and omits others.
  */
 export async function* streamedParts(session: Session, request: RangeRequest): AsyncGenerator<RangePart> {
-  // A named order goes to the stream all the same: the server refuses it there, in its own words.
+  // An explicit sort order still goes to the stream, so that the server rejects it with its own message.
   if (request.sortTarget !== 0 && request.sortOrder === 0) {
     yield* slices(await session.raw.kv.range(request, session.deadline()));
     return;
   }
-  // The stream has its header at its end, which is too late to print it.
+  // The stream sends its header last, which is too late for printing.
   const { header } = await session.raw.kv.range({ ...request, limit: 1n, keysOnly: true }, session.deadline());
   const revision = request.revision > 0n ? request.revision : (header?.revision ?? 0n);
   yield* labelled(header, caughtUp(session, { ...request, revision }));
 }
 
-/** A member that lags behind does not know the revision yet; a linearizable read waits until it does. */
+/** Streams the range. If a lagging member does not have the revision yet, retries with a linearizable read, which waits for it. */
 async function* caughtUp(session: Session, request: RangeRequest): AsyncGenerator<Chunk> {
   try {
     yield* streamed(session, request);
   } catch (error) {
-    // A server finds this out before it sends anything, so no part is repeated.
+    // The server returns this error before any data, so the retry repeats no chunk.
     if (!request.serializable || !session.isError(error, "FutureRev")) throw error;
     yield* streamed(session, { ...request, serializable: false });
   }
 }
 
-/** Whether the range can be read in pages: in the order of keys, and without a filter. */
+/** Whether the range can be paginated: sorted by key and unfiltered. */
 function isScannable(request: RangeRequest): boolean {
   const { rangeEnd, sortOrder, sortTarget, countOnly } = request;
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
@@ -73,7 +73,7 @@ function isScannable(request: RangeRequest): boolean {
   return rangeEnd.length > 0 && sortOrder === 0 && sortTarget === 0 && !countOnly && !isFiltered;
 }
 
-/** The pairs of the first page and those after it, up to the limit of the request. */
+/** Yields the first page and the following ones, up to the request's limit. */
 async function* behind(session: Session, request: RangeRequest, first: RangeResponse): AsyncGenerator<Pairs> {
   yield first.kvs;
   const from = Buffer.concat([first.kvs.at(-1)?.key ?? request.key, Uint8Array.of(0)]);
@@ -102,7 +102,7 @@ async function* withTotals(parts: AsyncIterable<Pairs>, totals: Omit<Chunk, "kvs
   for await (const kvs of parts) yield { kvs, ...totals };
 }
 
-/** The deadline applies to each wait for the server, and not to the time that the reader of stdout takes. */
+/** The deadline applies to each wait for the server, and excludes time blocked on stdout. */
 async function* streamed(session: Session, request: RangeRequest): AsyncGenerator<Chunk> {
   const stalled = new AbortController();
   const { timeoutMs } = session.deadline();
@@ -123,7 +123,7 @@ async function* streamed(session: Session, request: RangeRequest): AsyncGenerato
   }
 }
 
-/** A whole response in parts, so that its text is made piece by piece. */
+/** Splits a response into parts, so that it is formatted incrementally. */
 function* slices({ header, kvs, count, more }: RangeResponse): Generator<RangePart> {
   for (let at = 0; at === 0 || at < kvs.length; at += partKeys) {
     const isLast = at + partKeys >= kvs.length;
@@ -132,7 +132,7 @@ function* slices({ header, kvs, count, more }: RangeResponse): Generator<RangePa
   }
 }
 
-/** Holds each part back until it is known whether another follows. Parts without pairs are left out, unless there is no other. */
+/** Labels each part with its position, which requires holding it until the next arrives. Skips empty parts unless all are empty. */
 async function* labelled(header: ResponseHeader | undefined, chunks: AsyncIterable<Chunk>): AsyncGenerator<RangePart> {
   let held: Chunk | undefined;
   let begun = false;

@@ -1,4 +1,4 @@
-/** Saves a snapshot of a member: into a file that is complete whenever it has its name, or into a pipe. */
+/** Saves a member's snapshot to a pipe, or to a file that is renamed into place only when complete. */
 import { createHash } from "node:crypto";
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { fileName } from "../../base/file-names.js";
@@ -16,11 +16,11 @@ interface SaveOptions {
   readonly path: string;
   readonly call: CallOptions;
   readonly onProgress: (amount: Amount) => void;
-  /** Checks the file before it gets its name. If it throws, the file is removed. Not called for a pipe or a device. */
+  /** Verifies the file before it is renamed into place. If it throws, the file is removed. Not called for a pipe or a device. */
   readonly examine?: (part: string) => Promise<void>;
 }
 
-/** Returns the version that the server names, empty if it names none. Throws Failure (5). */
+/** Saves a snapshot and returns the server's version, or an empty string if the server reports none. Throws Failure (5). */
 export async function saveSnapshot(session: Session, { path, examine, ...options }: SaveOptions): Promise<string> {
   try {
     if (path === "-") return await receive(session, standardOutput, options);
@@ -34,12 +34,12 @@ export async function saveSnapshot(session: Session, { path, examine, ...options
   }
 }
 
-/** The failure of a snapshot whose arguments were right. */
+/** Returns a Failure with exit code 5, used for every snapshot error except invalid arguments. */
 export function interrupted(message: string, cause?: unknown): Failure {
   return new Failure(ExitCode.Interrupted, message, { cause });
 }
 
-/** The system's errors for files in etcdctl's words. */
+/** Converts file system errors to etcdctl's messages. */
 function inWords(error: unknown): unknown {
   if (!isSystemError(error)) return error;
   const { syscall, path = "", dest = "" } = error;
@@ -47,7 +47,7 @@ function inWords(error: unknown): unknown {
     case "open":
       return interrupted(`could not open ${path} (${openFailure(path, error)})`, error);
     case "rename": {
-      // Go refuses to replace a directory without asking the system.
+      // Go's rename rejects a directory target itself, with a different error than the system call.
       const text = error.code === "EISDIR" ? "file exists" : systemText(error);
       return interrupted(`could not rename ${path} to ${dest} (rename ${path} ${dest}: ${text})`, error);
     }
@@ -56,17 +56,15 @@ function inWords(error: unknown): unknown {
   }
 }
 
-/** Where the bytes go. */
+/** The destination of the snapshot's bytes. */
 type Sink = Pick<Draft, "write" | "sync">;
 
 const standardOutput: Sink = { write: (data) => writeBytes(data as Uint8Array), sync: () => Promise.resolve() };
 
 const digestBytes = 32;
-/** A database consists of whole pages, the smallest of which are of this size. What is left over must be the digest. */
+/** A database's size is a multiple of this smallest page size, so the remainder must be the digest. */
 const pageBytesMin = 512;
-/**
- * How much is written between two syncs. A single one at the end would block the log of a member on the same disk for seconds.
- */
+/** Bytes written between fsyncs. A single fsync at the end would stall the log of a member on the same disk for seconds. */
 const syncBytes = 8 * 1024 * 1024;
 
 /** Streams the snapshot into the sink and checks its digest. */
@@ -89,7 +87,7 @@ async function receive(
     }
     onProgress({ done: sizeBytes, total: sizeBytes + Number(response.remainingBytes) });
     version = response.version === "" ? version : response.version;
-    // The stream ends with the digest of what is before it, so the last bytes are not hashed until more have come.
+    // The stream ends with the digest of the preceding bytes, so hold back the last bytes until more arrive.
     const seen = Buffer.concat([held, response.blob]);
     hash.update(seen.subarray(0, -digestBytes));
     held = seen.subarray(-digestBytes);
@@ -99,7 +97,7 @@ async function receive(
   return version;
 }
 
-/** The problem with a member that reports no leader. */
+/** Describes why a snapshot from a member without a leader may be stale. */
 export function staleSource(endpoint: string): string {
   return `${endpoint} has no leader or is paused for lack of disk space, so its data may lack the latest writes`;
 }
@@ -110,8 +108,8 @@ export interface Source {
 }
 
 /**
- * The first endpoint that answers. One without a leader may be behind, and is only taken if there is no other. Throws Failure
- * (5) if the endpoints are separate stores, since a backup of one would miss the data of the others.
+ * Returns the first endpoint that responds. A member without a leader may be stale, so it is chosen only as a last resort. Throws Failure
+ * (5) if the endpoints belong to different clusters, because a backup of one would miss the data of the others.
  */
 export async function firstToAnswer(session: Session, signal?: AbortSignal): Promise<Source> {
   const { separateStoresProblem } = await import("../../explore/health/diagnosis.js");
@@ -127,7 +125,7 @@ export async function firstToAnswer(session: Session, signal?: AbortSignal): Pro
     const status = await session.raw.maintenance.status({}, session.at(endpoint, call));
     if (status.leader !== 0n) return { endpoint, status };
     leaderless.push({ endpoint, status });
-    throw interrupted(`${endpoint} knows no leader`);
+    throw interrupted(`${endpoint} has no leader`);
   };
   try {
     return await Promise.any(session.endpoints.map(ask));

@@ -1,6 +1,6 @@
 /**
- * `snapshot agent`: takes snapshots on schedule, tries again while servers are away, and removes old snapshots once there is a good new
- * one.
+ * `snapshot agent`: takes snapshots on a schedule, retries while servers are unreachable, and removes old snapshots after a new one is
+ * verified.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -23,17 +23,17 @@ import { offline } from "./offline-files.js";
 import { firstToAnswer, interrupted, type Source, saveSnapshot, staleSource } from "./save-snapshot.js";
 import { outdated, type Retention, SnapshotDirectory } from "./snapshot-retention.js";
 
-/** What the flags of `snapshot agent` ask for. */
+/** The options of `snapshot agent`. */
 interface AgentPlan {
   readonly directory: string;
   readonly intervalMs: number;
   readonly retention: Retention;
   readonly span: "one snapshot" | "until interrupted";
-  /** Runs for each new snapshot; undefined for nothing. */
+  /** The command to run for each new snapshot, if any. */
   readonly afterSave: AfterSave | undefined;
 }
 
-/** Resolves after a signal, or when the one snapshot is saved. Throws Failure. */
+/** Runs the agent until a signal arrives or, with `--once`, until one snapshot is saved. Throws Failure. */
 export async function startAgent(facts: SessionFacts, plan: AgentPlan): Promise<void> {
   if (lacksPassword(facts.values) && facts.context?.passwordCommand === undefined) {
     throw badArguments(
@@ -61,7 +61,7 @@ async function openDirectory(directory: string): Promise<SnapshotDirectory> {
   try {
     return await SnapshotDirectory.open(directory);
   } catch (error) {
-    throw new Failure(ExitCode.Error, `cannot write into ${directory}: ${systemText(error)}`, { cause: error });
+    throw new Failure(ExitCode.Error, `cannot write to ${directory}: ${systemText(error)}`, { cause: error });
   }
 }
 
@@ -70,27 +70,27 @@ interface AgentOptions {
   readonly intervalMs: number;
   readonly retention: Retention;
   readonly afterSave: AfterSave | undefined;
-  /** Opens a new session for each snapshot, as certificates may have been renewed. The agent closes it. */
+  /** Opens a new session for each snapshot, because certificates may have been renewed. The agent closes it. */
   readonly connect: () => Promise<Session>;
   readonly report: (level: "info" | "warn", message: string, facts: EventFacts) => Promise<void>;
 }
 
-/** The wait after a failure. It doubles each time, up to `retryMsMax` or the interval. */
+/** Initial retry delay. It doubles after each failure, up to `retryMsMax` or the interval. */
 const retryMsMin = 10_000;
 const retryMsMax = 5 * 60 * 1000;
-/** The longest time between two looks at the clock: it may be set, and the machine may sleep. */
+/** Maximum sleep before checking the clock again, because the clock may be adjusted or the machine suspended. */
 const lookMsMax = 60_000;
 
 class SnapshotAgent {
   readonly #options: AgentOptions;
-  /** Snapshots for which the command is still to succeed, oldest first. */
+  /** Snapshots for which the after-save command has not succeeded yet, oldest first. */
   #waiting: string[] = [];
 
   constructor(options: AgentOptions) {
     this.#options = options;
   }
 
-  /** Takes one snapshot at once. A failure is reported, and then thrown. */
+  /** Takes one snapshot immediately. Reports a failure and then throws it. */
   async once(signal: AbortSignal): Promise<void> {
     const failure = (await this.#attempt(signal)) ?? (await this.#follow(signal));
     if (failure === undefined) return;
@@ -100,7 +100,7 @@ class SnapshotAgent {
     throw failure;
   }
 
-  /** Takes snapshots until the signal aborts. The interval also holds across restarts of the agent. */
+  /** Takes snapshots until the signal aborts. The interval is respected across restarts of the agent. */
   async run(signal: AbortSignal): Promise<void> {
     const { intervalMs, report } = this.#options;
     let dueMs = await this.#firstDue();
@@ -121,7 +121,7 @@ class SnapshotAgent {
     }
   }
 
-  /** Tries the command again and again, until it has succeeded for all snapshots, or the next one is due. */
+  /** Retries the after-save command until it has succeeded for all snapshots or the next snapshot is due. */
   async #followUntil(dueMs: number, signal: AbortSignal): Promise<void> {
     for (let failures = 0; (await this.#follow(signal)) !== undefined; failures++) {
       const nextMs = Date.now() + Math.min(retryMsMin * 2 ** failures, retryMsMax);
@@ -129,7 +129,7 @@ class SnapshotAgent {
     }
   }
 
-  /** Runs the command for what has been saved. Returns why it failed, after that was reported. A snapshot that is gone is passed over. */
+  /** Runs the after-save command for each pending snapshot that still exists. Reports and returns the first error. */
   async #follow(signal: AbortSignal): Promise<Error | undefined> {
     const { afterSave, directory, report } = this.#options;
     if (afterSave === undefined) return undefined;
@@ -153,11 +153,11 @@ class SnapshotAgent {
     const { directory, intervalMs } = this.#options;
     const [newest] = await directory.snapshots();
     const nowMs = Date.now();
-    // A snapshot from the future was taken before the clock was set back.
+    // A timestamp in the future means that the clock was set back.
     return newest === undefined ? nowMs : Math.min(newest.takenMs, nowMs) + intervalMs;
   }
 
-  /** Returns what went wrong, if anything did. */
+  /** Takes one snapshot and removes old ones. Returns the error, if any. */
   async #attempt(signal: AbortSignal): Promise<Error | undefined> {
     const { directory, connect, report } = this.#options;
     try {
@@ -171,7 +171,7 @@ class SnapshotAgent {
       await this.#tidy();
       return undefined;
     } catch (error) {
-      // Servers are away, the disk is full, or the snapshot fails verification. The caller reports it; nothing was pruned for it.
+      // The servers are unreachable, the disk is full, or verification failed. The caller reports the error, and nothing was pruned.
       return error instanceof Error ? error : new Error(String(error));
     }
   }
@@ -186,7 +186,7 @@ class SnapshotAgent {
   }
 }
 
-/** Resolves at that time, or with false when the signal aborts. */
+/** Sleeps until `timeMs` and returns true, or returns false if the signal aborts. */
 async function passes(timeMs: number, signal: AbortSignal): Promise<boolean> {
   while (!signal.aborted) {
     const leftMs = timeMs - Date.now();
@@ -197,7 +197,7 @@ async function passes(timeMs: number, signal: AbortSignal): Promise<boolean> {
   return false;
 }
 
-/** For a deadline, the reason why there was no answer. */
+/** Returns an error's message or, for a timeout, its underlying cause. */
 function reasonOf(error: unknown): string {
   const cause = error instanceof Failure ? error.cause : error;
   return deadlineCause(cause) ?? errorText(error);
@@ -210,12 +210,12 @@ interface Taken extends SnapshotFacts {
   readonly tookMs: number;
 }
 
-/** A stream that brings nothing for this time is given up. It is long because a member copies its whole state before the first byte. */
+/** Idle timeout of the stream. It is long because a member copies its whole state before sending the first byte. */
 const idleMsMax = 10 * 60 * 1000;
-/** Left free for other programs that write to the disk. */
+/** Disk space to leave free for other programs. */
 const reservedBytes = 64 * 1024 * 1024;
 
-/** Saves and verifies a snapshot; the file has its name only if it is good. Throws Failure. */
+/** Saves and verifies a snapshot. The file gets its final name only if it is valid. Throws Failure. */
 async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<Taken> {
   const startedMs = performance.now();
   const { endpoint, status } = await firstToAnswer(session, signal);
@@ -240,9 +240,11 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
   return { ...facts, file: basename(path), endpoint, tookMs: performance.now() - startedMs };
 }
 
-/** Stale snapshots would replace the current ones, and `snapshot verify --max-age` would not notice. Throws Failure. */
+/**
+ * Throws Failure if the member may be stale. Stale snapshots would displace good ones, and `snapshot verify --max-age` would not notice.
+ */
 async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
-  const remedy = "'litectl snapshot save' saves it anyway";
+  const remedy = "use 'litectl snapshot save' to save it anyway";
   if (status.leader === 0n) throw interrupted(`${staleSource(endpoint)}; ${remedy}`);
   // A learner serves no linearizable reads.
   if (status.isLearner) return;
@@ -258,15 +260,17 @@ async function assertCurrent(session: Session, { endpoint, status }: Source, sig
   }
 }
 
-/** A snapshot is never larger than the database. Throws Failure. */
+/** Throws Failure if the disk may lack space for the snapshot, which is never larger than the database. */
 async function assertRoom(path: string, { dbSize }: StatusResponse): Promise<void> {
   const free = BigInt(freeBytesIn(await statfs(dirname(path))));
   const needed = dbSize + BigInt(reservedBytes);
   if (free >= needed) return;
-  throw interrupted(`no room: the snapshot may take ${humanSize(dbSize)}, and ${humanSize(free)} are free`);
+  throw interrupted(
+    `not enough disk space: the snapshot may need ${humanSize(dbSize)}, and ${humanSize(free)} is free`,
+  );
 }
 
-/** Aborts when the agent ends, or when nothing has arrived for too long. */
+/** Aborts its signal when the agent stops or the stream is idle for too long. */
 class IdleLimit {
   readonly signal: AbortSignal;
   readonly #idle = new AbortController();
@@ -274,7 +278,7 @@ class IdleLimit {
 
   constructor(ending: AbortSignal) {
     this.signal = AbortSignal.any([ending, this.#idle.signal]);
-    this.#timer = setTimeout(() => this.#idle.abort(interrupted("the server sends nothing any more")), idleMsMax);
+    this.#timer = setTimeout(() => this.#idle.abort(interrupted("the server stopped sending data")), idleMsMax);
   }
 
   renew(): void {
@@ -286,32 +290,32 @@ class IdleLimit {
   }
 }
 
-/** The command that runs for each new snapshot, such as an upload. It has a time to end, and ends with the agent. */
+/** The command to run for each new snapshot, such as an upload. It is killed on timeout or when the agent stops. */
 export interface AfterSave {
-  /** For the shell, which gets the file as $1. */
+  /** A shell command, which gets the file as $1. */
   readonly command: string;
   readonly timeoutMs: number;
 }
 
-/** Between the wish that a command may end and its end. */
+/** Grace period between SIGTERM and SIGKILL. */
 const graceMs = 5_000;
 
 /**
- * Resolves with how long it took. Rejects with Failure (5) if it fails, or has not ended in time. What it prints goes to stderr, so that
- * the events on stdout stay whole.
+ * Runs the command and returns its duration in ms. Rejects with Failure (5) if it fails or times out. Its output goes to stderr, so that it
+ * does not mix with the events on stdout.
  */
 async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal): Promise<number> {
   const startedMs = performance.now();
   const child = spawn("/bin/sh", ["-c", plan.command, "sh", file], {
     stdio: ["ignore", 2, 2],
-    detached: true, // a group of its own, so that all that it has started ends with it
+    detached: true, // a separate process group, so that its children can be killed too
   });
   let isLate = false;
   const end = (name: NodeJS.Signals): void => {
     try {
       if (child.pid !== undefined) process.kill(-child.pid, name);
     } catch (error) {
-      if (!isSystemError(error) || error.code !== "ESRCH") throw error; // all of them have ended
+      if (!isSystemError(error) || error.code !== "ESRCH") throw error; // ESRCH: the whole group has exited
     }
   };
   const stop = (): void => {
@@ -326,15 +330,17 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
   signal.addEventListener("abort", stop, { once: true });
   try {
     const [code, endedBy] = (await once(child, "close")) as [number | null, NodeJS.Signals | null];
-    if (isLate) throw interrupted(`the command has not ended within ${plan.timeoutMs / 1000} s`);
-    if (code !== 0) throw interrupted(`the command has ended with ${code === null ? endedBy : `exit code ${code}`}`);
+    if (isLate) throw interrupted(`the command timed out after ${plan.timeoutMs / 1000} s`);
+    if (code !== 0) throw interrupted(`the command failed with ${code === null ? endedBy : `exit code ${code}`}`);
     return performance.now() - startedMs;
   } catch (error) {
-    throw error instanceof Error && "syscall" in error ? interrupted(`no shell: ${systemText(error)}`, error) : error;
+    throw error instanceof Error && "syscall" in error
+      ? interrupted(`failed to start the shell: ${systemText(error)}`, error)
+      : error;
   } finally {
     timer.cancel();
     clearTimeout(kill);
-    if (kill !== undefined) end("SIGKILL"); // the shell may have gone before what it has started
+    if (kill !== undefined) end("SIGKILL"); // the shell's children may have outlived it
     signal.removeEventListener("abort", stop);
   }
 }

@@ -1,4 +1,4 @@
-/** The snapshots that `snapshot agent` keeps, and which of them are to go. */
+/** The snapshot directory of `snapshot agent` and its retention policy. */
 import { mkdir, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { syncHandle } from "../../base/disk-sync.js";
@@ -9,25 +9,22 @@ export interface KeptSnapshot {
   readonly takenMs: number;
 }
 
-/** Which snapshots are kept; 0 sets no limit. */
+/** Retention limits; 0 means no limit. */
 export interface Retention {
   readonly countMax: number;
   readonly ageMsMax: number;
 }
 
-/** A snapshot that is to be removed, and the limit that it exceeds. */
+/** A snapshot to remove, and the limit that it exceeds. */
 interface Outdated extends KeptSnapshot {
   readonly reason: "count" | "age";
 }
 
 const namePattern = /^snapshot-(\d{4}-\d\d-\d\d)T(\d\d)-(\d\d)-(\d\d)Z\.db(\.part)?$/;
-/** A part that was not written to for this time is left from an agent that was killed. */
+/** A `.part` file that has not been modified for this long was left by an agent that was killed. */
 const partAgeMsMax = 60 * 60 * 1000;
 
-/**
- * The directory in which the agent keeps its snapshots. Their names tell when they were taken; files with other names belong to
- * somebody else, and are left alone.
- */
+/** The agent's snapshot directory. Each snapshot's file name holds its timestamp. Files with other names are left alone. */
 export class SnapshotDirectory {
   private readonly path: string;
 
@@ -35,7 +32,7 @@ export class SnapshotDirectory {
     this.path = path;
   }
 
-  /** Creates the directory if it is missing, for its owner alone. Rejects with the system's errors if it cannot be written to. */
+  /** Creates the directory, accessible only to its owner, if it is missing. Rejects with the system error if it is not writable. */
   static async open(name: string): Promise<SnapshotDirectory> {
     await mkdir(fileName(name), { recursive: true, mode: 0o700 });
     const path = textName(name);
@@ -45,13 +42,13 @@ export class SnapshotDirectory {
     return new SnapshotDirectory(path);
   }
 
-  /** The path of a snapshot that is taken at this time. */
+  /** Returns the path for a snapshot taken at `nowMs`. */
   pathAt(nowMs: number): string {
     const [time = ""] = new Date(nowMs).toISOString().split(".");
     return join(this.path, `snapshot-${time.replaceAll(":", "-")}Z.db`);
   }
 
-  /** Newest first. */
+  /** Lists the snapshots, newest first. */
   async snapshots(): Promise<readonly KeptSnapshot[]> {
     const found = (await readdir(this.path)).flatMap((name) => {
       const takenMs = timeIn(name);
@@ -64,7 +61,7 @@ export class SnapshotDirectory {
     await rm(join(this.path, name), { force: true });
   }
 
-  /** Removes the parts of snapshots that killed agents have left. */
+  /** Removes partial snapshots left by agents that were killed. */
   async removeStrayParts(nowMs: number): Promise<void> {
     for (const name of await readdir(this.path)) {
       if (namePattern.exec(name)?.[5] === undefined) continue;
@@ -74,7 +71,7 @@ export class SnapshotDirectory {
     }
   }
 
-  /** Makes names durable: an old snapshot may only be removed when the new one is sure to stay. */
+  /** Fsyncs the directory. An old snapshot may be removed only after the new one is durable. */
   async sync(): Promise<void> {
     const directory = await open(this.path, "r");
     try {
@@ -86,8 +83,8 @@ export class SnapshotDirectory {
 }
 
 /**
- * The newest snapshot in a directory, whoever has saved it there: the agent's names tell when they were taken, and of other files that end
- * with `.db` the system knows when they were written. undefined if there is none.
+ * Returns the newest `.db` file in a directory, or undefined if there is none. Uses the timestamp in the name for the agent's files, and
+ * the modification time for others.
  */
 export async function newestSnapshot(directory: string): Promise<KeptSnapshot | undefined> {
   const names = (await readdir(directory)).filter((name) => name.endsWith(".db"));
@@ -100,14 +97,14 @@ export async function newestSnapshot(directory: string): Promise<KeptSnapshot | 
   return found.flat().toSorted((one, other) => other.takenMs - one.takenMs)[0];
 }
 
-/** When a snapshot with a name of the agent's was taken. */
+/** Parses the timestamp from the file name of an agent's snapshot. */
 function timeIn(name: string): number | undefined {
   const [, day, hour, minute, second] = namePattern.exec(name) ?? [];
   const takenMs = Date.parse(`${day}T${hour}:${minute}:${second}Z`);
   return Number.isNaN(takenMs) ? undefined : takenMs;
 }
 
-/** The snapshots that are to be removed, oldest first, and never the newest. `snapshots` are newest first. */
+/** Returns the snapshots to remove, oldest first. Never includes the newest. `snapshots` must be sorted newest first. */
 export function outdated(
   snapshots: readonly KeptSnapshot[],
   { countMax, ageMsMax }: Retention,
