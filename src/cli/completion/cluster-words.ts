@@ -1,6 +1,6 @@
 /**
- * Candidates that only the cluster knows: keys by prefix, members, leases, users and roles. Loaded only when they are needed,
- * since it brings the client along.
+ * Completion candidates that come from the cluster: keys by prefix, members, leases, users and roles. Loaded on demand because it imports
+ * the client.
  */
 import { bytesOf, byteText } from "../../base/go.js";
 import { hexId, leaseId } from "../../base/shown-numbers.js";
@@ -15,7 +15,7 @@ import type { Candidate, Source } from "./word-kinds.js";
 
 interface Question {
   readonly source: Source;
-  /** What the candidates have to begin with. */
+  /** The prefix that candidates must start with. */
   readonly partial: string;
   readonly values: GlobalValues;
   readonly given: ReadonlyMap<string, FlagValue>;
@@ -24,19 +24,19 @@ interface Question {
 
 interface Answer {
   readonly candidates: readonly Candidate[];
-  /** False if there was no time to look for more. */
+  /** False if the search timed out before it was complete. */
   readonly isWhole: boolean;
 }
 
-/** Asks one member. Rejects if it does not answer in time or refuses. */
+/** Queries one member for candidates. Rejects if the request times out or fails. */
 export async function askCluster(question: Question): Promise<Answer> {
   const { values, given, timeoutMs, source, partial } = question;
   const shell = kept();
   if (shell === undefined && needsAnswers(values)) return whole([]);
   const open = (): Promise<Connection> => {
-    // A shell may already know the password. If it does not, this is no time to ask.
+    // The interactive shell may already have the password. Completion must never prompt for it.
     return needsAnswers(values)
-      ? Promise.reject(new Error("log in with a command first"))
+      ? Promise.reject(new Error("not logged in: run any command to log in first"))
       : openConnection(values, given);
   };
   const connection = await (shell?.connection(values, open) ?? open());
@@ -47,7 +47,7 @@ export async function askCluster(question: Question): Promise<Answer> {
   return await sources[source](client.raw, partial, { timeoutMs });
 }
 
-/** More than fill a screen are no help. */
+/** More candidates than fit on a screen are not useful. */
 const candidatesMax = 200;
 const slash = 0x2f;
 
@@ -55,7 +55,7 @@ interface Time {
   readonly timeoutMs: number;
 }
 
-/** Keys up to the next slash, as a shell shows folders. When the time is over, what was found until then is the answer. */
+/** Lists keys up to the next slash, as a shell lists directories. On timeout, returns the candidates found so far. */
 async function nextLevel(raw: RawClient, partial: string, { timeoutMs }: Time): Promise<Answer> {
   const typedBytes = bytesOf(partial).length;
   const search = { raw, typedBytes, endMs: performance.now() + timeoutMs - answerMs };
@@ -73,16 +73,16 @@ interface Search {
 
 type Range = ReturnType<typeof keyRange>;
 
-/** A range of keys that are the same in their first bytes. */
+/** A range of keys whose first `sharedBytes` bytes are equal. */
 interface Part {
   readonly range: Range;
   readonly sharedBytes: number;
 }
 
-/** The server counts all keys of the range in a question; of more than these, that takes longer than more questions do. */
+/** The server counts every key in the range of a request. Above this many keys, splitting the range into more requests is faster. */
 const countedMax = 10_000;
 
-/** One answer may be about a single level, whatever is in it. The next question begins behind it. */
+/** Lists the levels in a range, page by page. A single level can fill a whole page, so each request starts after the last level seen. */
 async function levelsIn(search: Search, { range, sharedBytes }: Part): Promise<Answer> {
   const candidates: Candidate[] = [];
   let rest: Range | undefined = range;
@@ -100,7 +100,7 @@ async function levelsIn(search: Search, { range, sharedBytes }: Part): Promise<A
   return whole(candidates);
 }
 
-/** What one answer tells, and the range that it tells nothing of; undefined if there is no time for it. */
+/** Returns one page of candidates and the remaining range, or undefined on timeout. */
 async function pageOf({ raw, typedBytes, endMs }: Search, range: Range) {
   const timeoutMs = endMs - performance.now();
   if (timeoutMs <= 0) return undefined;
@@ -119,7 +119,7 @@ async function pageOf({ raw, typedBytes, endMs }: Search, range: Range) {
   };
 }
 
-/** The first key behind a level, or behind a key. */
+/** Returns the first key that sorts after a level or a key. */
 function behind(last: Uint8Array): Uint8Array {
   return last.at(-1) === slash
     ? keyRange({ key: byteText(last), prefix: true }).rangeEnd
@@ -128,7 +128,7 @@ function behind(last: Uint8Array): Uint8Array {
 
 const asciiMax = 0x7f;
 
-/** The range in parts that each have another character behind the shared bytes. What is not ASCII is in the last one. */
+/** Splits the range by the byte that follows the shared prefix. All non-ASCII bytes fall into the last part. */
 function divided({ key, rangeEnd }: Range, sharedBytes: number): readonly Range[] {
   const shared = key.subarray(0, sharedBytes);
   const next = key[sharedBytes] ?? 0;
@@ -139,10 +139,10 @@ function divided({ key, rangeEnd }: Range, sharedBytes: number): readonly Range[
   return [key, ...borders].map((from, at) => ({ key: from, rangeEnd: borders[at] ?? rangeEnd }));
 }
 
-/** Of the time limit, for what is to be done with the answer. */
+/** Part of the time limit that is reserved for processing the results. */
 const answerMs = 50;
 
-/** The key as far as the first slash behind what is typed. */
+/** Truncates the key after the first slash that follows the typed prefix. */
 function levelOf(key: Uint8Array, typedBytes: number): Uint8Array {
   const at = key.indexOf(slash, typedBytes);
   return at === -1 ? key : key.subarray(0, at + 1);
@@ -176,7 +176,7 @@ function named(name: string): readonly Candidate[] {
   return typeable(bytesOf(name));
 }
 
-/** What can stand on a command line: it has to be text without control characters, which could end a line. */
+/** Returns a candidate only if the bytes are UTF-8 text without control characters, which could end the command line. */
 function typeable(bytes: Uint8Array): readonly Candidate[] {
   const word = Buffer.from(bytes).toString();
   const isText = word !== "" && !/\p{Cc}/u.test(word) && Buffer.compare(bytes, bytesOf(word)) === 0;

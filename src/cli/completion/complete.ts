@@ -1,6 +1,6 @@
 /**
- * The hidden commands `__complete` and `__completeNoDesc`, which the shells' scripts call with the words up to the cursor.
- * They answer within a time limit, and offer nothing if anything fails: nothing may disturb the line that is being typed.
+ * The hidden commands `__complete` and `__completeNoDesc`, which the completion scripts call with the words up to the cursor. They have a
+ * time limit and return no candidates on failure, so that an error never disturbs the line being typed.
  */
 import { parseDuration } from "../../base/go.js";
 import { acceptedFlags, childrenOf, type Root, type TreeNode } from "../command-line/command-nodes.js";
@@ -11,11 +11,11 @@ import { helpSummary } from "../output/help.js";
 import { settingsOf } from "../session/settings.js";
 import { argumentKind, type Candidate, type Source, valueKind, type WordKind } from "./word-kinds.js";
 
-/** What the shell is to do with the candidates: bits with the values that etcdctl's own completion uses. */
+/** Bit flags that control how the shell handles the candidates. The values match those of etcdctl's completion. */
 const Directive = {
-  /** The shell offers files if there is no candidate. */
+  /** Fall back to file completion if there are no candidates. */
   Files: 0,
-  /** The word goes on: the next level of keys follows. */
+  /** Do not append a space, because the next level of the key follows. */
   NoSpace: 2,
   NoFiles: 4,
   DirectoriesOnly: 16,
@@ -25,15 +25,15 @@ const Directive = {
 interface Offer {
   readonly candidates: readonly Candidate[];
   readonly directive: number;
-  /** Why there are no candidates, or not all. */
+  /** Explains why candidates are missing or incomplete. */
   readonly remark?: string;
 }
 
 const noOffer: Offer = { candidates: [], directive: Directive.NoFiles };
 
 /**
- * What can stand at the cursor. The last word is the one at the cursor and may be empty. `startedMs` is when somebody began to wait: by
- * default, when the process was started. Never rejects.
+ * Returns the completions at the cursor. The last word of `typed` is the word at the cursor and may be empty. `startedMs` is when the user
+ * began to wait (default: process start). Never rejects.
  */
 export async function complete(tree: Root, typed: readonly string[], startedMs = 0): Promise<Offer> {
   try {
@@ -41,11 +41,11 @@ export async function complete(tree: Root, typed: readonly string[], startedMs =
     const found = { ...(await find(tree, line)), startedMs };
     return await offerAt(tree, found, cursorPosition(found.line, found.table));
   } catch {
-    return noOffer; // an unknown command, a flag with a wrong value, a server that does not answer
+    return noOffer; // e.g. an unknown command, an invalid flag value or an unreachable server
   }
 }
 
-/** The answer as the shells' scripts read it: a candidate a line, and the directive in the last one. */
+/** Formats completions for the completion scripts: one candidate per line, with the directive on the last line. */
 export function offerText({ candidates, directive, remark }: Offer, notes: "notes" | "words"): string {
   const lines = candidates.map(({ word, note }) => {
     return note === "" || notes === "words" ? word : `${word}\t${note.split("\n")[0]}`;
@@ -54,18 +54,18 @@ export function offerText({ candidates, directive, remark }: Offer, notes: "note
   return [...lines, `:${directive}\n`].join("\n");
 }
 
-/** Before a remark, as the scripts of etcdctl know it, too. */
+/** Prefix of a remark line. etcdctl's completion scripts use the same prefix. */
 export const remarkMark = "_activeHelp_ ";
 
 /** A line up to the cursor, without the words that name the command. */
 interface CursorLine {
-  /** The words before the one at the cursor. */
+  /** The words before the word at the cursor. */
   readonly before: readonly string[];
-  /** The word at the cursor, as far as it is typed. */
+  /** The part of the word at the cursor that has been typed. */
   readonly partial: string;
 }
 
-/** The command that the words before the cursor name, and the rest of the line. */
+/** The command resolved from the words before the cursor, and the rest of the line. */
 interface Found {
   readonly node: TreeNode;
   readonly path: readonly string[];
@@ -104,7 +104,7 @@ async function argumentOffer(tree: Root, found: Found, index: number): Promise<O
   const { node, path, usage, line } = found;
   switch (node.kind) {
     case "command":
-      // They name a command, as those of help do.
+      // The arguments are a command path, as for `help`.
       if (argumentKind(path, usage, 0).kind === "commands") return childrenAt(tree, line);
       return offerOf(argumentKind(path, usage, index), found, line.partial);
     case "root":
@@ -172,7 +172,7 @@ async function offerOf(kind: WordKind, found: Found, partial: string): Promise<O
   }
 }
 
-/** Asks the cluster with the settings that the line would have, if there is time left. */
+/** Queries the cluster with the connection settings of the line being typed, unless the time limit is 0. */
 async function clusterOffer(source: Source, { line, table, startedMs }: Found, partial: string): Promise<Offer> {
   const { given: onLine } = parseCommandLine(line.before, table);
   const { given } = await settingsOf(onLine, globalFlags);
@@ -182,7 +182,7 @@ async function clusterOffer(source: Source, { line, table, startedMs }: Found, p
   const { askCluster } = await import("./cluster-words.js");
   const timeoutMs = remainingMs(startedMs);
   const answer = askCluster({ source, partial, values, given, timeoutMs });
-  // The timeout of the call does not end a DNS lookup or a handshake before it.
+  // The RPC timeout does not interrupt a DNS lookup or a handshake, so race the request against a timer.
   const found = await Promise.race([answer, expiry(timeoutMs)]).catch(troubleWith);
   if (typeof found === "string")
     return { candidates: [], directive, remark: `${values.endpoints.join(",")}: ${found}` };
@@ -190,10 +190,10 @@ async function clusterOffer(source: Source, { line, table, startedMs }: Found, p
   const offer = startingWith(partial, found.candidates, isOpen ? directive | Directive.NoSpace : directive);
   return found.isWhole
     ? offer
-    : { ...offer, remark: `${values.endpoints.join(",")}: there was no time to look for more` };
+    : { ...offer, remark: `${values.endpoints.join(",")}: timed out, so the list is incomplete` };
 }
 
-const late = "no answer in time";
+const late = "timed out";
 
 async function troubleWith(error: unknown): Promise<string> {
   const { deadlineText, errorText } = await import("../../explore/error-text.js");
@@ -207,9 +207,9 @@ function expiry(timeoutMs: number): Promise<string> {
   });
 }
 
-/** From the start to the answer: nobody waits for more than a second, and the shell needs a part of it. */
+/** Total time limit. Users do not wait longer than a second, and the shell needs part of that second. */
 const timeLimitMs = 900;
-/** Sets another limit as a Go duration; with 0 no server is asked. */
+/** Overrides the time limit with a Go duration. 0 disables requests to the cluster. */
 const timeLimitVariable = "LITECTL_COMPLETION_TIMEOUT";
 
 function wholeMs(): number {
@@ -217,7 +217,7 @@ function wholeMs(): number {
   return text === "" ? timeLimitMs : Number(parseDuration(text)) / 1_000_000;
 }
 
-/** What the cluster gets in any case: on a busy machine, the start alone takes longer than all of it should. */
+/** Minimum timeout of the cluster request. On a busy machine, process startup alone can exceed the total limit. */
 const leastMs = 500;
 
 function remainingMs(startedMs: number): number {
@@ -225,10 +225,10 @@ function remainingMs(startedMs: number): number {
   return Math.max(Math.min(leastMs, wanted), wanted - (performance.now() - startedMs));
 }
 
-/** What the word at the cursor is a part of. */
+/** The role of the word at the cursor. */
 type CursorPosition =
   | { readonly kind: "flag" }
-  /** `lead` is the part of the word before the value: `--name=`, or nothing. */
+  /** `lead` is the part of the word before the value: `--name=` or empty. */
   | { readonly kind: "value"; readonly flag: string; readonly lead: string; readonly partial: string }
   /** `index` counts from 0. */
   | { readonly kind: "argument"; readonly index: number }
@@ -256,7 +256,7 @@ function isFlag(word: string): boolean {
   return word.startsWith("-") && word !== "-";
 }
 
-/** The flag whose value is the word after this one. */
+/** Returns the name of the flag in `word` if that flag takes the next word as its value. */
 function flagBeforeValue(word: string, table: FlagTable): string | undefined {
   if (!isFlag(word) || word.includes("=")) return undefined;
   if (word.startsWith("--")) {
@@ -266,7 +266,7 @@ function flagBeforeValue(word: string, table: FlagTable): string | undefined {
   return shortFlagBeforeValue(word.slice(1), table);
 }
 
-/** The first short flag in a word that takes a value takes the rest of the word, or the next word if there is no rest. */
+/** In a group of short flags, the first flag that takes a value consumes the rest of the word, or the next word if nothing is left. */
 function shortFlagBeforeValue(letters: string, table: FlagTable): string | undefined {
   for (const [at, letter] of Array.from(letters).entries()) {
     const [name, flag] = Object.entries(table).find(([, { short }]) => short === letter) ?? [];

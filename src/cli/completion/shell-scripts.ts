@@ -1,6 +1,6 @@
 /**
- * The scripts that `completion SHELL` prints. They contain no commands: they pass the words up to the cursor to `__complete`,
- * literally and without evaluating anything in the line, and show its answer.
+ * The scripts that `completion SHELL` prints. They contain no list of commands. Each passes the words up to the cursor to `__complete`,
+ * literally and without evaluating anything in the line, and shows the result.
  */
 import { remarkMark } from "./complete.js";
 import { shells } from "./word-kinds.js";
@@ -9,18 +9,18 @@ type Shell = (typeof shells)[number];
 
 /** The program that a script completes. */
 interface Program {
-  /** Its name on the command line, such as `litectl`. */
+  /** The program's name on the command line, such as `litectl`. */
   readonly name: string;
-  /** Words of litectl that the name stands for: `utl` for etcdutl. */
+  /** The litectl subcommand that the name maps to: `utl` for etcdutl. */
   readonly prefix: readonly string[];
 }
 
-/** A script, or what is wrong with the arguments. */
+/** A script, or the error message for invalid arguments. */
 type ScriptAnswer =
   | { readonly kind: "script"; readonly text: string }
   | { readonly kind: "refused"; readonly message: string };
 
-/** What `completion` answers to its arguments. `called` is the name that etcd's messages have for the program. */
+/** Returns the script for the arguments of `completion`. `called` is the program name to use in etcd's error messages. */
 export function scriptFor(args: readonly string[], program: Program, called: "etcdctl" | "etcdutl"): ScriptAnswer {
   if (args.length !== 1) return { kind: "refused", message: `accepts 1 arg(s), received ${args.length}` };
   const shell = shells.find((known) => known === args[0]);
@@ -73,7 +73,7 @@ __${name}_complete() {
   elif ((directive & 4)); then compopt +o default 2>/dev/null; fi
   if ((directive & 2)); then compopt -o nospace 2>/dev/null; fi
   if ((directive & 32)); then compopt -o nosort 2>/dev/null; fi
-  # Said above the line that is being typed, which is shown again.
+  # Print the remark, then redraw the prompt and the line being typed.
   if [[ -n $remark ]]; then printf '\\n%s\\n%s%s' "$remark" "$(__${name}_prompt 2>/dev/null)" "$COMP_LINE"; fi
   return 0
 }
@@ -83,7 +83,7 @@ complete -o default -F __${name}_complete ${name}
 ${bashAlias(program)}`;
 }
 
-/** COMP_WORDS is of no use here: it is also split at `=`, `:` and `@`, and does not show which quote is open. */
+/** COMP_WORDS cannot be used because it is also split at `=`, `:` and `@`, and does not show which quote is open. */
 function bashSplit(name: string): string {
   return `# Splits $1 into the unquoted "words", without evaluating anything, and sets "quote" to the quote left open.
 __${name}_split() {
@@ -106,7 +106,10 @@ __${name}_split() {
 }`;
 }
 
-/** Readline inserts a candidate as it is. A character that cannot be escaped inside the open quote is put between two quoted parts. */
+/**
+ * Readline inserts a candidate verbatim, so it must be escaped. For a character that cannot be escaped inside the open quote, the quote is
+ * closed and reopened around it.
+ */
 function bashEscape(name: string): string {
   return `# Sets REPLY to $1, escaped for insertion after the open quote $2, which may be empty.
 __${name}_escape() {

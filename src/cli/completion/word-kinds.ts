@@ -1,28 +1,27 @@
-/** What the arguments and the flags of the commands can be: words, files, or what only the cluster knows. */
+/** Maps command arguments and flag values to their kind of completion: fixed words, files, or names fetched from the cluster. */
 import { decodings } from "../output/decode-flag.js";
 import { formats } from "../output/formats.js";
 
-/** A word that may stand at the cursor. */
+/** A completion candidate. */
 export interface Candidate {
   readonly word: string;
-  /** Explains the word in a line; may be empty. */
+  /** One-line description. May be empty. */
   readonly note: string;
 }
 
-/** What only the cluster knows. */
+/** The kinds of candidates that are fetched from the cluster. */
 export type Source = "keys" | "leases" | "members" | "roles" | "users";
 
-/** What an argument or the value of a flag can be. */
+/** How to complete an argument or a flag value. */
 export type WordKind =
   | { readonly kind: "words"; readonly words: readonly string[] }
   | { readonly kind: "cluster"; readonly source: Source }
   | { readonly kind: "files" }
   | { readonly kind: "directories" }
-  /** The words of a command. */
+  /** A command path, such as `lease grant`. */
   | { readonly kind: "commands" }
-  /** Names of contexts. */
   | { readonly kind: "contexts" }
-  /** A new name or free text: there is nothing to offer. */
+  /** A new name or free text, which has no candidates. */
   | { readonly kind: "nothing" };
 
 const nothing: WordKind = { kind: "nothing" };
@@ -40,7 +39,7 @@ function cluster(source: Source): WordKind {
   return { kind: "cluster", source };
 }
 
-/** By the name that an argument has in the usage lines of the commands. */
+/** Keyed by the argument's name in the usage line. */
 const argumentKinds: Readonly<Record<string, WordKind>> = {
   command: { kind: "commands" },
   directory: directories,
@@ -66,14 +65,14 @@ const argumentKinds: Readonly<Record<string, WordKind>> = {
 /** Commands whose argument is the name of something new. */
 const creators: readonly string[] = ["role add", "user add"];
 
-/** What the argument at `index`, from 0, of the command at `path` can be. */
+/** Returns the kind of the argument at the 0-based `index` of the command at `path`. */
 export function argumentKind(path: readonly string[], usage: string, index: number): WordKind {
   if (creators.includes(path.join(" "))) return nothing;
   const name = argumentNames(usage)[index];
   return name === undefined ? nothing : (argumentKinds[name] ?? nothing);
 }
 
-/** The names of the arguments in a usage line: `get [options] <key> [range_end]` has two. */
+/** Returns the argument names in a usage line. `get [options] <key> [range_end]` has two. */
 export function argumentNames(usage: string): readonly string[] {
   const [line = ""] = usage.split("\n");
   const withoutFlags = line.replaceAll(/--[\w-]+[ =]<[^>]*>/gu, "");
@@ -102,7 +101,7 @@ const valueKinds: Readonly<Record<string, WordKind>> = {
   "write-out": words(...formats),
 };
 
-/** What the value of a flag can be. Certificates and keys are files, whatever prefix their flags have. */
+/** Returns the kind of a flag's value. Flags that end in `cert`, `key` or `cacert` take files. */
 export function valueKind(flag: string, isBoolean: boolean): WordKind {
   if (isBoolean) return words("true", "false");
   if (/(?:^|-)(?:cert|key|cacert)$/u.test(flag)) return files;

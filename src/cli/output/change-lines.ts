@@ -1,4 +1,6 @@
-/** Changes of keys as a person reads them: a line that says when and what, and behind it the value, or what is another in it. */
+/**
+ * Human-readable output of key changes for `watch` and `history`: a line with the time and kind of change, followed by the value or a diff.
+ */
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { intervalOf } from "../../base/keys.js";
 import { leaseId, utcText } from "../../base/shown-numbers.js";
@@ -22,7 +24,7 @@ interface KeyChange {
 
 const changePaints = { created: "green", changed: "yellow", deleted: "red" } as const;
 
-/** The line about a change. The key is left out where it is clear. */
+/** Formats the heading of a change. Callers omit `key` if it is clear from the context. */
 function changeLine(pen: Pen, { kind, revision, lease, author }: KeyChange, key?: Uint8Array): string {
   const name = key === undefined ? "" : ` ${pen(key, "bold")}`;
   const binding = lease === 0n ? "" : pen(`, lease ${leaseId(lease)}`, "dim");
@@ -35,33 +37,33 @@ interface Pair {
   readonly value: Uint8Array;
 }
 
-/** What another value the key has got, by lines, as the values are shown. */
+/** Formats a line diff between two values, after decoding both for display. */
 function valueChange(pen: Pen, view: PairView, { before, after }: { before: Pair; after: Pair }): string {
   const [old = "", next = ""] = [before, after].map((pair) => Buffer.from(view(pair).value).toString());
   const [first, ...lines] = differenceLines(old, next);
   if (first === undefined) {
     const isSame = Buffer.compare(before.value, after.value) === 0;
-    return `${pen(isSame ? "(the same value)" : "(other bytes that are shown the same)", "dim")}\n`;
+    return `${pen(isSame ? "(the same value)" : "(the bytes differ, but display the same)", "dim")}\n`;
   }
-  // Where the beginning is shown, it needs no place.
+  // Omit the first hunk header if the hunk starts at the first line.
   const shown = /^@@ -[01]\b/.test(first) ? lines : [first, ...lines];
   return shown.map((line) => `${pen(line, differencePaints[line[0] as "-"])}\n`).join("");
 }
 
 type Event = WatchResponse["events"][number];
 
-/** When an event was made and through whom, as far as it is known; `seen` if nobody knows and it came in just now. */
+/** The time and author of an event, if known. `seen` means that the server has no timestamp and `time` is the arrival time. */
 export type EventMoment = Moment & { readonly seen?: true };
 
 interface Watched {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
-  /** The store's revision when the watch began: what is later was made since. */
+  /** The store revision when the watch started. Events with a higher revision are live. */
   readonly beganAt: bigint;
   readonly options: CallOptions;
 }
 
-/** Where no server knows when events were made, those that have just come in have the time at which they did. */
+/** Fetches the revision timestamps of events. If the server cannot provide them, live events get their arrival time. */
 export async function momentsOf(
   client: EtcdClient,
   events: readonly Event[],
@@ -73,14 +75,14 @@ export async function momentsOf(
     const known = await client.moments(range, revisions, options);
     return revisions.map((revision) => known.get(revision) ?? {});
   } catch (error) {
-    // The events are told all the same.
+    // The events are still printed without server timestamps.
     if (!isEtcdError(error)) throw error;
     const now: EventMoment = { time: new Date(), seen: true };
     return revisions.map((revision) => (revision > beganAt ? now : {}));
   }
 }
 
-/** If the pair before an event is there, too, what changed is shown instead of the value. */
+/** Formats an event. If the event includes the previous value, shows a diff instead of the new value. */
 function eventText(pen: Pen, view: PairView, { type, kv, prevKv }: Event, moment: EventMoment): string {
   if (kv === undefined) return "";
   const { time } = moment;
@@ -93,7 +95,7 @@ function eventText(pen: Pen, view: PairView, { type, kv, prevKv }: Event, moment
   return line + (isDifference ? valueChange(pen, view, { before: prevKv, after: kv }) : pen.block(view(kv).value));
 }
 
-/** Writes events for a person. */
+/** Writes events in human-readable form. */
 export async function writeEvents(
   readers: Readers,
   view: PairView,
@@ -108,18 +110,18 @@ function doubtIn({ uncertain }: Moment): string {
 }
 
 function authorOf({ user, expired }: Moment): string | undefined {
-  return user ?? (expired === undefined ? undefined : `the end of lease ${leaseId(expired)}`);
+  return user ?? (expired === undefined ? undefined : `the expiry of lease ${leaseId(expired)}`);
 }
 
 interface HistoryView {
   readonly key: Uint8Array;
   readonly view: PairView;
-  /** Whether each value is told by what is another in it than in the one before. */
+  /** Whether to show each value as a diff against the previous value. */
   readonly withDifferences: boolean;
   readonly isForPerson: boolean;
 }
 
-/** A change out of the history of a key. */
+/** Builds the report for one change in the history of a key. */
 export function pastTold(past: Past, plan: HistoryView): Told {
   const { revision, kind } = past;
   if (past.kind === "compacted") {
@@ -136,14 +138,14 @@ export function pastTold(past: Past, plan: HistoryView): Told {
 
 type PastChange = Exclude<Past, { readonly kind: "compacted" }>;
 
-/** The same whatever the server knows: scripts read it. */
+/** Output for scripts. Omits the time and author, so that it is the same for every server. */
 function plainText(pen: Pen, past: PastChange, plan: HistoryView): string {
   const { kind, revision } = past;
   if (past.kind === "deleted") return changeLine(pen, { kind, revision, lease: 0n });
   return changeLine(pen, { kind, revision, lease: past.lease ?? 0n }) + valueText(pen, past, plan);
 }
 
-/** `21 December 14:02:11, ada: replicas 7 → 9`, and the value only if such words do not tell it. */
+/** Output for a terminal: `21 December 14:02:11, ada: replicas 7 → 9`. The value follows only if there is no such summary. */
 function personText(pen: Pen, past: PastChange, plan: HistoryView): string {
   const { time, revision, kind } = past;
   const when = time === undefined ? `revision ${revision}` : `${timeText(time)}${doubtIn(past)}`;

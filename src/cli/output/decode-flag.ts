@@ -1,4 +1,4 @@
-/** `--decode`, and who gets values how: etcdctl's bytes for a pipe, unless the flag asks for more, and readable ones for a person. */
+/** The `--decode` flag. By default, a pipe gets raw values as from etcdctl, and a terminal gets readable values. */
 import { badFeature } from "../../explore/failure.js";
 import type { Decoding } from "../../explore/values/decoded.js";
 import { type FlagTable, text } from "../command-line/flags.js";
@@ -7,24 +7,23 @@ import type { Readers } from "./person-or-pipe.js";
 export const decodings: readonly Decoding[] = ["json", "k8s", "gzip", "none"];
 
 export const decodeFlags = {
-  decode: text("how to show values: json, k8s, gzip or none; a pipe gets them as they are"),
+  decode: text("how to decode values: json, k8s, gzip or none; by default, a pipe gets raw values"),
 } as const satisfies FlagTable;
 
-/** What the descriptions of commands say about values. */
+/** The paragraph about `--decode` in command descriptions. */
 export const decodeText =
-  "At a terminal, JSON is indented, and of a binary value it is said what it is. --decode says how to show values, also in\n" +
-  "a pipe: json indents, gzip unpacks, none leaves them as they are, and k8s shows an object of Kubernetes as JSON, in\n" +
-  "which all fields but its metadata have numbers. A value of another kind is shown as without the flag.";
+  "On a terminal, JSON is indented and a binary value is replaced by a description. --decode selects a decoding, also for\n" +
+  "a pipe: json indents, gzip decompresses, none prints raw values, and k8s shows a Kubernetes object as JSON, with field\n" +
+  "numbers instead of names outside its metadata. A value that is not in the selected format is shown as without the flag.";
 
-/** A key with its value. */
 interface Pair {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
-/** The pair as it is to be shown; throws Failure (1) for a value that cannot be unpacked. */
+/** Returns the pair with its value converted for display. Throws Failure (1) if the value cannot be decompressed. */
 export type PairView = <Kv extends Pair>(pair: Kv) => Kv;
 
-/** Throws Failure (4) for a decoding that there is not. */
+/** Parses the value of `--decode`. Throws Failure (4) for an unknown decoding. */
 export function decodingOf(flag: string): Decoding | undefined {
   const decoding = decodings.find((known) => known === flag);
   if (decoding === undefined && flag !== "") {
@@ -36,8 +35,8 @@ export function decodingOf(flag: string): Decoding | undefined {
 }
 
 /**
- * How to show pairs: as they are, decoded, or readable, which is for a person or `always`. Throws Failure (4) for a decoding together
- * with an output format that has its own form of values.
+ * Returns the function that converts pairs for display: raw, decoded or readable. Values are made readable on a terminal, or everywhere if
+ * `readable` is `always`. Throws Failure (4) if a decoding is combined with an output format other than `simple`.
  */
 export async function pairView(
   readers: Readers,

@@ -72,12 +72,12 @@ function text(lines: readonly Line[]): string {
   return lines.map(([name, value]) => `"${name}" : ${value}\n`).join("");
 }
 
-/** An item of a list: a blank line follows it. */
+/** A list item, followed by a blank line. */
 function item(lines: readonly Line[]): string {
   return `${text(lines)}\n`;
 }
 
-/** Responses without a revision, which is 0 in those about members, have no line for it. */
+/** Omits the Revision line if the revision is 0, as it is in membership responses. */
 function header(value: rpc.ResponseHeader | undefined, style: Style): Line[] {
   const { clusterId, memberId, revision, raftTerm } = value ?? noHeader;
   const id = (number: bigint) => (style.hex ? hexId(number) : number);
@@ -217,7 +217,7 @@ function hash({ endpoint, hash: response }: EndpointHash, style: Style): Line[] 
 function permission({ permType, key, rangeEnd }: rpc.AuthRoleGetResponse["perm"][number]): Line[] {
   const type = ["READ", "WRITE", "READWRITE"][permType] ?? String(permType);
   return [
-    ["PermType", ` ${type}`], // two blanks, as in etcdctl
+    ["PermType", ` ${type}`], // two spaces, as in etcdctl
     ["Key", goQuote(key)],
     ["RangeEnd", goQuote(rangeEnd)],
   ];

@@ -1,18 +1,18 @@
-/** The output formats and which results each can print: etcdctl's five, and the wide table. */
+/** The output formats (etcdctl's five, plus `wide`) and their printers. */
 import { badFeature } from "../../explore/failure.js";
 import type { Printer, Result, ResultKind, ResultOf, Style } from "./results.js";
 
 export const formats = ["simple", "fields", "json", "protobuf", "table", "wide"] as const;
 export type Format = (typeof formats)[number];
 
-/** The format that `--write-out` names. Throws Failure (4) if there is none. */
+/** Parses the value of `--write-out`. Throws Failure (4) for an unknown format. */
 export function formatOf(name: string): Format {
   const format = formats.find((known) => known === name);
   if (format === undefined) throw badFeature("unsupported output format");
   return format;
 }
 
-/** The printer of a format. Each is loaded on demand, since a command uses one and some of them load libraries. */
+/** Loads the printer of a format on demand, since a command uses only one printer and some printers import libraries. */
 export async function printerOf(format: Format): Promise<Printer> {
   switch (format) {
     case "simple":
@@ -30,7 +30,7 @@ export async function printerOf(format: Format): Promise<Printer> {
   }
 }
 
-/** What a command prints with: a printer with its format and style. */
+/** Prints a command's results in the selected format and style. */
 export class ResultPrinter {
   readonly format: Format;
   private readonly printer: Printer;

@@ -1,8 +1,8 @@
-/** Help screens, made from the commands' own data. Scripts cannot rely on their texts. */
+/** Help screens, generated from command metadata. Their text is not a stable interface for scripts. */
 import { formatDuration } from "../../base/go.js";
 import type { Flag, FlagTable } from "../command-line/flags.js";
 
-/** The summary of `help`, the one command without a file of its own. */
+/** The summary of `help`, the only command without a file of its own. */
 export const helpSummary = "Help about any command";
 
 export interface CommandHelp {
@@ -10,7 +10,7 @@ export interface CommandHelp {
   readonly text: string;
   readonly examples: readonly string[];
   readonly flags: FlagTable;
-  /** "usage" is what follows an error: no description and no examples. */
+  /** "usage" is the short form printed after an error, without description or examples. */
   readonly part: "whole" | "usage";
 }
 
@@ -26,22 +26,19 @@ export function commandHelp({ usage, text, examples, flags, part }: CommandHelp)
   return sections.filter((section) => section !== "").join("\n");
 }
 
-/** How long a line may be: without an end in a pipe or a file. */
+/** Returns the maximum line width: the terminal width, or infinity for a pipe or a file. */
 export function columnsOf(stream: "stdout" | "stderr"): number {
   const isTerminal = stream === "stdout" ? process.stdout.isTTY : process.stderr.isTTY;
   const columns = stream === "stdout" ? process.stdout.columns : process.stderr.columns;
   return isTerminal && columns > 0 ? Math.max(columnsMin, columns) : Number.POSITIVE_INFINITY;
 }
 
-/** On a narrower terminal, lines break anywhere. */
+/** Minimum wrap width. A narrower terminal does its own wrapping. */
 const columnsMin = 40;
-/** Lines of descriptions are broken here at the latest, as the source of litectl has them. */
+/** A description line is considered hand-wrapped in the source if its next word would have reached this column. */
 const marginColumns = 108;
 
-/**
- * Breaks lines at words, so that none is longer than `columns`. What follows a break is `hang` columns in. A line that only ended because
- * the source did is joined with the next one first.
- */
+/** Word-wraps text to `columns`, indenting continuation lines by `hang`. Lines that were hand-wrapped in the source are joined first. */
 export function filled(text: string, columns: number, hang = 0): string {
   if (!Number.isFinite(columns)) return text;
   const joined: string[] = [];
@@ -75,7 +72,7 @@ export interface HelpSection {
   readonly entries: readonly (readonly [name: string, summary: string])[];
 }
 
-/** The help of the root or of a group: a list of its commands. */
+/** Returns the help of the root or of a group, which lists its commands. */
 export function listHelp(head: { text: string; usage: string }, sections: readonly HelpSection[]): string {
   const columns = columnsOf("stdout");
   const lists = sections.map(({ title, entries }) => `${title}:\n${aligned(entries, columns)}`);
@@ -92,10 +89,10 @@ export function listHelp(head: { text: string; usage: string }, sections: readon
 const closing =
   "Use 'litectl [command] --help' for more about a command,\nand 'litectl options' for the flags that every command accepts.\n";
 
-/** Commands under this word are etcdutl's. */
+/** Prefix of the commands that come from etcdutl. */
 const offlineTool = "utl ";
 
-/** One line a flag, or more on a narrow terminal, in alphabetical order: names, meaning, default. */
+/** Lists flags alphabetically with their names, summary and default. Each flag takes one line unless the terminal is too narrow. */
 export function flagLines(flags: FlagTable, columns = Number.POSITIVE_INFINITY): string {
   const entries = Object.entries(flags).toSorted(([left], [right]) => (left < right ? -1 : 1));
   return aligned(
@@ -109,7 +106,7 @@ function flagNames(name: string, flag: Flag): string {
   return `${short}--${name}${flag.kind === "boolean" ? "" : `=${flag.kind}`}`;
 }
 
-/** The default in brackets, after a blank; empty for defaults that mean "not set". */
+/** Returns ` (default …)`, or an empty string if the default means "not set". */
 export function defaultText(flag: Flag): string {
   switch (flag.kind) {
     case "boolean":
@@ -137,5 +134,5 @@ function aligned(entries: readonly (readonly [name: string, summary: string])[],
     .join("");
 }
 
-/** Where less is left beside the names, summaries stand below them. */
+/** If fewer columns remain next to the names, summaries are printed below them. */
 const summaryColumnsMin = 30;

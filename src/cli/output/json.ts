@@ -100,7 +100,7 @@ function line(members: readonly JsonMember[]): string {
   return `${jsonObject(members)}\n`;
 }
 
-/** A list that is null when it is empty, since etcdctl starts it as a nil slice. */
+/** An empty list is printed as null, because etcdctl starts with a nil slice. */
 function list(items: readonly string[]): string {
   return `${items.length === 0 ? "null" : jsonArray(items)}\n`;
 }
@@ -147,7 +147,7 @@ function rangeMembers(response: rpc.RangeResponse): JsonMember[] {
   ];
 }
 
-/** The texts of all parts of a range add up to the line of the whole. */
+/** Formats one part of a range. Concatenated, the parts equal the JSON line of the whole range. */
 function rangeText({ response, ...part }: ResultOf<"range">): string {
   const { begins, ends } = edges(part);
   if (begins && ends) return line(rangeMembers(response));
@@ -195,7 +195,7 @@ function opMember({ response }: rpc.ResponseOp): string {
   }
 }
 
-/** A struct of the Go client without JSON tags: its names are capitalized, and nothing is left out. */
+/** The Go client's struct has no JSON tags, so its names are capitalized and empty fields are included. */
 function watchMembers(response: rpc.WatchResponse): JsonMember[] {
   const events = response.events.map(({ type, kv, prevKv }) => {
     return jsonObject([

@@ -1,4 +1,4 @@
-/** What the commands that look around print: JSON, text with colours for a person, and the same text in exact bytes for a pipe. */
+/** Output of the inspection commands that etcdctl lacks: JSON, coloured text for a terminal, or the same text with raw bytes for a pipe. */
 import { bytesOf, byteText } from "../../base/go.js";
 import type { ReportData } from "../../explore/values/report-json.js";
 import { painted } from "../terminal/colours.js";
@@ -7,30 +7,33 @@ import { writeOut, writeStyled } from "../terminal/streams.js";
 import type { ResultPrinter } from "./formats.js";
 import { hexBytes } from "./words.js";
 
-/** Makes text of what comes from elsewhere. Keys and values are given as bytes, so that `--hex` knows them. */
+/** Formats untrusted text for output. Pass keys and values as bytes, so that `--hex` applies to them. */
 export interface Pen {
   (text: string | Uint8Array, paint?: Parameters<typeof painted>[0]): string;
-  /** A value on lines of its own. A terminal gets them indented, so that none can pass for a line of the listing. */
+  /** Formats a value as separate lines. On a terminal they are indented, so that they cannot be mistaken for lines of the listing. */
   readonly block: (value: Uint8Array) => string;
 }
 
-/** A line, or several that belong together. */
+/** One result, in both text and JSON form. */
 export interface Told {
-  /** Ends with a line feed. */
+  /** Returns one or more lines, ending with a line feed. */
   readonly text: (pen: Pen) => string;
-  /** An object of `-w json`, on a line of its own. */
+  /** The object that `-w json` prints on its own line. */
   readonly data: ReportData;
 }
 
-/** Who reads what is printed, and how it is to look. A session knows. */
+/** The output settings of a command. A session implements this interface. */
 export interface Readers {
-  /** True if a person reads the results. */
+  /** True if results are formatted for an interactive user rather than for a pipe. */
   readonly isForPerson: boolean;
   readonly values: { readonly hex: boolean };
   readonly printer: ResultPrinter;
 }
 
-/** For a terminal, control characters are escaped, line feeds too: text cannot add lines to a listing. A pipe gets exact bytes. */
+/**
+ * Creates the formatter. On a terminal it escapes control characters, including line feeds, so that text cannot inject lines into a
+ * listing. A pipe gets the raw bytes.
+ */
 export function penOf({ isForPerson, values }: Pick<Readers, "isForPerson" | "values">): Pen {
   const spelt = (text: string | Uint8Array): string | Uint8Array => {
     return values.hex && typeof text !== "string" ? hexBytes(text) : text;
@@ -48,7 +51,7 @@ export function penOf({ isForPerson, values }: Pick<Readers, "isForPerson" | "va
   return Object.assign(line, { block });
 }
 
-/** Prints results that are there together. */
+/** Prints a batch of results in a single write. */
 export async function tell(readers: Readers, items: readonly Told[]): Promise<void> {
   const pen = penOf(readers);
   if (readers.isForPerson) return writeStyled(items.map(({ text }) => text(pen)).join(""));
@@ -59,7 +62,7 @@ export async function tell(readers: Readers, items: readonly Told[]): Promise<vo
   return writeOut(texts.join(""));
 }
 
-/** Tells a person, and nobody else, something in a line. */
+/** Prints a dimmed one-line note, for interactive users only. */
 export async function remark(readers: Readers, text: string): Promise<void> {
   if (readers.isForPerson) await writeStyled(`${penOf(readers)(text, "dim")}\n`);
 }

@@ -14,7 +14,7 @@ export const protobufPrinter: Printer = {
       rpc.WatchResponse.fromPartial({ ...(header && { header }), events, compactRevision, canceled, created }),
     ).finish();
   },
-  // etcdctl prints only the header of these four: its Go structs embed it, and the header's own encoder wins.
+  // etcdctl prints only the header for these four, because its Go structs embed the header and inherit its Marshal method.
   leaseGrant: ({ response }) => headerAlone(response),
   leaseTimeToLive: ({ response }) => headerAlone(response),
   leaseList: ({ response }) => headerAlone(response),
@@ -38,7 +38,7 @@ function headerAlone({ header }: HeaderOnly): Uint8Array {
   return header === undefined ? new Uint8Array() : rpc.ResponseHeader.encode(header).finish();
 }
 
-/** Fields are written in the order of their numbers, so that the parts of a range add up to the message of the whole. */
+/** Fields are encoded in field-number order, so the concatenated parts of a range equal the message of the whole range. */
 function rangePart({ response, ...part }: ResultOf<"range">): Uint8Array {
   const { begins, ends } = edges(part);
   const { header, kvs, more, count } = response;

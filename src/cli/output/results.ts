@@ -1,10 +1,10 @@
-/** What commands hand to a printer, and what a printer is: a table from the kind of result to its text. */
+/** The results that commands pass to a printer, and the `Printer` type, which maps each kind of result to a formatting function. */
 
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { Difference } from "../../explore/keys/comparison.js";
 import type { ReportData } from "../../explore/values/report-json.js";
 
-/** Everything that can be printed. `message` is the line of the simple format where the response itself has none. */
+/** Every printable result. `message` is the line that the simple format prints if the response has nothing to show. */
 export type Result =
   | ({ readonly kind: "range"; readonly valueOnly?: boolean } & Partial<Pick<RangePart, "place">> &
       Pick<RangePart, "response">)
@@ -18,7 +18,7 @@ export type Result =
   | { readonly kind: "leaseKeepAlive"; readonly response: rpc.LeaseKeepAliveResponse }
   | { readonly kind: "alarm"; readonly response: rpc.AlarmResponse }
   | { readonly kind: "memberList"; readonly response: rpc.MemberListResponse }
-  /** `name` and `peerUrls` are the arguments as given: the new member has to be started with them. */
+  /** `name` and `peerUrls` are the command's arguments, which the new member must be started with. */
   | {
       readonly kind: "memberAdd";
       readonly response: rpc.MemberAddResponse;
@@ -27,7 +27,7 @@ export type Result =
     }
   | { readonly kind: "memberChange"; readonly response: rpc.MemberListResponse; readonly message: string }
   | { readonly kind: "endpointHealth"; readonly endpoints: readonly EndpointHealth[] }
-  /** `names` are those of the members by their ids, for a person's table. */
+  /** `names` maps member IDs to names, for the table shown on a terminal. */
   | {
       readonly kind: "endpointStatus";
       readonly endpoints: readonly EndpointStatus[];
@@ -43,11 +43,11 @@ export type Result =
   | { readonly kind: "userList"; readonly response: rpc.AuthUserListResponse }
   | { readonly kind: "authStatus"; readonly response: rpc.AuthStatusResponse }
   | { readonly kind: "downgrade"; readonly response: rpc.DowngradeResponse; readonly message: string }
-  /** The outcome of a command that sends many requests: a sentence, and the numbers in it. */
+  /** The outcome of a command that sends many requests: a message and the counts that it mentions. */
   | { readonly kind: "summary"; readonly message: string; readonly counts: Readonly<Record<string, bigint | number>> }
-  /** A key that is not the same in two clusters. */
+  /** A key that differs between two clusters. */
   | { readonly kind: "difference"; readonly difference: Difference; readonly key: Uint8Array }
-  /** A line of the log that a long-running command prints. */
+  /** A log line of a long-running command. */
   | {
       readonly kind: "event";
       readonly level: "info" | "warn";
@@ -55,14 +55,14 @@ export type Result =
       readonly time: Date;
       readonly facts: EventFacts;
     }
-  /** What only litectl tells: `text` for people and pipes, `data` in JSON, and a table if it can be one. */
+  /** Output that only litectl has: `text` for the simple format, `data` for JSON, and optionally a table. */
   | {
       readonly kind: "report";
       readonly text: string | Uint8Array;
       readonly data: ReportData;
       readonly table?: { readonly columns: readonly string[]; readonly rows: readonly (readonly string[])[] };
     }
-  /** A change whose response has a header only. */
+  /** A mutation whose response contains only a header. */
   | { readonly kind: "change"; readonly response: HeaderOnly; readonly message: string };
 
 export interface HeaderOnly {
@@ -76,12 +76,12 @@ export interface Style {
   readonly hex: boolean;
 }
 
-/** How a format prints each kind of result. A kind that is missing fails with "… not supported as output format". */
+/** The formatting functions of a format, by kind of result. A missing kind fails with "… not supported as output format". */
 export type Printer = {
   readonly [Kind in ResultKind]?: (result: ResultOf<Kind>, style: Style) => string | Uint8Array;
 };
 
-/** What the health check of one endpoint found. */
+/** The result of one endpoint's health check. */
 export interface EndpointHealth {
   readonly endpoint: string;
   readonly isHealthy: boolean;
@@ -102,18 +102,18 @@ export interface EndpointHash {
   readonly hash: rpc.HashKVResponse;
 }
 
-/** What `snapshot status` prints about a file. */
+/** The output of `snapshot status`. */
 export interface SnapshotFacts {
   readonly hash: number;
   readonly revision: number;
-  /** Keys that are not deleted. */
+  /** Number of live keys. */
   readonly keys: number;
   readonly sizeBytes: number;
   /** x.y.z. */
   readonly version: string;
 }
 
-/** The details of an event by name; numbers stay numbers in JSON. */
+/** The fields of a log event. Numbers stay numbers in JSON. */
 export type EventFacts = Readonly<Record<string, string | number>>;
 
 /** A hash of a file's key history. */
@@ -123,18 +123,16 @@ export interface FileHash {
   readonly compactRevision: number;
 }
 
-/** How a key differs at the destination: it is missing there, it is only there, or it has another value. */
-
 /**
- * One of the parts that a large range is printed in. Together they are the text of the whole: the header comes with the
- * first one, `more` and `count` with the last one, and the first has pairs unless it is the whole.
+ * One part of a large range that is printed incrementally. The header is printed with the first part, and `more` and `count` with the last.
+ * The first part is never empty unless it is the whole range.
  */
 export interface RangePart {
   readonly place: "whole" | "first" | "middle" | "last";
   readonly response: rpc.RangeResponse;
 }
 
-/** Whether a part begins its range, and whether it ends it. */
+/** Returns whether a part is the first of its range, and whether it is the last. */
 export function edges({ place = "whole" }: Partial<Pick<RangePart, "place">>): { begins: boolean; ends: boolean } {
   return { begins: place === "whole" || place === "first", ends: place === "whole" || place === "last" };
 }

@@ -1,4 +1,4 @@
-/** The simple format: text for people and for `read` loops; keys and values are raw bytes. */
+/** The simple format: text for users and for shell `read` loops. Keys and values are raw bytes. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { bytesOf, formatDuration, goQuote } from "../../base/go.js";
@@ -54,10 +54,10 @@ export const simplePrinter: Printer = {
   change: ({ message }) => `${message}\n`,
 };
 
-/** The marks of `diff -u`, and a tilde for a key with another value. */
+/** The markers of `diff -u`, plus a tilde for a key whose value differs. */
 const differenceMarks = { missing: "-", surplus: "+", changed: "~" } as const;
 
-/** Values with blanks or quotes in them are quoted, so that the line can be parsed. */
+/** Values that contain whitespace or quotes are quoted, so that the line can be parsed. */
 function eventLine({ level, message, time, facts }: ResultOf<"event">): string {
   const words = Object.entries(facts).map(([name, value]) => {
     return `${name}=${/^[^\s"]+$/.test(String(value)) ? value : goQuote(String(value))}`;
@@ -128,7 +128,7 @@ function leaseTimeToLive({ response, withKeys }: ResultOf<"leaseTimeToLive">): U
   return joined([start, ", attached keys([", ...spaced, "])\n"]);
 }
 
-/** An alarm in Go's text form of the message. */
+/** Formats an alarm in Go's protobuf text format. */
 function alarmText({ memberID, alarm }: rpc.AlarmMember): string {
   const fields = [memberID === 0n ? "" : `memberID:${memberID}`, alarm === 0 ? "" : `alarm:${alarmName(alarm)}`];
   return fields.filter((field) => field !== "").join(" ");
@@ -138,7 +138,7 @@ function healthLine({ endpoint, tookNs }: EndpointHealth): string {
   return `${endpoint} is healthy: successfully committed proposal: took = ${formatDuration(tookNs)}`;
 }
 
-/** The change, and the environment to start the new member with. */
+/** Prints the added member and the environment variables to start it with. */
 function memberAdd({ response, name, peerUrls }: ResultOf<"memberAdd">): string {
   const { header, member, members } = response;
   const id = member?.ID ?? 0n;

@@ -25,7 +25,7 @@ import {
   snapshotRow,
 } from "./words.js";
 
-/** The printer of `-w wide`, and of `-w table` where no person sees it. */
+/** The printer of `-w wide`, and of `-w table` when the output is not a terminal. */
 export const widePrinter: Printer = {
   memberList: ({ response }) => table(memberColumns, memberRows(response.members)),
   endpointHealth: ({ endpoints }) => table(endpointHealthColumns, endpointHealthRows(endpoints)),
@@ -36,7 +36,7 @@ export const widePrinter: Printer = {
   report: ({ table: rows, text }) => (rows === undefined ? text : table(rows.columns, rows.rows)),
 };
 
-/** The printer of `-w table`. On a terminal, what would not fit has fewer columns. */
+/** The printer of `-w table`. On a terminal, wide tables have fewer columns so that they fit. */
 export const tablePrinter: Printer = {
   ...widePrinter,
   memberList: (result, style) => {
@@ -49,22 +49,22 @@ export const tablePrinter: Printer = {
   },
 };
 
-/** Larger tables are left to {@link boxTable}: the table library takes time that grows with the square of the rows. */
+/** Larger tables use {@link boxTable}, because the table library is quadratic in the number of rows. */
 export const libraryRowsMax = 1_000;
 
-/** Cells are in the order of the columns. For a terminal, control characters are spelt out before the widths are measured. */
+/** Renders a table whose cells are in column order. On a terminal, control characters are escaped before widths are measured. */
 export function table(columns: readonly string[], rows: readonly (readonly string[])[]): string {
   const cells = process.stdout.isTTY ? rows.map((row) => row.map((cell) => harmlessLine(bytesOf(cell)))) : rows;
-  // In a pipe control characters stay as they are, as with etcdctl; the library would change cells that hold them.
+  // In a pipe, control characters are printed raw, as in etcdctl. The library would alter cells that contain them.
   const isPlain = cells.every((row) => row.every((text) => !/\p{Cc}/u.test(text)));
   return isPlain && rows.length <= libraryRowsMax
     ? libraryTable(columns, cells)
     : [...boxTable(columns, cells)].join("");
 }
 
-/** A table that is no wider than the terminal, unless that is tiny. Cells that are too long go on in the next line. */
+/** Renders a table that fits the terminal, unless the terminal is very narrow. Long cells are wrapped. */
 function narrowTable(columns: readonly NarrowColumn[], rows: readonly (readonly string[])[]): string {
-  // Some terminals do not know their width and report 0.
+  // Some terminals report a width of 0.
   const columnsMax = process.stdout.columns || 80;
   const cells = rows.map((row) => row.map((cell) => harmlessLine(bytesOf(cell))));
   const widths = columns.map(({ heading }, at) =>
@@ -89,10 +89,10 @@ function narrowTable(columns: readonly NarrowColumn[], rows: readonly (readonly 
   ].join("");
 }
 
-/** No heading is longer. */
+/** Columns are not shrunk below this width, which fits the longest heading. */
 const cellWidthMin = 12;
 
-/** Lines of at most so many columns. They end at a blank where there is one. */
+/** Wraps text to `columnsMax` columns, at a space where possible. */
 function wrapped(text: string, columnsMax: number): string {
   const lines: string[] = [];
   for (let rest = text; rest !== ""; ) {
@@ -115,7 +115,7 @@ function libraryTable(columns: readonly string[], rows: readonly (readonly strin
   return `${library.toString()}\n`;
 }
 
-/** The same table without the library, in time that grows with its text. Yields lines, each with its line feed. */
+/** Renders the same table as the library, in linear time. Yields lines, each with its line feed. */
 export function* boxTable(columns: readonly string[], rows: readonly (readonly string[])[]): Generator<string> {
   const widths = columns.map((column, at) => {
     return rows.reduce((widest, row) => Math.max(widest, ...cellLines(row[at]).map(cellWidth)), cellWidth(column));
@@ -140,10 +140,10 @@ function line(cells: readonly string[]): string {
   return `│${cells.map((cell) => ` ${cell} `).join("│")}│\n`;
 }
 
-/** How etcdctl's table library shows a tab. */
+/** etcdctl's table library expands a tab to 8 spaces. */
 const tab = " ".repeat(8);
 
-/** The lines of a cell, at least one; a line feed at the end begins no other line. */
+/** Splits a cell into one or more lines. A trailing line feed does not start another line. */
 function cellLines(cell = ""): readonly string[] {
   return cell.replaceAll("\t", tab).replace(/\n$/, "").split("\n");
 }
@@ -152,7 +152,7 @@ function rightAligned(text: string, width: number): string {
   return " ".repeat(width - cellWidth(text)) + text;
 }
 
-/** If the blanks cannot be halved, the right side has one more. */
+/** With odd padding, the extra space goes on the right. */
 function centred(text: string, width: number): string {
   const blanks = width - cellWidth(text);
   const left = Math.floor(blanks / 2);

@@ -1,18 +1,18 @@
-/** Times in the person's own zone for a terminal, and in UTC for programs. */
+/** Formats timestamps in the local time zone for a terminal. */
 
-/** `21 December 14:02:11`, with the year if it is another one than now. */
+/** Formats a time as `21 December 14:02:11`, adding the year unless it is the current year. */
 export function timeText(time: Date, now = new Date()): string {
   const year = time.getFullYear() === now.getFullYear() ? "" : ` ${time.getFullYear()}`;
   const month = time.toLocaleString("en", { month: "long" });
   return `${time.getDate()} ${month}${year} ${clockText(time)}`;
 }
 
-/** The same with milliseconds. */
+/** {@link timeText} with milliseconds. */
 export function exactTimeText(time: Date): string {
   return `${timeText(time)}.${String(time.getMilliseconds()).padStart(3, "0")}`;
 }
 
-/** {@link timeText} without the day if that is today. */
+/** {@link timeText} without the date if the date is today. */
 export function shortTimeText(time: Date, now = new Date()): string {
   return time.toDateString() === now.toDateString() ? clockText(time) : timeText(time, now);
 }

@@ -1,4 +1,4 @@
-/** A measurement as lines for people and pipes, as JSON, and as a table. */
+/** Formats a measurement of `litectl top` as text, JSON or a table. */
 
 import { counted, humanSize } from "../../base/shown-numbers.js";
 import type { WrittenPart } from "../../explore/keys/write-counter.js";
@@ -11,7 +11,7 @@ import { type ResultOf } from "./results.js";
 
 const memberColumns = ["MEMBER", "ROLE", "CALLS/S", "READ", "FSYNC", "SIZE", "IN USE", "QUOTA"];
 
-/** The cluster, its members, and at most `partsMax` parts of the keys. */
+/** Formats the cluster summary, the members, and at most `partsMax` key prefixes. */
 export function linesOf(measurement: Measurement, partsMax: number): readonly string[] {
   const { members } = measurement;
   return [
@@ -25,8 +25,8 @@ export function linesOf(measurement: Measurement, partsMax: number): readonly st
 }
 
 function partLines({ parts, partsProblem, seconds }: Measurement, partsMax: number): readonly string[] {
-  if (partsProblem !== undefined) return [`Written keys are not counted: ${partsProblem}`];
-  if (parts.length === 0) return ["No key was written."];
+  if (partsProblem !== undefined) return [`Cannot count writes per prefix: ${partsProblem}`];
+  if (parts.length === 0) return ["No keys were written."];
   return aligned(
     [["WRITES/S", "KEYS"], ...parts.slice(0, partsMax).map((part) => partCells(part, seconds))],
     ["right", "left"],
@@ -38,7 +38,7 @@ function headline({ members, revision, revisionsPerSecond, time }: Measurement):
   const isUnknown = members.some(({ role }) => role === "unknown");
   return [
     `${time.toISOString().slice(11, 19)}  ${counted(members.length, "member")}`,
-    ...(leader === undefined ? [isUnknown ? "unknown leader" : "no leader"] : [`${memberName(leader)} leads`]),
+    ...(leader === undefined ? [isUnknown ? "unknown leader" : "no leader"] : [`leader ${memberName(leader)}`]),
     ...(revision === undefined ? [] : [`revision ${revision}`]),
     ...(revisionsPerSecond === undefined ? [] : [`${rate(revisionsPerSecond)} revisions/s`]),
   ].join(", ");
@@ -62,7 +62,7 @@ function partCells({ prefix, writes }: WrittenPart, seconds: number): readonly s
 
 const absent = "-";
 
-/** Small rates have a decimal. */
+/** Rates below 10 get one decimal place. */
 function rate(perSecond: number | undefined): string {
   return perSecond === undefined ? absent : perSecond.toFixed(perSecond > 0 && perSecond < 10 ? 1 : 0);
 }
@@ -75,7 +75,7 @@ function size(bytes: bigint | undefined): string {
   return bytes === undefined ? absent : humanSize(bytes);
 }
 
-/** Columns with two blanks between them; those without a side are numbers, and end where the others end. */
+/** Aligns columns, separated by two spaces. Columns that `sides` does not list are numeric and right-aligned. */
 function aligned(rows: readonly (readonly string[])[], sides: readonly ("left" | "right")[]): readonly string[] {
   const widths = rows[0]?.map((_, at) => Math.max(...rows.map((row) => cellWidth(row[at] ?? "")))) ?? [];
   return rows.map((row) => {
@@ -87,7 +87,7 @@ function aligned(rows: readonly (readonly string[])[], sides: readonly ("left" |
   });
 }
 
-/** How many parts of the keys are printed where there is no screen to fill. */
+/** Maximum number of key prefixes printed outside full-screen mode. */
 const printedPartsMax = 10;
 
 export function reportOf(measurement: Measurement): ResultOf<"report"> {

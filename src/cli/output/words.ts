@@ -1,4 +1,4 @@
-/** Ids, sizes, bytes, permissions and lists as etcdctl words them: the text that several formats and commands share. */
+/** etcdctl's formatting of IDs, sizes, bytes, permissions and table rows, shared by several formats and commands. */
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import type { AlarmType, Member } from "../../../proto/gen/etcd/rpc.js";
 import { byteText, formatDuration } from "../../base/go.js";
@@ -6,7 +6,7 @@ import { prefixEnd } from "../../base/keys.js";
 import { hexId, humanSize } from "../../base/shown-numbers.js";
 import type { EndpointHash, EndpointHealth, EndpointStatus, FileHash, SnapshotFacts } from "./results.js";
 
-/** The line about a change of a member; both ids are padded to 16 columns. */
+/** Formats the message for a membership change. Both IDs are padded to 16 columns. */
 export function memberLine(member: bigint, change: string, cluster: bigint): string {
   return `Member ${hexId(member).padStart(16)} ${change} cluster ${hexId(cluster).padStart(16)}`;
 }
@@ -22,7 +22,7 @@ export function hexBytes(bytes: Uint8Array): string {
     .replace(/../g, (digits) => `\\x${digits}`);
 }
 
-/** The share of a database that defragmentation would give back, by integer division as in etcdctl. */
+/** Returns the share of the database that defragmentation would free, using integer division as etcdctl does. */
 export function percentNotInUse(sizeBytes: bigint, inUseBytes: bigint): string {
   return `${sizeBytes === 0n ? 0n : 100n - (inUseBytes * 100n) / sizeBytes}%`;
 }
@@ -36,7 +36,7 @@ export function memberRows(members: readonly Member[]): string[][] {
   });
 }
 
-/** For a terminal. What is blank everywhere is left out, and so are spare columns while there is no room, the first one first. */
+/** A column of a terminal table. Empty columns are omitted. If the table is too wide, spare columns are dropped from left to right. */
 export interface NarrowColumn {
   readonly heading: string;
   readonly isSpare?: boolean;
@@ -127,7 +127,7 @@ export const narrowStatusColumns: readonly NarrowColumn[] = [
   { heading: "ERRORS" },
 ];
 
-/** Members without a known name are called by their endpoints. */
+/** A member whose name is unknown is identified by its endpoint. */
 export function narrowStatusRows(
   endpoints: readonly EndpointStatus[],
   names: ReadonlyMap<bigint, string> | undefined,
@@ -169,11 +169,11 @@ export function fileHashRow({ hash, hashRevision, compactRevision }: FileHash): 
   return [String(hash), String(hashRevision), String(compactRevision)];
 }
 
-/** Values of Permission.Type; the third, READWRITE, is neither. */
+/** Values of Permission.Type. The third value, READWRITE, matches neither. */
 const read = 0;
 const write = 1;
 
-/** The whole text of `role get`; keys are shown as they are. */
+/** Returns the output of `role get`. Keys are printed raw. */
 export function roleText(role: string, permissions: readonly Permission[]): string {
   const readable = permissions.filter(({ permType }) => permType !== write);
   const writable = permissions.filter(({ permType }) => permType !== read);
@@ -201,7 +201,7 @@ export function revokedText(role: string, key: string, rangeEnd: Uint8Array): st
   return `Permission of range [${key}, ${end} is revoked from role ${role}`;
 }
 
-/** A single zero byte stands for "no upper end". */
+/** A single zero byte means that the range has no upper bound. */
 function isOpenEnd(rangeEnd: Uint8Array): boolean {
   return rangeEnd.length === 1 && rangeEnd[0] === 0;
 }

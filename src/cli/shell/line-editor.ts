@@ -1,6 +1,6 @@
 /**
- * Lines that a person types, with Node's line editor. Between two lines the terminal is as it was, and what was typed early is left for
- * whoever reads next, such as the prompt for a password.
+ * Reads interactive input with Node's readline. Between lines, the terminal is restored to its normal mode, and type-ahead is left for the
+ * next reader, such as a password prompt.
  */
 import { createInterface, type Interface } from "node:readline";
 import { Readable } from "node:stream";
@@ -18,15 +18,15 @@ export type Typed =
 
 interface LineOptions {
   readonly prompt: string;
-  /** "input" is for a command that reads: its lines are not remembered, and nothing is completed. */
+  /** "input" is for a command that reads stdin. Such lines get no history and no completion. */
   readonly purpose: "command" | "input";
 }
 
 const keys = { interrupt: 0x03, endOfInput: 0x04, lineFeed: 0x0a, return: 0x0d };
-/** Each of these may end the reading. */
+/** Keys that can end the current read. */
 const stops: readonly number[] = Object.values(keys);
 
-/** What the line editor has of its line; the types of Node call it read-only. */
+/** Readline's state for the current line. Node's types declare it read-only. */
 interface EditedLine {
   line: string;
   cursor: number;
@@ -40,13 +40,13 @@ export class Keyboard implements Disposable {
   private settle: (typed: Typed) => void = () => {};
   private isReading = false;
   private wasInterrupted = false;
-  /** Lines that were commands, the newest first. */
+  /** Command history, newest first. */
   private remembered: readonly string[];
 
   /** `history` has the oldest line first. */
   constructor(history: readonly string[], complete: Completer) {
     this.remembered = history.toReversed();
-    // The editor asks for this when the process goes on after Ctrl-Z.
+    // Readline calls `setRawMode` when the process resumes after Ctrl-Z.
     Object.assign(this.feed, { setRawMode: (isRaw: boolean) => this.isReading && takeTerminal(isRaw) });
     this.editor = createInterface({
       input: this.feed,
@@ -66,20 +66,23 @@ export class Keyboard implements Disposable {
     });
   }
 
-  /** The next line; "interrupt" for Ctrl-C, also right behind a line, "end" for Ctrl-D on an empty line or a terminal that has gone. */
+  /**
+   * Reads the next line. Returns "interrupt" for Ctrl-C, even directly after Enter, and "end" for Ctrl-D on an empty line or a closed
+   * terminal.
+   */
   async line(options: LineOptions): Promise<Typed> {
     const typed = await this.edited(options);
     return typed.kind === "line" && (await this.isTakenBack()) ? { kind: "interrupt" } : typed;
   }
 
-  /** Tells that Ctrl-C came as a signal, which is how it comes between two lines. */
+  /** Records a Ctrl-C that arrived as SIGINT, which is how it arrives between lines. */
   interrupt(): void {
     this.wasInterrupted = true;
   }
 
   /**
-   * Whether Ctrl-C was typed between the end of a line and now: while the terminal changes hands, it is a key that nobody has read yet,
-   * or a signal. It drops what was typed before it, as everywhere else.
+   * Returns whether Ctrl-C was pressed since the line ended. While the terminal switches modes, Ctrl-C arrives either as an unread byte or
+   * as a signal. As usual, it discards the input typed before it.
    */
   private async isTakenBack(): Promise<boolean> {
     this.wasInterrupted = false;
@@ -92,7 +95,7 @@ export class Keyboard implements Disposable {
     process.stdin.off("data", read).pause();
     const at = typed.lastIndexOf(keys.interrupt);
     if (at + 1 < typed.length) process.stdin.unshift(typed.subarray(at + 1));
-    if (at !== -1) process.stdout.write("^C"); // the terminal writes it itself for a signal
+    if (at !== -1) process.stdout.write("^C"); // for a signal, the terminal echoes ^C itself
     const isTakenBack = at !== -1 || this.wasInterrupted;
     if (isTakenBack) process.stdout.write("\n");
     return isTakenBack;
@@ -122,7 +125,7 @@ export class Keyboard implements Disposable {
     });
   }
 
-  /** Says something while a line is typed, which stays. */
+  /** Prints a message, then redraws the line being edited. */
   remark(text: string): void {
     if (!this.isReading) return;
     process.stdout.write(`\n${harmless(bytesOf(text))}\n`);
@@ -130,7 +133,7 @@ export class Keyboard implements Disposable {
     this.editor.prompt(true);
   }
 
-  /** Gives up a line that nobody waits for any more. */
+  /** Abandons a pending read whose result is no longer needed. */
   release(): void {
     if (this.isReading) this.leaveLine("");
     this.settle({ kind: "end" });
@@ -140,7 +143,7 @@ export class Keyboard implements Disposable {
     this.editor.close();
   }
 
-  /** Gives the editor what is typed up to the next key that may end the line, and returns the rest. */
+  /** Feeds readline the input up to the next key that can end the line, and returns the rest. */
   private take(chunk: Buffer): Buffer {
     const at = chunk.findIndex((byte) => stops.includes(byte));
     const key = chunk[at];
@@ -156,14 +159,14 @@ export class Keyboard implements Disposable {
     return chunk.subarray(end + 1);
   }
 
-  /** Leaves the line on the screen as it is, and begins another. */
+  /** Leaves the current line on the screen and starts a new one. */
   private leaveLine(mark: string): void {
     process.stdout.write(`${mark}\n`);
     Object.assign(this.editor, { line: "", cursor: 0, prevRows: 0 });
   }
 }
 
-/** Whether each key is read by itself. After Ctrl-Z the terminal may have forgotten, which Node does not notice. */
+/** Sets raw mode. It is switched off first, because Ctrl-Z can reset the terminal without Node noticing. */
 function takeTerminal(isRaw: boolean): void {
   process.stdin.setRawMode(false);
   if (isRaw) process.stdin.setRawMode(true);

@@ -1,4 +1,6 @@
-/** The lines that were typed in `litectl shell`, in a file that only its owner reads. What may hold a password is not kept. */
+/**
+ * The command history of `litectl shell`, stored in a file that only its owner can read. Lines that may contain a password are not saved.
+ */
 import { appendFileSync, chmodSync } from "node:fs";
 import { systemText } from "../../base/system-errors.js";
 import { ownFile, readOwn, writeOwn } from "../../explore/connection/private-files.js";
@@ -11,9 +13,9 @@ import { writeError } from "../terminal/streams.js";
 const linesMax = 1_000;
 
 export class History {
-  /** undefined if no line is kept. */
+  /** undefined if history is disabled. */
   private path: string | undefined = ownFile("state", "history");
-  /** The oldest line first. */
+  /** Oldest first. */
   readonly lines: readonly string[];
 
   private readonly tree: Root;
@@ -24,7 +26,7 @@ export class History {
     this.lines = lines;
   }
 
-  /** A file that cannot be used is told, and no line is kept. */
+  /** Opens the history file. If it is unusable, prints a warning and disables history. */
   static async open(tree: Root): Promise<History> {
     const path = ownFile("state", "history");
     if (path === undefined) return new History(tree, undefined, []);
@@ -35,7 +37,7 @@ export class History {
       chmodSync(path, 0o600);
       return new History(tree, path, lines.slice(-linesMax));
     } catch (error) {
-      await writeError(`No history is kept: ${error instanceof Failure ? error.message : systemText(error)}`);
+      await writeError(`History is disabled: ${error instanceof Failure ? error.message : systemText(error)}`);
       return new History(tree, undefined, []);
     }
   }
@@ -46,7 +48,7 @@ export class History {
       appendFileSync(this.path, ended(line), { mode: 0o600 });
     } catch (error) {
       this.path = undefined;
-      await writeError(`No more history is kept: ${systemText(error)}`);
+      await writeError(`Failed to save history, so it is disabled: ${systemText(error)}`);
     }
   }
 }
@@ -56,18 +58,18 @@ function ended(line: string): string {
 }
 
 /**
- * Whether a line can hold no password. A blank in front keeps a line out, as in other shells; so does a word that names no command,
- * which may be a password that was typed in the wrong place.
+ * Returns whether a line is safe to save, meaning that it cannot contain a password. A leading space excludes a line, as in other shells.
+ * So does an unknown command, which may be a password typed at the wrong prompt.
  */
 export function mayBeKept(tree: Root, line: string): boolean {
   if (/^\s|passw|secret|token|credential/i.test(line)) return false;
   try {
     const { path, words } = resolveCommand<TreeNode>(tree, wordsOf(line));
     if (path.length === 0) return false;
-    // NAME:PASSWORD is what --user and its like take, and `user add`.
+    // --user, similar flags and `user add` accept NAME:PASSWORD.
     const isUserNamed = path[0] === "user" || words.some((word) => /^--[\w-]*user\b/.test(word));
     return !(isUserNamed && words.some((word) => word.includes(":")));
   } catch {
-    return false; // what makes no sense may hold anything
+    return false; // a line that cannot be parsed could contain anything
   }
 }

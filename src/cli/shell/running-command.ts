@@ -1,4 +1,4 @@
-/** Commands in the process of the shell: each has signals and stdin of its own, and takes over the connection of the one before. */
+/** Runs commands inside the shell's process. Each command has its own signals and stdin, and reuses the connections of earlier commands. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
 import { constants } from "node:os";
@@ -10,7 +10,7 @@ import type { FlagValue, GlobalValues } from "../command-line/flags.js";
 import { findKeptBy, type Kept } from "../session/kept-connections.js";
 import type { InputReader } from "../terminal/streams.js";
 
-/** What a shell gives to all of its commands. */
+/** The context that the shell passes to every command. */
 export interface Surroundings {
   readonly flags: ReadonlyMap<string, FlagValue>;
   readonly ask: CommandProcess["ask"];
@@ -19,12 +19,12 @@ export interface Surroundings {
 
 const callers = new AsyncLocalStorage<RunningCommand>();
 
-/** Connections by where they lead and as whom. */
+/** Connection cache, keyed by the connection settings, including the credentials. */
 export class Connections {
   private readonly opened = new Map<string, Promise<Connection>>();
   private readonly clients = new Map<Connection, EtcdClient>();
 
-  /** One that could not be opened is tried again. */
+  /** Returns the cached connection or opens it. A failed attempt is not cached. */
   async connection(values: GlobalValues, open: () => Promise<Connection>): Promise<Connection> {
     const { "write-out": _, "command-timeout": __, hex: ___, debug: ____, ...place } = values;
     const key = JSON.stringify(place, (_name, value: unknown) => (typeof value === "bigint" ? String(value) : value));
@@ -44,7 +44,7 @@ export class Connections {
     return client;
   }
 
-  /** Ends everything that is under way. The next command connects again, without another login by the user. */
+  /** Closes all clients, which cancels in-flight requests. The next command reconnects without prompting for a password again. */
   async hangUp(): Promise<void> {
     const clients = [...this.clients.values()];
     this.clients.clear();
@@ -64,7 +64,7 @@ export class RunningCommand implements CommandProcess, Kept {
   private readonly wasEnded = new Promise<number>((resolve) => {
     this.leave = resolve;
   });
-  /** Resolves once the command has ended by itself or was ended. */
+  /** Resolves when the command has finished or was terminated by a signal. */
   ended: Promise<unknown> = this.wasEnded;
 
   constructor({ flags, ask, input }: Surroundings, connections: Connections) {
@@ -78,24 +78,24 @@ export class RunningCommand implements CommandProcess, Kept {
     return this.endedBy !== undefined;
   }
 
-  /** Resolves with the exit code as soon as the command has ended or was ended. */
+  /** Resolves with the exit code as soon as the command has finished or was terminated by a signal. */
   async run(work: () => Promise<number>): Promise<number> {
     const ended = Promise.race([this.around(work), this.wasEnded]);
     this.ended = ended;
     const exitCode = await ended;
-    // What failed or was ended may have left streams behind. What went well has closed its own.
+    // A failed or terminated command may have left streams open. A successful command closes its own.
     if (exitCode !== 0) await this.connections.hangUp();
     return exitCode;
   }
 
-  /** Lets `work` find this command. */
+  /** Runs `work` with this command as its async context. */
   around<T>(work: () => Promise<T>): Promise<T> {
     findStandInsBy(() => callers.getStore());
     findKeptBy(() => callers.getStore());
     return callers.run(this, work);
   }
 
-  /** Sends a signal. A command that does not listen ends at once, and others clean up first. */
+  /** Delivers a signal. A command without a handler ends immediately. Otherwise its handler cleans up first. */
   signal(name: NodeJS.Signals): void {
     const isHeard = callers.run(this, () => this.signals.emit(name, name));
     if (!isHeard) this.end(name);
@@ -127,7 +127,7 @@ export class RunningCommand implements CommandProcess, Kept {
     };
   }
 
-  /** Nothing may be sent for a command that the user has given up. */
+  /** Throws if the command was terminated, so that it sends no further requests. */
   private mustGoOn(): void {
     if (this.endedBy !== undefined) throw quietFailure(128 + constants.signals[this.endedBy]);
   }

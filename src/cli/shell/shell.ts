@@ -1,4 +1,4 @@
-/** `litectl shell`: reads lines from a person or a pipe, and runs them as commands in this process. */
+/** `litectl shell`: reads lines from a terminal or a pipe and runs them as commands in this process. */
 import { AsyncResource } from "node:async_hooks";
 import { standIn } from "../../base/command-process.js";
 import { InputError } from "../../base/go.js";
@@ -14,9 +14,9 @@ import { InputReader, standardInput, writeError } from "../terminal/streams.js";
 import { Keyboard } from "./line-editor.js";
 import { Connections, RunningCommand, type Surroundings } from "./running-command.js";
 
-/** Runs commands until the input ends. Resolves with the exit code; `flags` count for every command. */
+/** Runs commands until the input ends, and resolves with the exit code. `flags` apply to every command. */
 export async function runShell(program: Program, flags: ReadonlyMap<string, FlagValue>): Promise<number> {
-  if (standIn() !== undefined) throw badArguments("this is the shell already");
+  if (standIn() !== undefined) throw badArguments("already inside litectl shell");
   const shell = new Shell(program, flags);
   const isTyped = process.stdin.isTTY && process.stdout.isTTY && process.env["TERM"] !== "dumb";
   for (const name of endingSignals) process.on(name, shell.signal);
@@ -28,9 +28,8 @@ export async function runShell(program: Program, flags: ReadonlyMap<string, Flag
   }
 }
 
-/** What a person may type to leave. */
 const farewells: readonly string[] = ["exit", "quit"];
-/** What people copy along with a command. */
+/** Program names that are ignored at the start of a line, so that pasted commands work. */
 const ownNames: readonly string[] = ["litectl", "etcdctl"];
 
 class Shell {
@@ -38,7 +37,7 @@ class Shell {
   private readonly program: Program;
   private readonly flags: ReadonlyMap<string, FlagValue>;
   private running: RunningCommand | undefined;
-  /** Where a person types. */
+  /** Set only in interactive mode. */
   private keyboard: Keyboard | undefined;
 
   constructor(program: Program, flags: ReadonlyMap<string, FlagValue>) {
@@ -47,8 +46,9 @@ class Shell {
   }
 
   /**
-   * Ctrl-C at a terminal is for the command alone; any other signal ends the shell, too. It is bound to the shell, because `find` has
-   * Node take the listeners off and put them back, which would make them the command's.
+   * Handles signals. In interactive mode, Ctrl-C ends only the running command. Any other signal also ends the shell. The handler is bound
+   * to the shell's async context, because `find` makes Node remove and re-add the listeners, which would otherwise attach them to the
+   * command.
    */
   readonly signal = AsyncResource.bind((name: NodeJS.Signals): void => {
     const { running } = this;
@@ -60,10 +60,10 @@ class Shell {
       dieBy(name);
     };
     if (running === undefined || running.isOver) return die();
-    void running.ended.then(die); // it cleans up first
+    void running.ended.then(die); // let the command clean up first
   });
 
-  /** Runs lines from a pipe or a file. Commands that read stdin read what follows their line. */
+  /** Runs lines from a pipe or a file. A command that reads stdin consumes the lines that follow it. */
   async obey(): Promise<number> {
     const surroundings = { flags: this.flags, ask: undefined, input: undefined };
     let lineNumber = 0;
@@ -77,7 +77,7 @@ class Shell {
     return ExitCode.Success;
   }
 
-  /** Talks with a person. A command that fails has said so, and the next line follows. */
+  /** Runs the interactive loop. A failed command prints its own error, and the loop continues. */
   async converse(): Promise<number> {
     const { History } = await import("./remembered-lines.js");
     const history = await History.open(this.program.tree);
@@ -108,7 +108,7 @@ class Shell {
     this.running = running;
     try {
       const exitCode = await running.run(() => this.program.exitCodeOf(argv));
-      if (this.keyboard !== undefined && running.isOver) await writeError(""); // behind the ^C
+      if (this.keyboard !== undefined && running.isOver) await writeError(""); // line break after the ^C
       return exitCode;
     } finally {
       this.running = undefined;
@@ -121,7 +121,7 @@ class Shell {
     return typed.kind === "line" ? typed.text : "";
   }
 
-  /** What a command reads that reads its stdin, up to Ctrl-D. */
+  /** Yields typed lines as the command's stdin, until Ctrl-D. */
   private async *inputFrom(keyboard: Keyboard): AsyncGenerator<Buffer> {
     while (standIn()?.isOver === false) {
       const typed = await keyboard.line({ prompt: "", purpose: "input" });
@@ -131,7 +131,7 @@ class Shell {
     }
   }
 
-  /** Says where commands go. */
+  /** Returns the prompt, which shows the current context or endpoints. */
   private async prompt(): Promise<string> {
     try {
       const { given, context } = await this.asCommand(() => settingsOf(new Map(), globalFlags));
@@ -139,11 +139,11 @@ class Shell {
       return `${place}${context?.protected === true ? " (protected)" : ""}> `;
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      return "?> "; // every command says what is wrong
+      return "?> "; // each command reports the error itself
     }
   }
 
-  /** What may follow a line, as it has to be typed, and the part of the line that it replaces. */
+  /** Returns the completions for a line, quoted for the shell, and the part of the line that they replace. */
   private async offers(line: string): Promise<{ candidates: string[]; replaced: string; remark?: string | undefined }> {
     try {
       const { words, lastStart } = splitLine(line, process.env["HOME"]);
@@ -163,14 +163,14 @@ class Shell {
     }
   }
 
-  /** Gives work of the shell itself the flags and the connection that a command would have. */
+  /** Runs the shell's own work with the flags and the connection that a command would have. */
   private asCommand<T>(work: () => Promise<T>): Promise<T> {
     const surroundings = { flags: this.flags, ask: undefined, input: undefined };
     return new RunningCommand(surroundings, this.connections).around(work);
   }
 }
 
-/** The words of a line; undefined if it has none that could be understood, which is told. */
+/** Splits a line into words. On a syntax error, prints the error and returns undefined. */
 async function wordsIn(line: string): Promise<readonly string[] | undefined> {
   try {
     return wordsOf(line, process.env["HOME"]);

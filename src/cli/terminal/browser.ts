@@ -1,10 +1,10 @@
-/** Opens a page in the browser of the person at the terminal. */
+/** Opens a URL in the user's browser. */
 import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** Whether there is a screen on which a browser could open. */
+/** Whether a graphical display is available for a browser. */
 export function hasScreen(): boolean {
   return openers[process.platform] !== undefined || Boolean(process.env["DISPLAY"] ?? process.env["WAYLAND_DISPLAY"]);
 }
@@ -14,16 +14,16 @@ const openers: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   win32: ["cmd", "/c", "start", '""'],
 };
 
-/** Long enough for a browser that has yet to start. */
+/** How long the redirect file exists, in ms. Must allow for a cold start of the browser. */
 const openingMsMax = 30_000;
 
 /**
- * Other users see the words of a command, so the browser is given a file that only its owner can read, and that leads to the address. The
- * address is on the screen: where there is no browser, nothing more needs to be said. Returns what removes the file, which goes by itself
- * a little later.
+ * Opens `address` through a redirect file that only its owner can read, because other users can see command-line arguments. A missing
+ * browser is not reported, since the address is also printed. Returns a function that removes the file, which is otherwise removed after
+ * `openingMsMax`.
  */
 export function openBrowser(address: string): () => void {
-  // Browsers that are installed as snaps see no temporary files, and of the home directory what is not hidden.
+  // Browsers installed as snaps cannot read the temporary directory or hidden files in the home directory.
   const home = existsSync("/snap") ? homedir() : tmpdir();
   const folder = mkdtempSync(join(home, "litectl-console-"));
   const file = join(folder, "console.html");

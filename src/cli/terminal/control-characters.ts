@@ -1,7 +1,7 @@
-/** Control characters in what comes from elsewhere: a terminal gets them spelt out. */
+/** Escapes control characters in untrusted text before it is written to a terminal. */
 import { utf8Characters } from "../../base/go.js";
 
-/** Text that cannot control a terminal: line feeds and tabs stay, other control characters are spelt out. */
+/** Escapes control characters as \xNN, except line feeds and tabs, so that the text cannot control a terminal. */
 export function harmless(bytes: Uint8Array): string {
   let text = "";
   for (const character of utf8Characters(bytes)) {
@@ -13,12 +13,12 @@ export function harmless(bytes: Uint8Array): string {
   return text;
 }
 
-/** {@link harmless} text that stays on its line, too. */
+/** Like {@link harmless}, but also escapes line feeds and tabs. */
 export function harmlessLine(bytes: Uint8Array): string {
   return harmless(bytes).replace(/[\n\t]/g, (character) => spelt(character.charCodeAt(0)));
 }
 
-/** For text that must stay on one line of a listing. */
+/** Escapes line feeds, for text that must stay on one line of a listing. */
 export function escapeLineFeeds(text: string): string {
   return text.replaceAll("\n", spelt(0x0a));
 }

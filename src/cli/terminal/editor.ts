@@ -1,4 +1,4 @@
-/** The user's editor on a text in a file that nobody else can read. */
+/** Opens the user's editor on a temporary file that only its owner can read. */
 import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -9,7 +9,7 @@ import { exactEnvironment } from "../../base/typed-bytes.js";
 import { ExitCode, Failure } from "../../explore/failure.js";
 import { runCommand } from "./run-command.js";
 
-/** `VISUAL`, else `EDITOR`; undefined if neither is set. They may hold flags, too. */
+/** Returns `VISUAL`, else `EDITOR`, or undefined if neither is set. The value may include flags. */
 export function chosenEditor(env: NodeJS.ProcessEnv = process.env): string | undefined {
   return [env["VISUAL"], env["EDITOR"]].find((command) => command !== undefined && command.trim() !== "");
 }
@@ -17,8 +17,8 @@ export function chosenEditor(env: NodeJS.ProcessEnv = process.env): string | und
 const lineFeed = 0x0a;
 
 /**
- * A text that is being edited. Editors end the last line of a file, so a text whose last line has no end gets one in the file, and
- * loses it when it is read.
+ * A text being edited in a temporary file. Editors add a final line feed, so if the text has none, one is added on writing the file and
+ * removed on reading it.
  */
 export class Draft {
   readonly path: string;
@@ -31,7 +31,7 @@ export class Draft {
     this.isEnded = isEnded;
   }
 
-  /** The file has a directory of its own, for what editors put beside it. `name` may be any text. */
+  /** Creates the file in its own directory, which also holds the editor's swap and backup files. `name` may be any text. */
   static async create(text: Uint8Array, name: string): Promise<Draft> {
     const directory = await mkdtemp(join(tmpdir(), "litectl-edit-"));
     const path = join(
@@ -47,7 +47,7 @@ export class Draft {
     return new Draft(path, directory, isEnded);
   }
 
-  /** Runs the editor until it ends. Throws Failure (1) if it cannot be started, or says that it failed. */
+  /** Runs the editor and waits for it to exit. Throws Failure (1) if the editor cannot be started or fails. */
   async edit(editor: string): Promise<void> {
     const command = ["/bin/sh", "-c", `${editor} "$@"`, editor, this.path];
     const ending = await leavingSignalsAlone(() => runCommand(command, exactEnvironment(), "inherit"));
@@ -63,22 +63,22 @@ export class Draft {
     }
   }
 
-  /** What is in the file; undefined if the editor has removed it. */
+  /** Returns the file's content, or undefined if the editor removed the file. */
   async remains(): Promise<Uint8Array | undefined> {
     return existsSync(this.path) ? this.read() : undefined;
   }
 
-  /** Puts another text into the file, to be edited. */
+  /** Replaces the file's content before another edit. */
   write(text: string): Promise<void> {
     return writeFile(this.path, text === "" || text.endsWith("\n") ? text : `${text}\n`);
   }
 
-  /** Leaves the file, with exactly this text, so that `put` can take it. */
+  /** Writes exactly `text` and leaves the file in place, so that it can be passed to `put`. */
   async keep(text: string): Promise<void> {
     await writeFile(this.path, text);
   }
 
-  /** Removes the file, and what the editor has put beside it. */
+  /** Removes the file and any files that the editor created next to it. */
   remove(): Promise<void> {
     return rm(this.directory, { recursive: true, force: true });
   }

@@ -1,29 +1,31 @@
-/** A screen of its own on the terminal, drawn in place until a key is typed. What was there before comes back at the end. */
+/**
+ * A full-screen view on the terminal's alternate screen, redrawn in place until the user quits. The previous contents are restored on exit.
+ */
 import { bytesOf } from "../../base/go.js";
 import { beforeDying } from "../../base/signals.js";
 import { harmlessLine } from "./control-characters.js";
 import { mustBeWanted } from "./questions.js";
 import { cutToWidth } from "./width.js";
 
-/** The terminal's second screen, without a cursor; and back. */
+/** Escape sequences that enter the alternate screen and hide the cursor, and that undo both. */
 const enter = "\u001b[?1049h\u001b[?25l";
 const leave = "\u001b[?25h\u001b[?1049l";
 const [home, eraseLine, eraseBelow] = ["\u001b[H", "\u001b[K", "\u001b[J"];
 
-/** `q`, Escape, Ctrl-C and Ctrl-D. Other keys that begin with Escape send more than that. */
+/** `q`, Escape, Ctrl-C and Ctrl-D. Other keys that start with Escape send longer sequences and do not match. */
 const leavingKeys: readonly string[] = ["q", "Q", "\u001b", "\u0003", "\u0004"];
 
-/** Lines for so many rows. They may hold anything: what could steer the terminal is spelt out. */
+/** Returns the lines for a screen with `rows` rows. Control characters in them are escaped when drawn. */
 type Content = (rows: number) => readonly string[];
 
-/** Its owner disposes of it. A signal that kills the process restores the terminal first. */
+/** The caller must dispose of the screen. A fatal signal restores the terminal before the process exits. */
 export class Screen implements Disposable {
-  /** Aborts when the user wants to leave. */
+  /** Aborted when the user presses a quit key. */
   readonly left: AbortSignal;
   private readonly undo: () => void;
   private content: Content = () => [];
 
-  /** Throws Failure (130) for a command that was ended. */
+  /** Throws Failure (130) if the command was terminated. */
   constructor() {
     mustBeWanted();
     const controller = new AbortController();
@@ -33,7 +35,7 @@ export class Screen implements Disposable {
     };
     const redraw = (): void => this.draw();
     const forget = beforeDying(restore);
-    // An earlier command of a shell has paused it.
+    // In the shell, an earlier command may have paused stdin.
     if (process.stdin.isTTY) process.stdin.setRawMode(true).on("data", read).resume();
     process.stdout.on("resize", redraw).write(enter);
     this.undo = () => {
@@ -44,7 +46,7 @@ export class Screen implements Disposable {
     };
   }
 
-  /** Shows something else. It is asked for again when the size of the terminal changes. */
+  /** Replaces the content. `content` is called again when the terminal is resized. */
   show(content: Content): void {
     this.content = content;
     this.draw();
@@ -55,7 +57,7 @@ export class Screen implements Disposable {
   }
 
   private draw(): void {
-    // Some terminals do not know their size and report 0.
+    // Some terminals report a size of 0.
     const { columns, rows } = { columns: process.stdout.columns || 80, rows: process.stdout.rows || 24 };
     const lines = this.content(rows).slice(0, rows);
     const drawn = lines.map((line) => `${cutToWidth(harmlessLine(bytesOf(line)), columns)}${eraseLine}`);

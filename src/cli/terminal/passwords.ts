@@ -1,11 +1,11 @@
-/** Passwords: typed without an echo, or read from a pipe. */
+/** Password input: from a terminal with echo disabled, or from a pipe. */
 import { byteText } from "../../base/go.js";
 import { endingSignals, signalSource } from "../../base/signals.js";
 import { badArguments, quietFailure } from "../../explore/failure.js";
 import { mustBeWanted } from "./questions.js";
 import { standardInput, writeOut } from "./streams.js";
 
-/** Asks on stdout. A terminal echoes nothing; from a pipe the answer is one line, with its blanks. */
+/** Prompts on stdout. On a terminal, echo is disabled. From a pipe, reads one line, including its spaces. */
 export async function askPassword(question: string): Promise<string> {
   mustBeWanted();
   const password = process.stdin.isTTY ? byteText(await hiddenLine(question)) : await pipedLine(question);
@@ -13,7 +13,7 @@ export async function askPassword(question: string): Promise<string> {
   return password;
 }
 
-/** Asks for a new password twice. Throws Failure (128) if it is empty or if the two differ. */
+/** Prompts twice for a new password. Throws Failure (128) if it is empty or the two entries differ. */
 export async function askNewPassword(user: string): Promise<string> {
   const first = await askPassword(`Password of ${user}: `);
   if (first === "") throw badArguments("empty password");
@@ -22,17 +22,17 @@ export async function askNewPassword(user: string): Promise<string> {
   return first;
 }
 
-/** Takes a password from the first line of stdin, without a prompt. etcdctl stops at the first blank, which is not done here. */
+/** Reads a password from the first line of stdin, without a prompt. Unlike etcdctl, it does not stop at the first space. */
 export async function readPassword(): Promise<string> {
   return (await standardInput.textLine()) ?? "";
 }
 
 /**
- * Throws Failure (128) for a new password with bytes that are no UTF-8. They would all become the same character, so that different
+ * Throws Failure (128) if a new password is not valid UTF-8. All invalid bytes would map to the same replacement character, so different
  * passwords would be accepted.
  */
 export function mustBeText(password: string): void {
-  if (/\p{Surrogate}/u.test(password)) throw badArguments("the password is no UTF-8");
+  if (/\p{Surrogate}/u.test(password)) throw badArguments("the password is not valid UTF-8");
 }
 
 async function pipedLine(question: string): Promise<string> {
@@ -40,11 +40,11 @@ async function pipedLine(question: string): Promise<string> {
   return (await standardInput.textLine()) ?? "";
 }
 
-/** Echo goes off before the question is shown, so that nothing typed early becomes visible. */
+/** Disables echo before showing the prompt, so that type-ahead never becomes visible. */
 async function hiddenLine(question: string): Promise<Buffer> {
   process.stdin.setRawMode(true);
   try {
-    // `typedLine` comes first, so that signals are caught before the question can be seen.
+    // `typedLine` comes first, so that its signal handlers are installed before the prompt appears.
     const [line] = await Promise.all([typedLine(), writeOut(question)]);
     return line;
   } finally {
@@ -54,10 +54,10 @@ async function hiddenLine(question: string): Promise<Buffer> {
 
 const keys = { interrupt: 0x03, endOfInput: 0x04, backspace: 0x08, kill: 0x15, erase: 0x7f };
 const endsLine: readonly number[] = [0x0a, 0x0d, keys.endOfInput];
-/** The exit code of etcdctl for a signal during a password prompt. */
+/** etcdctl's exit code for a signal during a password prompt. */
 const interruptedPrompt = 255;
 
-/** What is typed up to the end of the line. The rest stays for the next prompt. Throws Failure (255) for a signal. */
+/** Reads up to the end of the line and leaves the remaining input for the next prompt. Throws Failure (255) on a signal. */
 function typedLine(): Promise<Buffer> {
   const typed: number[] = [];
   const signals = signalSource();
@@ -79,11 +79,11 @@ function typedLine(): Promise<Buffer> {
     };
     process.stdin.on("data", read);
     for (const name of endingSignals) signals.on(name, interrupted);
-    process.stdin.resume(); // an earlier prompt has paused it
+    process.stdin.resume(); // an earlier prompt may have paused stdin
   });
 }
 
-/** Adds a byte to the line, or erases: the whole line, or the last character with all of its bytes. */
+/** Appends a byte to the line, or erases the whole line (Ctrl-U) or the last UTF-8 character (Backspace). */
 function edit(typed: number[], byte: number): void {
   if (byte === keys.kill) typed.length = 0;
   else if (byte !== keys.backspace && byte !== keys.erase) typed.push(byte);

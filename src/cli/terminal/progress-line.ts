@@ -1,4 +1,4 @@
-/** How far long work has come: one line on stderr that is drawn again every second, on terminals only. */
+/** A progress line on stderr for long operations, redrawn every second. Shown only on terminals. */
 import { humanSize } from "../../base/shown-numbers.js";
 import { beforeDying } from "../../base/signals.js";
 import { harmless } from "./control-characters.js";
@@ -7,15 +7,15 @@ import { cutToWidth } from "./width.js";
 const redrawMs = 1_000;
 
 /**
- * Moves the cursor to the first column and erases everything right of it and below. The cursor stays there after a line is
- * drawn: if the window becomes narrower and wraps the line, all of its parts are still below the cursor, and no other text is.
+ * Moves the cursor to the first column and erases to the end of the screen. The cursor returns to that column after each draw, so if a
+ * narrower window wraps the line, this sequence still erases all of it and nothing else.
  */
 const wipe = "\r\u001b[J";
 
-/** What a signal does to the work: it kills the process, or the work handles it and ends by itself. */
+/** The effect of a signal: either it kills the process, or the operation handles it and stops by itself. */
 type OnSignal = "dies" | "ends-itself";
 
-/** Draws nothing unless {@link showsProgress}. Its owner disposes of it, which leaves no trace on the screen. */
+/** Draws nothing unless {@link showsProgress} is true. The caller must dispose of the line, which erases it. */
 export class ProgressLine implements Disposable {
   private readonly text: () => string;
   private readonly stop: () => void;
@@ -37,7 +37,7 @@ export class ProgressLine implements Disposable {
     }
   }
 
-  /** Wipes the line until it is drawn again, so that other output can be written. */
+  /** Erases the line until the next redraw, so that other output can be written. */
   clear(): void {
     if (this.isDrawn) process.stderr.write(wipe);
     this.isDrawn = false;
@@ -64,7 +64,7 @@ export class ProgressLine implements Disposable {
 
   private draw(): void {
     const text = harmless(Buffer.from(this.text()));
-    // Some terminals do not know their width and report 0.
+    // Some terminals report a width of 0.
     const width = process.stderr.columns || 80;
     process.stderr.write(`${wipe}${cutToWidth(text, width - 1)}\r`);
     this.isDrawn = true;
@@ -72,26 +72,26 @@ export class ProgressLine implements Disposable {
 }
 
 /**
- * Whether stderr is a terminal that can erase a line. One with TERM=dumb cannot, and is often a program that waits for etcdctl's
+ * Whether stderr is a terminal that can erase a line. With TERM=dumb it cannot, and the reader is often a program that expects etcdctl's
  * output.
  */
 export function showsProgress(): boolean {
   return process.stderr.isTTY && process.env["TERM"] !== "dumb";
 }
 
-/** How much of some work is done. */
+/** The progress of an operation. */
 export interface Amount {
   readonly done: number;
-  /** undefined if it is not known. */
+  /** undefined if unknown. */
   readonly total: number | undefined;
 }
 
-/** Words an amount with the rate since the meter was made and, if the total is known, the time left. */
+/** Formats progress with the average rate since construction and, if the total is known, the time remaining. */
 export class Meter {
   private readonly startedMs = performance.now();
   private readonly shown: (amount: number) => string;
 
-  /** `shown` words an amount, as {@link humanSize} does. */
+  /** `shown` formats an amount, e.g. {@link humanSize}. */
   constructor(shown: (amount: number) => string) {
     this.shown = shown;
   }
@@ -106,12 +106,12 @@ export class Meter {
   }
 }
 
-/** A meter of bytes. */
+/** Creates a meter that formats amounts as byte sizes. */
 export function byteMeter(): Meter {
   return new Meter((bytes) => humanSize(BigInt(Math.round(bytes))));
 }
 
-/** "12 s" or "3 min 5 s". */
+/** Formats seconds as "12 s" or "3 min 5 s". */
 export function humanSeconds(seconds: number): string {
   const whole = Math.max(0, Math.round(seconds));
   return whole < 60 ? `${whole} s` : `${Math.floor(whole / 60)} min ${whole % 60} s`;

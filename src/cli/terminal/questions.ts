@@ -1,7 +1,4 @@
-/**
- * Questions to the person at the terminal: a line, or yes or no, above all before something is done that cannot be undone. Whoever has
- * more reasons to ask puts them here.
- */
+/** Interactive prompts for a line of text or a yes/no confirmation, mainly before irreversible actions. New kinds of prompt belong here. */
 import { standIn } from "../../base/command-process.js";
 import { beforeDying, dieBy } from "../../base/signals.js";
 import { ExitCode, Failure, quietFailure } from "../../explore/failure.js";
@@ -10,14 +7,14 @@ import { standardInput, writeError } from "./streams.js";
 const endedCode = 130;
 
 /**
- * For whoever is about to take the keyboard: a command that was ended in a shell may run on for a while, but must not disturb the next
- * one. Throws Failure (130).
+ * Throws Failure (130) if the command was terminated. Call it before reading the keyboard: in the shell, a terminated command can run on
+ * for a while and must not disturb the next one.
  */
 export function mustBeWanted(): void {
   if (standIn()?.isOver === true) throw quietFailure(endedCode);
 }
 
-/** Asks for a line on a terminal, on stderr. Without its blanks around; empty if the input has ended. */
+/** Prompts on stderr for a line. Returns it trimmed, or an empty string at the end of input. */
 export async function askLine(question: string): Promise<string> {
   const ask = standIn()?.ask;
   if (ask !== undefined) return (await ask(question)).trim();
@@ -25,18 +22,15 @@ export async function askLine(question: string): Promise<string> {
   return ((await standardInput.textLine()) ?? "").trim();
 }
 
-/** How a question is asked. */
+/** Options of `confirm`. */
 interface Asking {
-  /** What Enter alone answers; no if absent. */
+  /** The choice that Enter alone selects. Default: no. */
   readonly initial?: boolean;
-  /** A minute if absent: long enough to think, and short enough for a script that runs in a terminal, where nobody answers. */
+  /** Default: one minute, which gives a user time to think but does not block an unattended script on a terminal for long. */
   readonly patienceMs?: number;
 }
 
-/**
- * Asks yes or no on a terminal, on stderr. Resolves with undefined if nobody answers in time. A signal ends the process and leaves the
- * terminal as it was.
- */
+/** Shows a yes/no prompt on stderr. Resolves with undefined on timeout. A signal restores the terminal and ends the process. */
 export async function confirm(
   question: string,
   { initial = false, patienceMs = 60_000 }: Asking = {},
@@ -65,32 +59,36 @@ export async function confirm(
 
 const showCursor = "\u001b[?25h";
 
-/** What a command is about to do. */
+/** An action that needs confirmation. */
 export interface Undertaking {
-  /** In words that a question mark can follow: "Delete all keys". */
+  /** The prompt without its question mark, e.g. "Delete all keys". */
   readonly deed: string;
-  /** Whether the command line agrees already, as `--yes` does. */
+  /** Whether the action is already confirmed on the command line, e.g. with `--yes`. */
   readonly isAgreed: boolean;
 }
 
-/** True if there is a person who could answer. Pipes and files are asked nothing. */
+/** True if stdin and stdout are terminals. litectl never asks for confirmation on a pipe or a file. */
 export function canAnswer(): boolean {
   return process.stdin.isTTY && process.stdout.isTTY;
 }
 
 /**
- * Returns if it may go on. Throws Failure (1) if the answer is no, or if there is none in a minute, or in `patienceMs`, and Failure (130)
- * for a command that was ended.
+ * Prompts for confirmation if needed. Throws Failure (1) if the user declines or does not reply within `patienceMs` (default: one minute),
+ * and Failure (130) if the command was terminated.
  */
 export async function mayGoOn({ deed, isAgreed }: Undertaking, patienceMs?: number): Promise<void> {
   mustBeWanted();
   if (isAgreed || !canAnswer()) return;
   const answer = await confirm(`${deed}?`, patienceMs === undefined ? {} : { patienceMs });
-  if (answer === undefined) throw new Failure(ExitCode.Error, "nobody answered, so nothing was done (--yes agrees)");
+  if (answer === undefined)
+    throw new Failure(
+      ExitCode.Error,
+      "timed out waiting for confirmation; nothing was changed (use --yes to skip the prompt)",
+    );
   if (!answer) throw quietFailure(ExitCode.Error);
 }
 
-/** Whether a person wants to try again after a failure; false if there is nobody. Enter means yes. */
+/** Prompts whether to retry after a failure. Enter means yes. Returns false if not interactive. */
 export async function wantsAgain(question: string): Promise<boolean> {
   return canAnswer() && (await confirm(question, { initial: true })) === true;
 }

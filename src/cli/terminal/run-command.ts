@@ -1,17 +1,17 @@
-/** Runs a program of the user, such as an editor or what `watch` and `lock` are given. */
+/** Runs a user-supplied program, such as an editor or the command passed to `watch` or `lock`. */
 import { spawn } from "node:child_process";
 import { bytesOf } from "../../base/go.js";
 import { systemText } from "../../base/system-errors.js";
 
-/** How a command ended, in Go's words. `exitCode` is for a caller that ends as the command did. */
+/** How a command ended, with Go's error text. `exitCode` lets the caller exit with the same status. */
 type Ending =
   | { readonly kind: "success" }
   | { readonly kind: "failed"; readonly text: string; readonly exitCode: number }
   | { readonly kind: "notStarted"; readonly text: string };
 
 /**
- * Runs a command with an empty stdin or with ours, our stdout and stderr, and `env` as its whole environment. Words and values may be
- * any bytes.
+ * Runs a command with `env` as its entire environment. It inherits stdout and stderr, and stdin is either empty or inherited. Arguments and
+ * environment values may contain arbitrary bytes.
  */
 export function runCommand(
   command: readonly string[],
@@ -31,7 +31,7 @@ function isText(words: readonly (string | undefined)[]): boolean {
   return words.every((word = "") => bytesOf(word).length === Buffer.byteLength(word));
 }
 
-/** Node passes only text to a process. A shell can make words of any bytes, and then turn into the command. */
+/** Node can pass only valid UTF-8 to a process, so a shell script builds the raw bytes and then execs the command. */
 function byShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly string[] {
   const variables = Object.entries(env).filter(([name, value]) => /^[a-z_]\w*$/i.test(name) && !isText([value]));
   const script = [
@@ -43,10 +43,10 @@ function byShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly s
   return ["/bin/sh", "-c", script.join("\n")];
 }
 
-/** Holds each word in turn. No command looks for a variable of this name. */
+/** Temporary variable for each word, named so that it does not collide with a variable that the command uses. */
 const shellVariable = "litectl_word";
 
-/** A line that sets the variable to the text and a dot, because a shell drops line feeds at the end. */
+/** Returns a line that sets the variable to the text plus a dot. The dot stops the shell from stripping trailing line feeds. */
 function shellWord(text: string): string {
   const spelt = Array.from(bytesOf(text), (byte) => `\\0${byte.toString(8).padStart(3, "0")}`);
   return `${shellVariable}=$(printf %b '${spelt.join("")}.')`;
@@ -70,7 +70,7 @@ const signalWords: Partial<Record<NodeJS.Signals, string>> = {
   SIGTERM: "terminated",
 };
 
-/** Go's text depends on whether the program was looked up in PATH, which a name without a slash is. */
+/** Go's error text depends on whether the program was looked up in PATH, which happens for names without a slash. */
 function startFailure(program: string, error: Error): string {
   return program.includes("/")
     ? `fork/exec ${program}: ${systemText(error)}`

@@ -1,4 +1,4 @@
-/** The three standard streams: exact bytes to pipes, nothing dangerous to terminals, input by line or whole. */
+/** stdin, stdout and stderr. Pipes get raw bytes, terminals get escaped control characters, and input is read by line or in full. */
 
 import { type CommandInput, standIn } from "../../base/command-process.js";
 import { bytesOf, byteText, jsonObject, jsonString } from "../../base/go.js";
@@ -12,44 +12,44 @@ export function writeOut(data: string | Uint8Array): Promise<void> {
   return write(process.stdout, data);
 }
 
-/** Writes bytes that are meant for a program, also to a terminal. */
+/** Writes raw bytes that are meant for a program, without escaping even on a terminal. */
 export function writeBytes(data: Uint8Array): Promise<void> {
   return written(process.stdout, data);
 }
 
-/** Writes text with colours and the like, in which all that comes from elsewhere is harmless. */
+/** Writes styled text without escaping. The caller must already have escaped any untrusted parts. */
 export function writeStyled(text: string, to: "stdout" | "stderr" = "stdout"): Promise<void> {
   return written(process[to], text);
 }
 
-/** Writes a line to stderr; a question may go without the line end. */
+/** Writes a line to stderr. A prompt passes an empty `end`. */
 export function writeError(line: string, end = "\n"): Promise<void> {
   return write(process.stderr, line + end);
 }
 
-/** A remark in the form of etcdctl's own log lines, which scripts that read stderr skip. */
+/** Writes a message in the format of etcdctl's log lines, which scripts that read stderr skip. */
 export function writeLog(level: "info" | "warn" | "fatal", message: string, facts: Record<string, string> = {}) {
   const members = Object.entries({ level, ts: new Date().toISOString(), msg: message, ...facts });
   return writeError(jsonObject(members.map(([name, value]) => [name, jsonString(value)])));
 }
 
-/** Whether results go to a terminal that people use. */
+/** Whether stdout is an interactive terminal. */
 export function isAtTerminal(): boolean {
   return process.stdout.isTTY && process.env["TERM"] !== "dumb";
 }
 
-/** Whether a person reads stderr. A terminal of type dumb is mostly a program that waits for etcdctl's words, such as expect. */
+/** Whether stderr is an interactive terminal. TERM=dumb usually means a program, such as expect, that waits for etcdctl's exact output. */
 export function isReadByPerson(): boolean {
   return process.stderr.isTTY && process.env["TERM"] !== "dumb";
 }
 
-/** Takes byte text, so that keys and names of files are written as they are. */
+/** Strings are treated as byte text, so that keys and file names are written unchanged. */
 function write(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<void> {
   const bytes = typeof data === "string" ? bytesOf(data) : data;
   return written(stream, stream.isTTY ? harmless(bytes) : bytes);
 }
 
-/** Resolves when the data is written. If it cannot be, `main.ts` ends the process. */
+/** Resolves when the data is written. On a write error, `main.ts` ends the process. */
 function written(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<void> {
   if (data.length === 0 || standIn()?.isOver === true) return Promise.resolve();
   return new Promise((resolve) => {
@@ -60,8 +60,8 @@ function written(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise
 }
 
 /**
- * stdin as the commands read it, by line or whole. If the first thing read is a line, the input is text in any of the encodings that
- * `utf8Chunks` knows; otherwise its bytes are given as they are.
+ * Reads a command's stdin, by line or in full. If the first read is of a line, the input is decoded as text in any encoding that
+ * `utf8Chunks` supports. Otherwise its bytes are passed through unchanged.
  */
 export class InputReader {
   private readonly source: () => AsyncIterable<Buffer>;
@@ -72,13 +72,13 @@ export class InputReader {
     this.source = source;
   }
 
-  /** What a command reads instead, if it runs in a shell that gives it another stdin. */
+  /** The input to use instead, if the command runs in a shell that provides its own stdin. */
   private get other(): CommandInput | undefined {
     const input = standIn()?.input;
     return input === this ? undefined : input;
   }
 
-  /** The next line without its line feed; undefined if the input ends before one. */
+  /** Returns the next line without its line feed, or undefined if the input ends before a line feed. */
   async line(): Promise<Buffer | undefined> {
     if (this.other !== undefined) return this.other.line();
     this.iterator ??= utf8Chunks(this.source());
@@ -93,7 +93,7 @@ export class InputReader {
     }
   }
 
-  /** The next line without its line end, LF or CRLF. The last line may have none; after it comes undefined. */
+  /** Returns the next line without its LF or CRLF, or undefined at the end of input. The last line need not be terminated. */
   async textLine(): Promise<string | undefined> {
     let line = await this.line();
     if (line === undefined) {
@@ -103,7 +103,7 @@ export class InputReader {
     return byteText(line.at(-1) === carriageReturn ? line.subarray(0, -1) : line);
   }
 
-  /** Everything up to the end of the input. */
+  /** Reads all remaining input. */
   async rest(): Promise<Buffer> {
     if (this.other !== undefined) return this.other.rest();
     while (await this.more());
@@ -112,7 +112,7 @@ export class InputReader {
     return rest;
   }
 
-  /** Everything up to the end of the input, in chunks as they arrive. */
+  /** Yields all remaining input in chunks, as they arrive. */
   async *chunks(): AsyncGenerator<Buffer> {
     if (this.other !== undefined) return yield* this.other.chunks();
     do {
@@ -131,5 +131,5 @@ export class InputReader {
   }
 }
 
-/** The one reader of stdin in this process. */
+/** The only reader of stdin in this process. */
 export const standardInput = new InputReader(() => process.stdin as AsyncIterable<Buffer>);

@@ -1,6 +1,7 @@
 /**
- * How many columns text takes on a terminal: two for East Asian wide characters and emoji, none for marks and control characters.
- * Apart from `words.ts`, since making the segmenter takes milliseconds that a command without a table or progress saves.
+ * The display width of text on a terminal: two columns for East Asian wide characters and emoji, none for combining marks and control
+ * characters. This is separate from `words.ts` because creating the segmenter takes milliseconds, which commands without a table or a
+ * progress line can save.
  */
 const segments = new Intl.Segmenter("en", { granularity: "grapheme" });
 
@@ -8,7 +9,7 @@ const invisible = /^(?:\p{Cc}|\p{Cf}|\p{Mn}|\p{Me}|\p{Cs})+$/u;
 
 const emoji = /\p{Emoji_Presentation}|\p{Emoji}\ufe0f/u;
 
-/** Ranges of code points that Unicode calls Wide or Fullwidth, without emoji. */
+/** Code point ranges that Unicode classifies as Wide or Fullwidth, excluding emoji. */
 const wide: readonly (readonly [first: number, last: number])[] = [
   [0x1100, 0x115f],
   [0x2e80, 0x303e],
@@ -30,7 +31,7 @@ const wide: readonly (readonly [first: number, last: number])[] = [
 // oxlint-disable-next-line no-control-regex -- escape sequences begin with one
 const escapeSequences = /\u001b\[[\d;:?]*[@-~]/g;
 
-/** Columns of one line. Sequences that set colours take none. */
+/** Returns the width of one line in columns, ignoring colour escape sequences. */
 export function cellWidth(text: string): number {
   if (/^[ -~]*$/.test(text)) return text.length;
   let columns = 0;
@@ -38,7 +39,7 @@ export function cellWidth(text: string): number {
   return columns;
 }
 
-/** The beginning of a line that fits into `columnsMax` columns; no character is cut in two. */
+/** Truncates a line to `columnsMax` columns without splitting a character. */
 export function cutToWidth(text: string, columnsMax: number): string {
   let columns = 0;
   let cut = "";

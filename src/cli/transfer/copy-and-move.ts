@@ -1,4 +1,4 @@
-/** `copy` and `move`, from the plan to the summary. */
+/** Runs `copy` and `move` and prints the summary. */
 import { goQuote } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
 import { beforeDying } from "../../base/signals.js";
@@ -9,7 +9,7 @@ import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
 import { warnOfUnevenPrefixes } from "./key-move.js";
 
-/** Prints how many keys have arrived. Throws Failure, and what calls throw, after it has said how far it had come. */
+/** Copies or moves the keys and prints their count. On failure, reports the progress so far and rethrows the Failure or RPC error. */
 export async function relocate(session: Session, plan: Relocation, destination = session): Promise<void> {
   if (plan.range === "prefix") await warnOfUnevenPrefixes(plan.move);
   const ends = { cluster: session, destination };
@@ -19,7 +19,7 @@ export async function relocate(session: Session, plan: Relocation, destination =
   const [total, word] = [written + replaced + unchanged, plan.kind === "copy" ? "copied" : "moved"];
   const remarks = [
     ...(replaced === 0 ? [] : [`replaced: ${replaced}`]),
-    ...(unchanged === 0 ? [] : [`there already: ${unchanged}`]),
+    ...(unchanged === 0 ? [] : [`unchanged: ${unchanged}`]),
   ];
   const did = plan.mode === "look" ? `Would ${plan.kind}` : plan.kind === "copy" ? "Copied" : "Moved";
   const text = `${did} ${counted(total, "key")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}\n`;
@@ -33,8 +33,8 @@ async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
   const doing = plan.mode === "look" ? "comparing" : plan.kind === "copy" ? "copying" : "moving";
   const unfinished = (why: string): string => {
     if (plan.mode === "look" || work.done === 0) return "";
-    const done = `${counted(work.done, "key")} had arrived when it ${why}`;
-    return `The ${plan.kind} is not complete: ${done}. Repeat it to go on.\n`;
+    const done = `${counted(work.done, "key")} had been transferred when it ${why}`;
+    return `The ${plan.kind} is incomplete: ${done}. Run the command again to resume.\n`;
   };
   using progress = new ProgressLine(
     () => `${doing} keys: ${meter.text({ done: work.done, total: undefined })}`,
@@ -42,7 +42,7 @@ async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
   );
   const forget = beforeDying(() => {
     progress.clear();
-    void writeError(unfinished("was interrupted"), ""); // a terminal has it when this returns
+    void writeError(unfinished("was interrupted"), ""); // writes to a terminal are synchronous
   });
   try {
     await work.finish();
@@ -57,10 +57,10 @@ async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
   return work;
 }
 
-/** Throws Failure (1) if a key is at the destination and differs. */
+/** Throws Failure (1) if a key exists at the destination with a different value. */
 function refuseConflicts({ firstConflict: first, counts }: RelocationRun): void {
   if (first === undefined) return;
-  const others = counts.conflict > 1 ? `, and ${counts.conflict - 1} more do` : "";
-  const problem = `${goQuote(first)} is there already and differs${others} (--overwrite replaces what is there)`;
+  const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";
+  const problem = `${goQuote(first)} already exists and differs${others} (use --overwrite to replace existing keys)`;
   throw new Failure(ExitCode.Error, problem);
 }

@@ -1,6 +1,6 @@
 /**
- * `import`, from the file or stdin to the summary. The input is read twice: first to see that it is whole and that nothing stands
- * against it, then to write its records.
+ * Runs `import` on a file or stdin and prints the summary. The input is read twice: first to check that it is complete and has no
+ * conflicts, then to write its records.
  */
 import { randomUUID } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -26,18 +26,18 @@ import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { standardInput, writeError } from "../terminal/streams.js";
 
-/** Where an export is read from, and what was found in it. */
+/** The source of an export, and the findings from reading it. */
 interface Input {
   readonly name: string;
   readonly chunks: () => AsyncIterable<Uint8Array>;
   readonly hash: ReadOptions["hash"];
-  /** Set when it was read to its end. */
+  /** Set once the input has been read to the end. */
   findings?: Findings;
 }
 
 /**
- * Imports a file, or stdin if there is no path or it is `-`. Throws Failure, and what calls throw, after it has said on stderr how many
- * keys had been written.
+ * Imports a file, or stdin if `path` is absent or `-`. On failure, reports on stderr how many keys were written and rethrows the Failure or
+ * RPC error.
  */
 export async function importFrom(
   session: Session,
@@ -53,11 +53,11 @@ export async function importFrom(
   try {
     await run(work, input, { doing: plan.mode === "write" ? "importing" : "comparing", total });
   } catch (error) {
-    await work.drained().catch(() => {}); // what is under way still counts, and the first failure is thrown below
+    await work.drained().catch(() => {}); // wait so that in-flight writes are counted; the first error is thrown below
     const { written, replaced } = work.counts;
     if (plan.mode === "write") {
       await writeError(
-        `The import is not complete: ${counted(written + replaced, "key")} had been written when it failed.`,
+        `The import is incomplete: ${counted(written + replaced, "key")} had been written when it failed.`,
       );
     }
     throw error;
@@ -73,7 +73,7 @@ const chunkBytes = 256 * 1024;
 
 const spoolMemoryBytes = 32 * 1024 * 1024;
 
-/** Stores the data of a pipe so that it can be read twice: the beginning in memory, and the rest in a temporary file. */
+/** Buffers piped input so that it can be read twice: the first part in memory, the rest in a temporary file. */
 class Spool implements AsyncDisposable {
   private readonly start: Uint8Array[] = [];
   private file: FileHandle | undefined;
@@ -97,7 +97,7 @@ class Spool implements AsyncDisposable {
       if (this.file === undefined) {
         const path = join(tmpdir(), `litectl-import-${randomUUID()}`);
         this.file = await open(path, "wx+", 0o600);
-        // Without a name, the file is gone however the process ends.
+        // Unlink immediately, so that the file disappears however the process ends.
         await unlink(path);
       }
       await this.file.appendFile(chunk);
@@ -118,10 +118,10 @@ class Spool implements AsyncDisposable {
   }
 }
 
-/** Throws Failure (1) if there is no such file. */
+/** Throws Failure (1) if the file does not exist. */
 async function inputAt(path: string | undefined, spool: Spool): Promise<Omit<Input, "hash">> {
   if (path === undefined || path === "-")
-    return { name: "what came on stdin", chunks: await spool.fill(standardInput.chunks()) };
+    return { name: "the input on stdin", chunks: await spool.fill(standardInput.chunks()) };
   try {
     const name = fileName(path);
     const stats = await stat(name);
@@ -140,7 +140,7 @@ function recordsOf(input: Input): ReturnType<typeof contentOf> {
   return contentOf(input.chunks(), { hash: input.hash, onEnd });
 }
 
-/** Warns of an export that was edited. Throws Failure if a file gives a key two values and `--existing` does not say which to take. */
+/** Warns if the export was edited. Throws Failure if the file has two values for a key and `--existing` does not select one. */
 async function review(plan: ImportPlan, input: Input): Promise<void> {
   const { findings } = input;
   if (findings?.edit !== undefined) {
@@ -148,13 +148,13 @@ async function review(plan: ImportPlan, input: Input): Promise<void> {
   }
   if (findings?.warning !== undefined) await writeError(`Warning: ${findings.warning}`);
   if (findings?.isInOrder === false && plan.existing === "refuse") {
-    await refuseSecondValues(plan, recordsOf(input), "--existing=overwrite takes the last");
+    await refuseSecondValues(plan, recordsOf(input), "use --existing=overwrite to take the last value");
   }
 }
 
 /**
- * Reads all of a file before anything is written. Throws Failure if the file is not whole, or if a key would be refused. Returns how
- * many keys there are to write.
+ * Validates the whole input before anything is written. Throws Failure if it is incomplete or a key conflicts. Returns the number of keys
+ * to write.
  */
 async function rehearse(session: Session, plan: ImportPlan, input: Input): Promise<number> {
   if (plan.existing === "refuse" && (plan.withAuth || !(await isEmpty(session, plan)))) {
@@ -196,9 +196,9 @@ function sentence(counts: Omit<ImportCounts, "conflict"> & { readonly leases: nu
   ];
   const remarks = [
     replaced === 0 ? "" : `replaced: ${replaced}`,
-    unchanged === 0 ? "" : `there already: ${unchanged}`,
-    kept === 0 ? "" : `different and kept: ${kept}`,
-    expired === 0 ? "" : `left out, as their leases had ended: ${expired}`,
+    unchanged === 0 ? "" : `unchanged: ${unchanged}`,
+    kept === 0 ? "" : `skipped because they differ: ${kept}`,
+    expired === 0 ? "" : `skipped because their leases expired: ${expired}`,
   ].filter((remark) => remark !== "");
   return `${things.join(", ")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}`;
 }

@@ -1,4 +1,4 @@
-/** The flags of commands that work with two clusters: which keys, under which prefix at the destination, and how to connect to it. */
+/** Flags of the commands that use two clusters: the prefix mapping, and the connection to the destination. */
 import { bytesOf, byteText, goQuote } from "../../base/go.js";
 import { areAnyProtected } from "../../explore/connection/private-files.js";
 import { badArguments } from "../../explore/failure.js";
@@ -11,7 +11,7 @@ import { askPassword } from "../terminal/passwords.js";
 import { writeError } from "../terminal/streams.js";
 
 export const moveFlags = {
-  "dest-prefix": text("prefix at the destination, in place of --prefix"),
+  "dest-prefix": text("prefix that replaces --prefix at the destination"),
   "no-dest-prefix": boolean("strip the prefix at the destination"),
 } as const;
 
@@ -42,11 +42,11 @@ export async function warnOfUnevenPrefixes(move: KeyMove): Promise<void> {
 interface ComparisonPlan extends KeyMove {
   readonly withLeases?: boolean;
   readonly since?: bigint | undefined;
-  /** At which the source is read; 0n, or none, is the newest. */
+  /** The revision at which to read the source. 0n or absent means the latest. */
   readonly revision?: bigint;
 }
 
-/** Compares the keys that travel with what is there. */
+/** Creates a comparison of the source's keys with those at the destination. */
 export async function comparisonOf(
   source: Session,
   destination: Session,
@@ -61,39 +61,42 @@ export async function comparisonOf(
   return new ComparisonClass(here, there, { rename: (key) => movedKey(plan, key) ?? key, withLeases, since });
 }
 
-/** The destination by the name of a context. */
-export const destContextFlag = { "dest-context": text("context of the destination, in place of its address") } as const;
+/** Selects the destination by context name. */
+export const destContextFlag = { "dest-context": text("context of the destination, instead of its address") } as const;
 
-/** How litectl connects to the destination, and as which user. */
+/** Connection settings and credentials for the destination. */
 export const destinationFlags = {
   "dest-cacert": text("verify certificates of the destination with this CA bundle"),
-  "dest-cert": text("identify to the destination with this TLS certificate file"),
+  "dest-cert": text("TLS client certificate file for the destination"),
   ...destContextFlag,
-  "dest-insecure-transport": boolean("use no TLS with the destination unless it or a file asks for it", {
+  "dest-insecure-transport": boolean("disable TLS for the destination unless its URL or a TLS file flag enables it", {
     initial: true,
   }),
-  "dest-key": text("identify to the destination with this TLS key file"),
-  "dest-password": text("password at the destination; then --dest-user is the name alone"),
-  "dest-user": text("name[:password] at the destination; asks for the password if there is none"),
+  "dest-key": text("TLS client key file for the destination"),
+  "dest-password": text("password for the destination; if set, --dest-user must not include one"),
+  "dest-user": text("name[:password] for the destination; prompts if the password is omitted"),
 } as const;
 
 type DestinationValues = Partial<FlagValues<typeof destinationFlags>>;
 
-/** The address of the destination on the command line; undefined if a context has it. Throws Failure (128) for none, and for two. */
+/**
+ * Returns the destination address from the command line, or undefined if a context provides it. Throws Failure (128) if neither or both are
+ * given.
+ */
 export function destinationAddress(
   address: string | undefined,
   { "dest-context": context = "" }: DestinationValues,
   missing: string,
 ): string | undefined {
   if (address !== undefined && context !== "")
-    throw badArguments("--dest-context and an address name two destinations");
+    throw badArguments("specify either --dest-context or a destination address, not both");
   if (address === undefined && context === "") throw badArguments(missing);
   return address;
 }
 
 /**
- * A session with the destination, which the caller closes. `address` may be left out if the values name a context. Both clusters have
- * answered then. Throws Failure, and what calls throw.
+ * Opens a session with the destination and checks that both clusters respond. The caller must close the session. `address` may be omitted
+ * if `values` name a context. Throws Failure or an RPC error.
  */
 export async function openDestination(
   source: Session,
@@ -115,7 +118,7 @@ export async function openDestination(
   }
 }
 
-/** The same for a command that changes the destination, which may be the cluster of a protected context. */
+/** Like `openDestination`, for a command that writes to the destination. Also checks whether the cluster belongs to a protected context. */
 export async function openToChange(
   source: Session,
   address: string | undefined,
@@ -134,7 +137,7 @@ export async function openToChange(
   }
 }
 
-/** A session with the cluster of another context, which the caller closes. Throws Failure. */
+/** Opens a session with the cluster of another context. The caller must close it. Throws Failure. */
 export async function openContext(beside: Session, name: string): Promise<Session> {
   const { Session: SessionClass } = await import("../session/session.js");
   return SessionClass.open({
@@ -145,7 +148,7 @@ export async function openContext(beside: Session, name: string): Promise<Sessio
 
 type DestinationFacts = Omit<SessionFacts, "printer">;
 
-/** What has nothing to do with where a cluster is. */
+/** Returns the global flag values with discovery, TLS and credentials reset, since those apply only to the source. */
 function elsewhere(common: GlobalValues): GlobalValues {
   return {
     ...common,
@@ -161,7 +164,7 @@ function elsewhere(common: GlobalValues): GlobalValues {
   };
 }
 
-/** The flags go before what the context says. */
+/** Flags take precedence over the context's settings. */
 async function contextFacts(values: DestinationValues, common: GlobalValues): Promise<DestinationFacts> {
   const { contextNamed, readContexts, settledBy } = await import("../../explore/connection/contexts.js");
   const name = values["dest-context"] ?? "";
@@ -174,7 +177,7 @@ async function contextFacts(values: DestinationValues, common: GlobalValues): Pr
   return { values: { ...elsewhere(common), ...Object.fromEntries(given) }, given, context };
 }
 
-/** The destination's own address, certificates and user. */
+/** Builds the session settings from the destination's address, certificates and user. */
 async function addressFacts(
   address: string,
   values: DestinationValues,

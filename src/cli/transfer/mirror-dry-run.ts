@@ -1,4 +1,4 @@
-/** `make-mirror --dry-run`: what the first round of a mirror would change at the destination. */
+/** `make-mirror --dry-run`: reports what the initial sync would change at the destination. */
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "../../../proto/status.js";
 import { keyText } from "../../base/keys.js";
@@ -13,7 +13,7 @@ import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { comparisonOf } from "./key-move.js";
 import type { MirrorPlan } from "./mirror.js";
 
-/** Prints how many keys would be written, replaced and deleted. Rejects with what the mirror would fail with at once. */
+/** Prints how many keys would be written, replaced and deleted. Rejects with any error that the mirror would hit immediately. */
 export async function rehearseMirror(source: Session, destination: Session, plan: MirrorPlan): Promise<void> {
   const diff = await comparisonOf(source, destination, plan);
   const meter = new Meter(String);
@@ -26,13 +26,13 @@ export async function rehearseMirror(source: Session, destination: Session, plan
   const written = missing + replaced + unchanged;
   const there = destination.endpoints.join(",");
   const text =
-    `Would write ${counted(written, "key")} to ${there} (replaced: ${replaced}; there already: ${unchanged})\n` +
-    `Would delete ${counted(deleted, "key")} of ${there}\n`;
+    `Would write ${counted(written, "key")} to ${there} (replaced: ${replaced}; unchanged: ${unchanged})\n` +
+    `Would delete ${counted(deleted, "key")} from ${there}\n`;
   const data = { endpoints: destination.endpoints, written, replaced, unchanged, deleted, dry_run: true };
   await source.print({ kind: "report", text, data });
 }
 
-/** How many of the keys are there still. Looks at all the keys of both sides. */
+/** Counts the keys in `gone` that still exist at the destination. Compares all keys of both sides. */
 async function deletions(diff: Comparison, gone: ReadonlySet<string>): Promise<number> {
   let count = 0;
   for await (const found of diff.run()) {
@@ -44,10 +44,10 @@ async function deletions(diff: Comparison, gone: ReadonlySet<string>): Promise<n
   return count;
 }
 
-/** Before a server that has not come to the last revision is asked again. */
+/** Delay between progress requests to a server that has not reached the target revision, in ms. */
 const retryMs = 20;
 
-/** The keys, under their names at the destination, that the source has deleted from a revision up to now. */
+/** Returns the destination names of the keys that the source deleted at or after revision `since`. */
 async function deletedSince(source: Session, plan: MirrorPlan, since: bigint): Promise<ReadonlySet<string>> {
   const range = scanRange(plan.prefix);
   const { header } = await source.client.list(range, { ...source.longDeadline(), limit: 1, keysOnly: true });
@@ -55,7 +55,7 @@ async function deletedSince(source: Session, plan: MirrorPlan, since: bigint): P
   if (since > header.revision) return gone;
   await using watch = source.client.watch(range, { from: since });
   const over = closeAt(watch, header.revision, source.longDeadline());
-  over.catch(() => {}); // looked at below
+  over.catch(() => {}); // awaited below
   for await (const event of watch.events()) {
     if (event.type === "delete") gone.add(keyText(movedKey(plan, event.keyBytes) ?? event.keyBytes));
   }

@@ -7,15 +7,18 @@ import { untilDone } from "./mirror-writer.js";
 
 const callsAtOnce = 128;
 
-/** A copy keeps its id and TTL, so that its holder can renew it at the destination. Renewals end when the client is closed. */
+/** A copied lease has the same ID and TTL, so that its holder can renew it at the destination. Renewals stop when the client is closed. */
 export class LeaseMirror {
   private readonly source: EtcdClient;
   private readonly destination: EtcdClient;
   private readonly withIdle: boolean;
-  /** The copies by id. The promise is pending while a copy that missed its renewal is looked up, and undefined if that has expired. */
+  /**
+   * The copies by ID. A promise is pending while a copy that missed its renewal is looked up, and resolves to undefined if the copy has
+   * expired.
+   */
   private readonly copies = new Map<bigint, Promise<Lease | undefined>>();
 
-  /** `withIdle` also copies leases that no mirrored key uses: their holders may be about to put some. */
+  /** `withIdle` also copies leases that no mirrored key uses, since their holders may be about to attach keys. */
   constructor(
     { source, destination }: { readonly source: EtcdClient; readonly destination: EtcdClient },
     { withIdle }: { readonly withIdle: boolean },
@@ -33,7 +36,7 @@ export class LeaseMirror {
     return this.copies.has(id);
   }
 
-  /** Copies those of the leases that have no copy yet and that the source still has. Ignores 0n. */
+  /** Copies the given leases, unless they are already copied or no longer exist at the source. Ignores 0n. */
   async grant(ids: readonly bigint[]): Promise<void> {
     const missing = [...new Set(ids)].filter((id) => id !== 0n && !this.copies.has(id));
     await forEach(missing, async (id) => {
@@ -42,10 +45,10 @@ export class LeaseMirror {
     });
   }
 
-  /** Revokes the copies of leases that have ended, and copies idle ones. Throws Failure if a copy has expired and its original has not. */
+  /** Revokes the copies of ended leases and copies idle leases. Throws Failure if a copy has expired but its original has not. */
   async sync(): Promise<void> {
     const listed = await this.source.leases.list(withoutLimit).catch((error: unknown) => {
-      // etcd lists leases only for a user who may read the keys of all of them. Each copy is then looked up by itself.
+      // etcd lists leases only for a user who can read the keys of all leases. Fall back to looking up each lease individually.
       if (this.withIdle || !isEtcdError(error, "PermissionDenied")) throw error;
       return [];
     });
@@ -53,7 +56,7 @@ export class LeaseMirror {
     await forEach([...this.copies.keys()], async (id) => {
       const copy = await this.copies.get(id);
       if (copy !== undefined && alive.has(id)) return;
-      // The list may come from a member that lags; the TTL comes from the leader.
+      // The list may come from a lagging member, so confirm with the TTL, which comes from the leader.
       if ((await this.ttlAtSource(id)) === undefined) return await this.revoke(id, copy);
       if (copy !== undefined) return;
       const problem = `lease ${hexId(id)} has expired or was revoked at the destination, which deleted its keys there`;
@@ -62,7 +65,7 @@ export class LeaseMirror {
     if (this.withIdle) await this.grant(listed);
   }
 
-  /** The granted TTL; undefined if the lease has ended. */
+  /** Returns the granted TTL, or undefined if the lease has ended. */
   private async ttlAtSource(id: bigint): Promise<number | undefined> {
     const { grantedTTL } = await this.source.raw.lease.leaseTimeToLive({ ID: id }, withoutLimit);
     return grantedTTL > 0n ? Number(grantedTTL) : undefined;
@@ -74,14 +77,17 @@ export class LeaseMirror {
     } catch (error) {
       if (!isEtcdError(error, "LeaseExist")) throw error;
     }
-    // An earlier mirror or import has granted it, or an attempt whose response was lost.
+    // The lease was granted by an earlier mirror or import, or by an attempt whose response was lost.
     const lease = await this.destination.leases.attach(id, withoutLimit);
     if (lease.ttl === ttl) return lease;
     const problem = `lease ${hexId(id)} has a TTL of ${ttl}s at the source, but exists with ${lease.ttl}s at the destination`;
     throw new Failure(ExitCode.Error, `${problem}: revoke it there and start the mirror again`);
   }
 
-  /** The client gives a lease up after one TTL without a renewal, but servers extend leases after a restart or an election. */
+  /**
+   * Tracks a copy, and looks it up again if it is lost. The client considers a lease lost after one TTL without a renewal, but servers
+   * extend leases after a restart or an election.
+   */
   private hold(lease: Lease): Lease {
     this.copies.set(lease.id, Promise.resolve(lease));
     void lease.lost.then(({ reason }) => {

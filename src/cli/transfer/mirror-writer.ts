@@ -15,8 +15,8 @@ export interface Change {
 }
 
 /**
- * A write whose response is lost is repeated, so that an outage of the destination does not end the mirror. That changes no value,
- * because only one write is in flight at a time.
+ * Retries a write whose response is lost, so that an outage of the destination does not end the mirror. This is safe because only one write
+ * is in flight at a time.
  */
 export const untilDone = { ...withoutLimit, retry: "idempotent" } as const;
 
@@ -25,24 +25,24 @@ const operationBytes = 32;
 
 export class MirrorWriter {
   private readonly destination: RawClient;
-  /** Of `--max-txn-ops`. */
+  /** The value of `--max-txn-ops`. */
   private readonly opsMax: number;
-  /** Limits of a batch. They start below a server's defaults, and are lowered when the destination refuses a batch. */
+  /** Batch limits. They start below the server defaults and are lowered when the destination rejects a batch. */
   private readonly batchMax: { operations: number; bytes: number };
 
   /** The revision in the destination's last response. */
   private revision = 0n;
-  /** A key that the user may write. */
+  /** The last key written, for which the user is known to have write permission. */
   private lastKey: Uint8Array | undefined;
 
-  /** `opsMax` 0 is no limit. */
+  /** An `opsMax` of 0 means no limit. */
   constructor(destination: RawClient, opsMax: number) {
     this.destination = destination;
     this.opsMax = opsMax === 0 ? Infinity : opsMax;
     this.batchMax = { operations: this.opsMax, bytes: 1024 * 1024 };
   }
 
-  /** Writes the changes of one revision in one transaction, unless they exceed `opsMax` or the destination refuses that. */
+  /** Writes the changes of one revision in one transaction. Splits it if it exceeds `opsMax` or the destination rejects it as too large. */
   async writeTogether(changes: readonly Change[]): Promise<void> {
     for (let at = 0; at < changes.length; at += this.opsMax) {
       await inParts(changes.slice(at, at + this.opsMax), async (part) => {
@@ -71,12 +71,15 @@ export class MirrorWriter {
   async checkRevision(): Promise<void> {
     const key = this.lastKey;
     if (key === undefined) return;
-    // A write that never runs still goes through the log, so no lagging member can respond.
+    // A txn with a write goes through the Raft log even if that branch never runs, so the revision cannot come from a lagging member.
     const failure = [operationOf({ key, value: undefined, lease: 0n })];
     this.follow((await this.destination.kv.txn({ failure }, untilDone)).header, 0n);
   }
 
-  /** A write that is repeated after an outage may arrive at a destination that was emptied or restored meanwhile. */
+  /**
+   * Throws if the destination's revision went backwards. A write retried after an outage may reach a destination that was wiped or restored
+   * in the meantime.
+   */
   private follow(header: ResponseHeader | undefined, advanceMin: bigint): void {
     const revision = header?.revision ?? 0n;
     if (revision < this.revision + advanceMin) {
@@ -86,7 +89,7 @@ export class MirrorWriter {
     this.revision = revision;
   }
 
-  /** The longest batch from `start` on that is within the limits, but at least one change. */
+  /** Returns the longest batch from `start` that fits the limits. It has at least one change. */
   private batchAt(changes: readonly Change[], start: number): { batch: readonly Change[]; sizeBytes: number } {
     const batch: Change[] = [];
     let sizeBytes = 0;

@@ -1,4 +1,4 @@
-/** `make-mirror`: copies the keys of one cluster into another, and then each change of them. */
+/** `make-mirror`: copies the keys of one cluster to another, then replicates every change. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -18,9 +18,9 @@ import { type Change, MirrorWriter } from "./mirror-writer.js";
 import { type Ends, refuseMirrorOntoItself } from "./same-cluster.js";
 
 export interface MirrorPlan extends KeyMove {
-  /** The first revision to copy, without the keys that were there before; undefined copies those, too. */
+  /** The first revision to replicate, skipping the initial copy. If undefined, existing keys are copied first. */
   readonly since: bigint | undefined;
-  /** Operations in one transaction at the destination; 0 is no limit. */
+  /** Maximum operations per transaction at the destination. 0 means no limit. */
   readonly opsMax: number;
   /** The mirror ends when this key is put at the source. The key itself is never copied. */
   readonly until?: Uint8Array | undefined;
@@ -28,14 +28,14 @@ export interface MirrorPlan extends KeyMove {
   readonly withAuth?: boolean;
 }
 
-/** How far a mirror has come. */
+/** The progress of a mirror. */
 export interface MirrorState {
   phase: "base" | "follow";
-  /** How many keys there are to copy at first, once {@link Mirror.measure} has found out. */
+  /** Number of keys in the initial copy, set by {@link Mirror.measure}. */
   baseKeys: number | undefined;
-  /** Keys copied at first, and changes after them. */
+  /** Number of keys in the initial copy plus later changes that have been written. */
   changes: number;
-  /** Of keys and values that were put. */
+  /** Total size of the keys and values written. */
   sizeBytes: number;
   /** The last revision of the source that was copied. */
   revision: bigint;
@@ -43,15 +43,15 @@ export interface MirrorState {
 
 type Event = WatchResponse["events"][number];
 
-/** Events are merged until they have this size, counting `eventBytes` for each. */
+/** Maximum size of the events merged into one batch. Each event counts `eventBytes` in addition to its key and value. */
 const mergedBytesMax = 4 * 1024 * 1024;
 const eventBytes = 256;
 /** How often the leases of both sides are reconciled. */
 const leaseSyncMs = 10_000;
 
 /**
- * Copies the keys of the source in batches, and then each of its revisions in a transaction of its own, as etcdctl does. The SDK's
- * mirror is not used, because it needs permission to read the destination.
+ * Copies the source's keys in batches, then applies each revision in its own transaction, as etcdctl does. The SDK's mirror is not used
+ * because it needs read permission on the destination.
  */
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
@@ -74,7 +74,7 @@ export class Mirror {
     this.auth = plan.withAuth === true ? new AuthMirror(ends) : undefined;
   }
 
-  /** What was copied besides keys. */
+  /** Numbers of copied leases, users and roles. */
   get counts(): { readonly leases: number; readonly users: number; readonly roles: number } {
     return { leases: this.leases?.count ?? 0, users: 0, roles: 0, ...this.auth?.counts };
   }
@@ -84,7 +84,7 @@ export class Mirror {
     return refuseMirrorOntoItself(this.ends, this.plan);
   }
 
-  /** Resolves only if the plan has `until`. Throws Failure when the source ends the watch, and what reads and writes throw. */
+  /** Resolves only if the plan has `until`. Throws Failure if the source ends the watch, and propagates read and write errors. */
   async run(): Promise<void> {
     const { since } = this.plan;
     await this.auth?.run();
@@ -101,13 +101,15 @@ export class Mirror {
     return this.auth?.newUsers ?? [];
   }
 
-  /** Counts the keys that are to be copied at first. */
+  /** Counts the keys of the initial copy. */
   async measure(): Promise<void> {
     const { prefix, since } = this.plan;
     if (since === undefined) this.state.baseKeys = await this.source.count(scanRange(prefix), withoutLimit);
   }
 
-  /** Whether the source has a newer revision than the mirror. False with a prefix, since other keys advance the revision too. */
+  /**
+   * Whether the source has a newer revision than the mirror. Always false with a prefix, since keys outside it also advance the revision.
+   */
   async hasMissedChanges(): Promise<boolean> {
     const { prefix, until } = this.plan;
     if (prefix.length > 0 || until === undefined) return false;
@@ -115,7 +117,7 @@ export class Mirror {
     return header.revision > this.state.revision;
   }
 
-  /** Puts every key as of one revision, which it returns. */
+  /** Copies a snapshot of all keys and returns its revision. */
   private async copy(): Promise<bigint> {
     const scan = this.source.as(bytes).scan(scanRange(this.plan.prefix), withoutLimit);
     let revision = 0n;
@@ -128,7 +130,7 @@ export class Mirror {
     return revision;
   }
 
-  /** Resolves when the key of `until` was put. */
+  /** Replicates changes until the `until` key is put. */
   private async follow(): Promise<void> {
     const { prefix, until } = this.plan;
     const request = { ...keyRange({ key: byteText(prefix), prefix: true }), startRevision: this.state.revision + 1n };
@@ -136,7 +138,7 @@ export class Mirror {
     const responses = new Responses(watch);
     let syncDueMs = 0;
     for (;;) {
-      // Between writes, so that no write in flight names a lease that is being revoked.
+      // Sync between writes, so that no in-flight write refers to a lease that is being revoked.
       if (this.leases !== undefined && performance.now() >= syncDueMs) {
         await this.leases.sync();
         syncDueMs = performance.now() + leaseSyncMs;
@@ -162,8 +164,8 @@ export class Mirror {
   }
 
   /**
-   * Writes only the last change of each key. One transaction for each revision would never catch up with concurrent writers. Returns
-   * whether the key of `until` was put; later revisions are left out then.
+   * Writes only the last change of each key, because one transaction per revision would never catch up with concurrent writers. Returns
+   * whether the `until` key was put, in which case later revisions are skipped.
    */
   private async applyMerged(all: readonly Event[]): Promise<boolean> {
     const marker = all.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
@@ -178,7 +180,7 @@ export class Mirror {
     return marker !== undefined;
   }
 
-  /** The changes with the destination's key names, after their leases have been granted there. */
+  /** Maps changes to the destination's key names, and grants their leases there first. */
   private async atDestination(changes: readonly Change[]): Promise<readonly Change[]> {
     const copied = changes.filter(({ key }) => !this.isMarker(key));
     await this.leases?.grant(copied.map(({ lease }) => lease));
@@ -213,9 +215,9 @@ function changeOf({ type, kv }: Event): Change {
   return type === 0 ? { key, value, lease } : { key, value: undefined, lease: 0n };
 }
 
-/** Reads the responses of a watch that have already arrived in one go. */
+/** Reads all watch responses that have already arrived as one batch. */
 class Responses {
-  /** Why the source has ended the watch; undefined while it has not. */
+  /** The reason why the source ended the watch, or undefined while the watch is open. */
   ending: string | undefined;
   private readonly iterator: AsyncIterator<WatchResponse>;
   private next: Promise<IteratorResult<WatchResponse>> | undefined;
@@ -224,7 +226,7 @@ class Responses {
     this.iterator = watch[Symbol.asyncIterator]();
   }
 
-  /** Events of whole revisions; none if no response arrives within `waitMs`. */
+  /** Returns the events of complete revisions, or none if no response arrives within `waitMs`. */
   async take(waitMs: number): Promise<readonly Event[]> {
     const events: Event[] = [];
     let sizeBytes = 0;
@@ -241,7 +243,7 @@ class Responses {
     return events;
   }
 
-  /** Undefined after `waitMs`; the read then stays pending for the next call. */
+  /** Returns undefined after `waitMs`. The read then stays pending for the next call. */
   private async poll(waitMs: number): Promise<IteratorResult<WatchResponse> | undefined> {
     this.next ??= this.iterator.next();
     let timer: Timer | undefined;
@@ -255,11 +257,11 @@ class Responses {
   }
 }
 
-/** Why the source has ended the watch. */
+/** Returns the reason why the source ended the watch. */
 function endText(end: WatchResponse | undefined): string {
   if (end !== undefined && end.compactRevision !== 0n) return status.Compacted.message;
   const reason = end?.cancelReason ?? "";
-  // A watch gets the server's errors in gRPC's form; other commands print the text alone.
+  // A watch receives server errors in gRPC's format. Strip the prefix, as other commands do.
   const text = /^rpc error: code = \w+ desc = (etcdserver: .*)$/su.exec(reason)?.[1] ?? reason;
-  return text === "" ? "the source has ended the watch and gave no reason" : text;
+  return text === "" ? "the source ended the watch without a reason" : text;
 }

@@ -1,4 +1,4 @@
-/** Refuses a mirror that would watch its own writes, and so rewrite the source's keys without end. */
+/** Rejects a mirror that would watch its own writes and so rewrite the source's keys in an endless loop. */
 import { isEtcdError } from "../../client/index.js";
 import { badArguments } from "../../explore/failure.js";
 import type { ClusterCalls } from "../../explore/reached-cluster.js";
@@ -11,7 +11,7 @@ export interface Ends {
   readonly destination: ClusterCalls;
 }
 
-/** Seconds after which the lease ends by itself if the command is killed. */
+/** TTL of the probe lease, in seconds. The lease expires if the command is killed. */
 const probeTtl = 60;
 const probesMax = 5;
 
@@ -20,11 +20,12 @@ export async function refuseMirrorOntoItself(ends: Ends, { prefix, destPrefix }:
   const isWatched = Buffer.compare(destPrefix.subarray(0, prefix.length), prefix) === 0;
   if (!isWatched || !(await isSameCluster(ends))) return;
   throw badArguments(
-    "the destination is the source cluster, so the mirror would copy its own writes: name another cluster, or a --dest-prefix outside --prefix",
+    "the destination is the source cluster, so the mirror would copy its own writes: " +
+      "specify another cluster, or a --dest-prefix outside --prefix",
   );
 }
 
-/** Cluster ids prove nothing, since clusters with default flags have the same. A lease with a random id does. */
+/** Clusters started with default flags share a cluster ID, so this probes with a lease that has a random ID. */
 async function isSameCluster({ source, destination }: Ends): Promise<boolean> {
   const { leases } = destination.client;
   for (let attempt = 1; ; attempt++) {
@@ -38,7 +39,7 @@ async function isSameCluster({ source, destination }: Ends): Promise<boolean> {
       }
       return isAtSource;
     } catch (error) {
-      // The lease may have expired during an outage, before the source was asked for it.
+      // The lease may have expired during an outage, before it was looked up at the source.
       if (!isEtcdError(error, "LeaseNotFound")) throw error;
       if (isAtSource) return true;
       if (attempt === probesMax) throw error;
