@@ -1,11 +1,13 @@
-/** What etcdctl prints after "Error: " when a call fails. */
+/** Formats RPC errors as the text that etcdctl prints after "Error: ". */
 import { Code, status } from "../../proto/status.js";
 import { isEtcdError } from "../client/index.js";
 
 export const deadlineText = "context deadline exceeded";
 export const canceledText = "context canceled";
 
-/** The server's message if etcd's clients know it, else gRPC's form with the code. Failures of the client are in Go's words. */
+/**
+ * Returns the bare server message if etcd's clients recognize it, or else gRPC's format with the code. Client-side errors use Go's text.
+ */
 export function errorText(error: unknown): string {
   if (!isEtcdError(error)) return error instanceof Error ? error.message : String(error);
   if (error.code === "Aborted" || error.code === "ClientClosed") return canceledText;
@@ -13,13 +15,13 @@ export function errorText(error: unknown): string {
   if (error.grpcStatus === Code.DEADLINE_EXCEEDED || error.code === "TimedOut" || error.code === "ConnectFailed") {
     return deadlineText;
   }
-  // No call has failed: the client has found it by itself, and says so in its own words.
+  // The error comes from the client itself rather than from an RPC, so use the client's message.
   if (error.grpcStatus === Code.OK) return error.message;
   const text = inGoWords(error.serverMessage === "" ? transportText(error) : error.serverMessage);
   return `rpc error: code = ${codeNames[error.grpcStatus] ?? error.grpcStatus} desc = ${text}`;
 }
 
-/** Why a call met its deadline, if the client knows more than that time ran out. */
+/** Returns the underlying cause of a deadline error, if the client has one. */
 export function deadlineCause(error: unknown): string | undefined {
   if (!isEtcdError(error) || errorText(error) !== deadlineText) return undefined;
   const endpoint = error.endpoint === undefined ? "" : `${error.endpoint}: `;
@@ -28,9 +30,9 @@ export function deadlineCause(error: unknown): string | undefined {
   return inFlags(endpoint + (cause === "" ? error.message : cause));
 }
 
-/** What to check when no server answered in time. */
+/** The hint shown when no server responds before the deadline. */
 export const deadlineAdvice =
-  "--endpoints (or ETCDCTL_ENDPOINTS) says which servers are asked, --command-timeout how long an answer may take.";
+  "Check the server addresses in --endpoints (or ETCDCTL_ENDPOINTS), or allow more time with --command-timeout.";
 
 const codeNames: Readonly<Record<number, string>> = {
   [Code.OK]: "OK",
@@ -52,7 +54,7 @@ const codeNames: Readonly<Record<number, string>> = {
   [Code.UNAUTHENTICATED]: "Unauthenticated",
 };
 
-/** Messages that start like those of etcd's table of errors but are not in it, so that Go's client does not know them. */
+/** Messages that start with "etcdserver: " but are missing from etcd's error table, so Go's client does not recognize them. */
 const outsideTable: readonly string[] = [status.LeaderTransferTimeout.message, status.UnknownMethod.message];
 /** Messages that etcdctl prints alone, without the gRPC code. */
 const known = new Set<string>(
@@ -61,7 +63,7 @@ const known = new Set<string>(
     .filter((message) => message.startsWith("etcdserver: ") && !outsideTable.includes(message)),
 );
 
-/** The one message that the gRPC libraries of Node and of Go word differently. */
+/** Translates the only message that differs between the gRPC libraries of Node and Go. */
 function inGoWords(text: string): string {
   return text.replace(
     /^Received message larger than max \((\d+) vs (\d+)\)$/,
@@ -69,17 +71,17 @@ function inGoWords(text: string): string {
   );
 }
 
-/** The transport's message, without the endpoint that the client puts before it. */
+/** Returns the transport's message without the endpoint prefix that the client adds. */
 function transportText(error: Error): string {
   return error.cause instanceof Error ? error.cause.message : error.message;
 }
 
-/** A message of the client that names flags where the client names options. */
+/** Replaces SDK option names in a client message with the corresponding flags. */
 export function inFlags(text: string): string {
   return flagsFor.reduce((message, [option, flag]) => message.replace(option, flag), text);
 }
 
-/** The client's words for its options, and the flags that stand for them on a command line. */
+/** Patterns that match SDK option names in client messages, and their replacements for the command line. */
 const flagsFor: readonly (readonly [option: RegExp, flag: string])[] = [
   [/the roots of Node \(tls\.ca is not set\)/g, "the roots of Node (there is no --cacert)"],
   [/: set tls\.cert and tls\.key\b/g, ""],

@@ -1,24 +1,24 @@
-/** What a person is told when something cannot be done. The kinds of failure are the exit codes of etcdctl. */
+/** `Failure`, the user-facing error type, and etcdctl's exit codes. */
 
-/** The exit codes of etcdctl, and 124. */
+/** The exit codes of etcdctl, plus 124. */
 export const ExitCode = {
-  /** Also: nothing found, nothing deleted, help. */
+  /** Also used when nothing is found or deleted, and for help. */
   Success: 0,
-  /** A server or RPC error, a deadline, or a line that the parser refuses. */
+  /** A server or RPC error, an exceeded deadline, or a command line that fails to parse. */
   Error: 1,
-  /** The client could not be built; also the errors of the lease queries. */
+  /** The client could not be created. Also used for errors of lease queries. */
   BadConnection: 2,
-  /** Text on stdin or in a file that makes no sense. */
+  /** Malformed input on stdin or in a file. */
   InvalidInput: 3,
-  /** A value or a format that is not supported. */
+  /** An unsupported value or format. */
   BadFeature: 4,
-  /** Ended by the server, or a snapshot that failed. */
+  /** Cancelled by the server, or a failed snapshot. */
   Interrupted: 5,
-  /** What was waited for did not come in time, as timeout(1) says it. */
+  /** A wait timed out. Same code as timeout(1). */
   TimedOut: 124,
   /** Wrong number or form of arguments. */
   BadArguments: 128,
-  /** What a shell says of a program that wrote into a closed pipe. */
+  /** The status that shells report for a program killed by SIGPIPE. */
   BrokenPipe: 141,
 } as const;
 
@@ -26,7 +26,7 @@ export const ExitCode = {
 export class Failure extends Error {
   override readonly name = "Failure";
   readonly exitCode: number;
-  /** True if the command has already said what went wrong, so that no "Error: " line follows. */
+  /** True if the command has already reported the error, so no "Error: " line is printed. */
   readonly isTold: boolean;
 
   constructor(exitCode: number, message: string, options?: { cause?: unknown; isTold?: boolean }) {
@@ -46,7 +46,10 @@ export function badFeature(message: string): Failure {
   return new Failure(ExitCode.BadFeature, message);
 }
 
-/** Ends with `exitCode` and without an "Error: " line, as the command has said what went wrong. `message` only serves for advice. */
+/**
+ * Creates a Failure that exits with `exitCode` and prints no "Error: " line, because the command has already reported the error. `message`
+ * is used only to select a hint.
+ */
 export function quietFailure(exitCode: number, message = ""): Failure {
   return new Failure(exitCode, message, { isTold: true });
 }

@@ -1,26 +1,26 @@
-/** A cluster that is looked at: its client, and how its members are reached one by one. */
+/** A connected cluster: its client, and the means to address members individually. */
 import type { CallOptions, EtcdClient } from "../client/index.js";
 import type { Web } from "./members/web-pages.js";
 
 export interface ReachedCluster {
   readonly client: EtcdClient;
-  /** As they were written; outputs keep the spelling. */
+  /** The endpoints as the user wrote them, which is also how they are printed. */
   readonly endpoints: readonly string[];
-  /** The context that leads there; undefined without one. */
+  /** The name of the context in use, if any. */
   readonly name: string | undefined;
-  /** Who asks; empty without a login. */
+  /** The logged-in user, or empty without a login. */
   readonly user: string;
-  /** The time that a short question may take, running from now. */
+  /** Returns the call options for a short request, with a deadline that starts now. */
   deadline(): CallOptions & { readonly timeoutMs: number };
-  /** The same for each of the many calls of long work, which an election must not end. */
+  /** Returns the call options for each request of a long operation, which must survive a leader election. */
   longDeadline(): CallOptions;
-  /** Aims a call at one endpoint, in the user's spelling. */
+  /** Returns call options that target one endpoint, given as the user wrote it. */
   at(endpoint: string, options: CallOptions): CallOptions;
-  /** Where the HTTP pages of an endpoint are, and with which certificates. */
+  /** Returns the URL and TLS options for an endpoint's HTTP pages. */
   web(endpoint: string): Web;
-  /** A new client that logs in at this endpoint only, for the caller to close; undefined without a password. */
+  /** Creates a client that logs in at this endpoint only. The caller must close it. Returns undefined without a password. */
   loginAt?(endpoint: string): EtcdClient | undefined;
 }
 
-/** What it takes to read and write its keys. */
+/** The subset needed to read and write keys. */
 export type ClusterCalls = Pick<ReachedCluster, "client" | "deadline" | "longDeadline">;

@@ -1,6 +1,5 @@
 /**
- * Checks the files of --cacert, --cert and --key before anything is sent. What is wrong with them is said in etcdctl's words, with
- * advice for people.
+ * Validates the files of --cacert, --cert and --key before connecting. Errors use etcdctl's text and carry a hint for interactive users.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -12,12 +11,12 @@ import type { Place } from "./endpoints.js";
 
 type FileFlags = Pick<Place, "cacert" | "cert" | "key">;
 
-/** The cause of a Failure about a file. Its message names the file, and says what to do. */
+/** The cause of a Failure about a certificate file. Its message names the file and explains the fix. */
 export class CertificateFileProblem extends Error {
   override readonly name = "CertificateFileProblem";
 }
 
-/** Throws Failure (128). The client reads the files itself, again for every connection. */
+/** Throws Failure (128) if a file is invalid. The client reads the files again for every connection. */
 export function checkCertificateFiles(files: FileFlags, given: ReadonlyMap<string, unknown>): void {
   for (const name of ["cert", "key", "cacert"] as const) {
     if (given.has(name) && files[name] === "") throw badArguments(`empty string is passed to --${name} option`);
@@ -33,7 +32,10 @@ export function checkCertificateFiles(files: FileFlags, given: ReadonlyMap<strin
   if (cacert === "") return;
   for (const { label, der } of blocksIn(read("cacert", cacert))) {
     if (certificateIn(der) !== undefined) continue;
-    throw problem(malformed(der), `--cacert ${cacert} has a block ${JSON.stringify(label)} that is no certificate.`);
+    throw problem(
+      malformed(der),
+      `--cacert ${cacert} contains a ${JSON.stringify(label)} block that is not a certificate.`,
+    );
   }
 }
 
@@ -41,10 +43,10 @@ function read(flag: keyof FileFlags, file: string): string {
   try {
     return decodeText(readFileSync(fileName(file)));
   } catch (error) {
-    // Go opens a directory like a file, and fails when it reads it.
+    // Go opens a directory successfully and fails only on reading it.
     const isDirectory = error instanceof Error && "code" in error && error.code === "EISDIR";
     const text = isDirectory ? `read ${file}: ${systemText(error)}` : openFailure(file, error);
-    throw problem(text, `--${flag} (or ETCDCTL_${flag.toUpperCase()}) names a file in PEM that can be read.`);
+    throw problem(text, `--${flag} (or ETCDCTL_${flag.toUpperCase()}) must be the path of a readable PEM file.`);
   }
 }
 
@@ -54,34 +56,35 @@ interface Block {
   readonly der: Buffer;
 }
 
-/** The blocks of a PEM file. What is no whole block is passed over, as in Go. */
+/** Parses the blocks of a PEM file. Incomplete blocks are skipped, as in Go. */
 function blocksIn(text: string): readonly Block[] {
   const blocks = text.matchAll(/-----BEGIN ([^-\n]+)-----\r?\n([\s\S]*?)-----END \1-----/g);
   return Array.from(blocks, ([, label = "", body = ""]) => {
-    // Headers, as of an encrypted key, end with an empty line.
+    // Headers, such as those of an encrypted key, end with an empty line.
     const base64 = body.includes(":") ? body.slice(body.search(/\r?\n\r?\n/)) : body;
     return { label, der: Buffer.from(base64, "base64") };
   });
 }
 
-/** Checks in Go's order, which decides about the text. Only labels and names of files are ever shown. */
+/** Checks in the same order as Go, so that the error text matches. Errors show only PEM labels and file names, never key material. */
 function checkPair({ cert, key }: FileFlags, certBlocks: readonly Block[], keyBlocks: readonly Block[]): void {
   const certificate = certBlocks.find(({ label }) => label === "CERTIFICATE");
   if (certificate === undefined)
-    throw problem(noCertificate(certBlocks), `--cert ${cert} holds no certificate in PEM.`);
+    throw problem(noCertificate(certBlocks), `--cert ${cert} contains no PEM certificate.`);
   const keyBlock = keyBlocks.find(({ label }) => /(?:^| )PRIVATE KEY$/.test(label));
-  if (keyBlock === undefined) throw problem(noKey(keyBlocks), `--key ${key} holds no private key in PEM.`);
+  if (keyBlock === undefined) throw problem(noKey(keyBlocks), `--key ${key} contains no PEM private key.`);
   const parsed = certificateIn(certificate.der);
-  if (parsed === undefined) throw problem(malformed(certificate.der), `The certificate in --cert ${cert} is damaged.`);
+  if (parsed === undefined)
+    throw problem(malformed(certificate.der), `The certificate in --cert ${cert} is malformed.`);
   const privateKey = privateKeyIn(keyBlock.der);
   if (privateKey === undefined) {
-    const way = `The key in --key ${key} is damaged, encrypted, or of a kind that TLS does not use.`;
+    const way = `The key in --key ${key} is malformed, encrypted, or of a type that TLS does not support.`;
     throw problem("tls: failed to parse private key", way);
   }
   if (parsed.checkPrivateKey(privateKey)) return;
   const type = parsed.publicKey.asymmetricKeyType === privateKey.asymmetricKeyType ? "" : " type";
   const text = `tls: private key${type} does not match public key${type}`;
-  throw problem(text, `--key ${key} is not the key of the certificate in --cert ${cert}.`);
+  throw problem(text, `--key ${key} does not match the certificate in --cert ${cert}.`);
 }
 
 function noCertificate(blocks: readonly Block[]): string {
@@ -119,18 +122,18 @@ function privateKeyIn(der: Buffer): KeyObject | undefined {
     try {
       return createPrivateKey({ key: der, format: "der", type });
     } catch {
-      // Go tries one form after the other, too.
+      // Try the next encoding, as Go does.
     }
   }
   return undefined;
 }
 
-/** Go's words, which tell whether the outer ASN.1 sequence is broken or what stands in it. */
+/** Returns Go's error text, which depends on whether the outer ASN.1 sequence or its content is malformed. */
 function malformed(der: Buffer): string {
   return isWhole(der) ? "x509: malformed tbs certificate" : "x509: malformed certificate";
 }
 
-/** Whether this is one ASN.1 sequence, as long as it says. */
+/** Whether `der` is a single ASN.1 sequence with a correct length. */
 function isWhole(der: Buffer): boolean {
   const [tag = 0, length = 0] = der;
   if (tag !== 0x30) return false;

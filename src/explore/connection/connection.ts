@@ -1,4 +1,4 @@
-/** From the flags that say where a cluster is, and who asks, to the options of a client, with its login. */
+/** Turns the connection flags (endpoints, TLS, credentials) into client options, and logs in. */
 
 import { configureTextEncoding } from "@bufbuild/protobuf/wire";
 import { bytesOf, byteText, milliseconds } from "../../base/go.js";
@@ -10,41 +10,41 @@ import { checkCertificateFiles } from "./certificate-files.js";
 import { addressOf, discoverEndpoints, namedEndpoints, type Place, usesTls } from "./endpoints.js";
 import { tlsOptions } from "./tls-options.js";
 
-/** What clients are made of. */
+/** Everything needed to create clients. */
 export interface Connection {
-  /** As they were written; outputs keep the spelling. */
+  /** The endpoints as the user wrote them, which is also how they are printed. */
   readonly endpoints: readonly string[];
   readonly options: Omit<ClientOptions, "endpoints">;
-  /** An endpoint with the scheme that the client is to use. */
+  /** Returns an endpoint with the scheme that the client must use. */
   readonly address: (endpoint: string) => string;
 }
 
-// Names and passwords may be any bytes to etcd and on the command line, but are text to the generated code of the protocol.
+// etcd and the command line allow arbitrary bytes in names and passwords, but the generated protobuf code treats them as text.
 configureTextEncoding({
   encodeUtf8: (text) => Uint8Array.from(bytesOf(text)),
   decodeUtf8: byteText,
   checkUtf8: () => true,
 });
 
-/** Who is there while a connection is made. */
+/** Callbacks for interacting with the user while connecting. */
 export interface Person {
-  /** Prints the password that the flags lack, and goes before a question. */
+  /** A command that prints the password if the flags give none. Takes precedence over prompting. */
   readonly passwordCommand?: readonly string[] | undefined;
   readonly askPassword: () => Promise<string>;
   readonly tell: (line: string) => Promise<void>;
-  /** Tells what a client waits for, until it is disposed of. */
+  /** Reports what the client is waiting for, until the result is disposed of. */
   readonly noteWaiting: (client: EtcdClient) => Disposable;
 }
 
 const nobody: Person = {
-  askPassword: () => Promise.reject(new Error("nobody is there to type a password")),
+  askPassword: () => Promise.reject(new Error("cannot prompt for a password in non-interactive mode")),
   tell: () => Promise.resolve(),
   noteWaiting: () => ({ [Symbol.dispose]: () => {} }),
 };
 
 /**
- * Reads files, asks DNS and logs in as the flags demand. `given` has the flags that somebody has set, if only to nothing.
- * Throws Failure.
+ * Reads certificate files, runs DNS discovery and logs in, as the flags require. `given` contains the flags that were set explicitly, even
+ * to an empty value. Throws Failure.
  */
 export async function openConnection(
   place: Place,
@@ -60,8 +60,8 @@ export async function openConnection(
   const options: Omit<ClientOptions, "endpoints"> = {
     ...(secure ? { tls: tlsOptions(place) } : {}),
     routing: "spread",
-    requireLeader: false, // only a watch asks for a leader
-    retry: { maxAttempts: Number.POSITIVE_INFINITY }, // deadlines decide
+    requireLeader: false, // only watches require a leader
+    retry: { maxAttempts: Number.POSITIVE_INFINITY }, // retries are bounded by deadlines
     connectTimeoutMs: 3_000,
     keepAlive: {
       timeMs: Math.max(keepAliveMsMin, milliseconds(place["keepalive-time"])),
@@ -69,7 +69,7 @@ export async function openConnection(
     },
     requestBytesMax: limit(place["max-request-bytes"], 2 * megabyte),
     responseBytesMax: limit(place["max-recv-bytes"], 2 ** 31 - 1),
-    log: () => {}, // etcdctl prints answers and errors, and nothing else
+    log: () => {}, // etcdctl prints only results and errors
   };
   const auth =
     endpoints.length === 0 ? undefined : await login(place, { ...options, endpoints: endpoints.map(address) }, person);
@@ -77,18 +77,18 @@ export async function openConnection(
 }
 
 const megabyte = 1024 * 1024;
-/** Servers close connections with more frequent pings. */
+/** Minimum keepalive interval. Servers close connections that ping more often. */
 const keepAliveMsMin = 10_000;
 
-/** A limit that is not above zero asks for the default, as in etcdctl. */
+/** A limit of zero or less selects the default, as in etcdctl. */
 function limit(bytes: bigint, bytesDefault: number): number {
   return bytes > 0n ? Number(bytes) : bytesDefault;
 }
 
-/** For a server without authentication. */
+/** The token used when the server has authentication disabled. */
 const noToken = "";
 
-/** The token of `--auth-jwt-token`, or one from a login with name and password. Throws Failure (2) if the login fails. */
+/** Returns the token of `--auth-jwt-token`, or logs in with name and password. Throws Failure (2) if the login fails. */
 async function login(
   place: Place,
   options: Pick<ClientOptions, "endpoints">,
@@ -97,7 +97,7 @@ async function login(
   if (place["auth-jwt-token"] !== "") return { token: place["auth-jwt-token"] };
   if (place.user === "") return undefined;
   const { name, password } = await userAndPassword(place, person);
-  // As in etcdctl: without a login, the server refuses what needs a user.
+  // As in etcdctl, skip the login. The server then rejects requests that need a user.
   if (name === "" || password === "") return undefined;
   const authenticate = async (): Promise<string> => {
     await using client = createClient(options);
@@ -116,7 +116,7 @@ async function login(
   } catch (error) {
     throw new Failure(ExitCode.BadConnection, errorText(error), { cause: error });
   }
-  // The client asks for a token at first, and again when the server has forgotten it or turns authentication on.
+  // The client requests a token at the start, and again when the token becomes invalid or authentication is enabled.
   const token = async (): Promise<string> => {
     const next = firstToken ?? (await authenticate());
     firstToken = undefined;
@@ -126,7 +126,7 @@ async function login(
   return { token };
 }
 
-/** The name ends at the first colon, unless there is a password of its own. */
+/** Splits `user` at the first colon, unless the password is given separately. */
 async function userAndPassword(
   { user, password }: Place,
   { passwordCommand, askPassword }: Person,

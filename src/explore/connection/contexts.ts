@@ -1,50 +1,49 @@
-/** The file of contexts: names for endpoints, certificates and users. It holds no password. */
+/** The contexts file: named sets of endpoints, certificates and user. It never contains a password. */
 import { ExitCode, Failure } from "../failure.js";
 import { changeOwn, ownFile, readOwn } from "./private-files.js";
 
-/** How a cluster is reached, by name. */
+/** The connection settings of one cluster. */
 export interface Context {
   readonly endpoints: readonly string[];
   readonly cacert?: string;
   readonly cert?: string;
   readonly key?: string;
   readonly user?: string;
-  /** Prints the user's password in its first line. Its words; no shell sees them. */
+  /** A command that prints the password on its first line, as an argument list. It is run without a shell. */
   readonly passwordCommand?: readonly string[];
-  /** Whether a person has to type the context's name before anything is deleted or overwritten. */
+  /** Whether the user must type the context's name before anything is deleted or overwritten. */
   readonly protected?: boolean;
 }
 
-/** A context under its name. */
 export interface NamedContext extends Context {
   readonly name: string;
 }
 
 export interface Contexts {
-  /** The one that is used when nothing else is said. */
+  /** The name of the default context. */
   readonly current?: string;
   readonly contexts: Readonly<Record<string, Context>>;
 }
 
-/** Where the contexts are kept. Throws Failure (2) if the user has no home. */
+/** Returns the path of the contexts file. Throws Failure (2) if there is no home directory. */
 export function contextsFile(): string {
   const path = ownFile("config", "contexts.json");
   if (path !== undefined) return path;
-  throw new Failure(ExitCode.BadConnection, "there is no place for contexts: set HOME or XDG_CONFIG_HOME");
+  throw new Failure(ExitCode.BadConnection, "cannot locate the contexts file: set HOME or XDG_CONFIG_HOME");
 }
 
-/** No contexts if there is no file. Throws Failure (2) for a file that others can write, or that makes no sense. */
+/** Returns no contexts if the file does not exist. Throws Failure (2) if the file is writable by others or invalid. */
 export function readContexts(): Contexts {
   const path = contextsFile();
   return contextsIn(readOwn(path), path);
 }
 
 /**
- * Puts what `change` makes of the contexts in their place, also while other processes change them. What `change` throws is thrown
- * before anything is written. It may be called more than once.
+ * Replaces the contexts with the result of `change`, safely against concurrent updates by other processes. If `change` throws, nothing is
+ * written. `change` may be called more than once.
  */
 export async function changeContexts(change: (known: Contexts) => Contexts): Promise<void> {
-  change(readContexts()); // a mistake is told without making a folder, or waiting for others
+  change(readContexts()); // fail early, before creating the directory or waiting for the lock
   const path = contextsFile();
   await changeOwn(path, (text) => `${JSON.stringify(change(contextsIn(text, path)), undefined, 2)}\n`);
 }
@@ -53,33 +52,36 @@ function contextsIn(text: string | undefined, path: string): Contexts {
   return text === undefined ? { contexts: {} } : parseContexts(text, path);
 }
 
-/** The context of this name. Throws Failure (2) that names those there are. */
+/** Returns the named context. Throws Failure (2) with a list of the existing contexts if there is none. */
 export function contextNamed(name: string, { contexts }: Contexts): Context {
   const found = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
   if (found !== undefined) return found;
   const names = Object.keys(contexts).toSorted();
-  const known = names.length === 0 ? "there is none; see 'litectl help context add'" : `there are ${names.join(", ")}`;
-  throw new Failure(ExitCode.BadConnection, `no context is called ${JSON.stringify(name)}: ${known}`);
+  const known =
+    names.length === 0
+      ? "no contexts are defined; see 'litectl help context add'"
+      : `available contexts: ${names.join(", ")}`;
+  throw new Failure(ExitCode.BadConnection, `context ${JSON.stringify(name)} not found: ${known}`);
 }
 
-/** Throws Failure (2) that says which part of the file is wrong, and never what stands there. */
+/** Throws Failure (2) if the file is invalid. The message names the invalid field but never shows its value. */
 export function parseContexts(text: string, path: string): Contexts {
   const wrong = (what: string): Failure => new Failure(ExitCode.BadConnection, `${path}: ${what}`);
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
   } catch {
-    throw wrong("this is no JSON");
+    throw wrong("invalid JSON");
   }
   const top = membersOf(parsed);
   const contexts = membersOf(top?.["contexts"]);
-  if (top === undefined || contexts === undefined) throw wrong('an object with "contexts" was expected');
+  if (top === undefined || contexts === undefined) throw wrong('expected an object with a "contexts" field');
   for (const [name, context] of Object.entries(contexts)) {
     const problem = problemOf(context);
     if (problem !== undefined) throw wrong(`context ${JSON.stringify(name)}: ${problem}`);
   }
   const { current } = top;
-  if (current !== undefined && typeof current !== "string") throw wrong('"current" has to be a name');
+  if (current !== undefined && typeof current !== "string") throw wrong('"current" must be a string');
   return { contexts: contexts as Contexts["contexts"], ...(current === undefined ? {} : { current }) };
 }
 
@@ -92,31 +94,31 @@ function membersOf(value: unknown): Members | undefined {
 const isText = (value: unknown): boolean => typeof value === "string" && value !== "";
 const isTexts = (value: unknown): boolean => Array.isArray(value) && value.length > 0 && value.every(isText);
 
-/** What each member of a context has to be. */
+/** The validator and expected type of each field of a context. */
 const members: Readonly<Record<keyof Context, readonly [is: (value: unknown) => boolean, what: string]>> = {
   endpoints: [isTexts, "a list of endpoints"],
-  cacert: [isText, "the name of a file"],
-  cert: [isText, "the name of a file"],
-  key: [isText, "the name of a file"],
-  user: [isText, "a name"],
-  passwordCommand: [isTexts, "a list of words"],
+  cacert: [isText, "a file path"],
+  cert: [isText, "a file path"],
+  key: [isText, "a file path"],
+  user: [isText, "a user name"],
+  passwordCommand: [isTexts, "a list of strings"],
   protected: [(value) => typeof value === "boolean", "true or false"],
 };
 
 function problemOf(context: unknown): string | undefined {
   const found = membersOf(context);
-  if (found?.["endpoints"] === undefined) return 'it has no "endpoints"';
+  if (found?.["endpoints"] === undefined) return '"endpoints" is missing';
   for (const [name, value] of Object.entries(found)) {
-    if (!Object.hasOwn(members, name)) return `nothing is known of ${JSON.stringify(name)}`;
+    if (!Object.hasOwn(members, name)) return `unknown field ${JSON.stringify(name)}`;
     const [is, what] = members[name as keyof Context];
-    if (!is(value)) return `${JSON.stringify(name)} has to be ${what}`;
+    if (!is(value)) return `${JSON.stringify(name)} must be ${what}`;
   }
   return undefined;
 }
 
 /**
- * The context with what is given besides, which goes before it. A certificate goes with its key, and a user with the password: half
- * of a pair is of no use, and would be shown to the wrong side.
+ * Merges a context with explicit flags, which take precedence. Certificate and key are overridden together, as are user and password,
+ * because half of a pair is useless and could be sent to the wrong party.
  */
 export function settledBy<Value>(
   context: NamedContext,

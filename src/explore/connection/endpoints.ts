@@ -1,12 +1,12 @@
-/** Where a cluster is: endpoints as they are written, or as DNS knows them, and whether they use TLS. */
+/** Resolves a cluster's endpoints from flags or DNS SRV records, and decides whether to use TLS. */
 
 import { LookupFailed, systemNames } from "../../base/name-service.js";
 import { EndpointError, endpointsIn, parseEndpoint } from "../../client/transport/endpoint-forms.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 
 /**
- * How a cluster is reached, in the words of etcdctl's flags: what a command line, its environment or a context comes down to. A text
- * that is empty stands for none.
+ * Connection settings, named after etcdctl's flags and resolved from the command line, the environment or a context. An empty string means
+ * unset.
  */
 export interface Place {
   readonly endpoints: readonly string[];
@@ -21,7 +21,7 @@ export interface Place {
   readonly user: string;
   readonly password: string;
   readonly "auth-jwt-token": string;
-  /** Nanoseconds, as the other times. */
+  /** In nanoseconds, like the other durations. */
   readonly "dial-timeout": bigint;
   readonly "keepalive-time": bigint;
   readonly "keepalive-timeout": bigint;
@@ -29,17 +29,17 @@ export interface Place {
   readonly "max-recv-bytes": bigint;
 }
 
-/** The endpoints of `--endpoints` as they were written, and with the scheme that a client uses. */
+/** Returns each endpoint of `--endpoints` as written, and as a URL with the scheme that the client uses. */
 export function addressesOf(place: Place): readonly { readonly endpoint: string; readonly url: string }[] {
   const named = namedEndpoints(place);
   const secure = usesTls(named[0] ?? "", place);
   return named.map((endpoint) => ({ endpoint, url: addressOf(endpoint, secure) }));
 }
 
-/** Throws Failure (128) for an endpoint that nothing could be at. */
+/** Throws Failure (128) for a malformed endpoint. */
 export function checkEndpoints(place: Place): void {
   const addresses = addressesOf(place);
-  if (addresses.length === 0) throw badArguments("--endpoints names no endpoint");
+  if (addresses.length === 0) throw badArguments("--endpoints must not be empty");
   for (const { endpoint, url } of addresses) {
     try {
       parseEndpoint(url, false);
@@ -54,7 +54,7 @@ export function namedEndpoints(place: Place): readonly string[] {
   return endpointsIn(place.endpoints);
 }
 
-/** Whether connecting would print something: a prompt for the password, or which endpoints of DNS are ignored as insecure. */
+/** Whether connecting would print something: a password prompt, or a warning about ignored insecure endpoints from DNS. */
 export function needsAnswers(place: Place): boolean {
   return lacksPassword(place) || (place["discovery-srv"] !== "" && !place["insecure-discovery"]);
 }
@@ -65,8 +65,8 @@ export function lacksPassword(place: Place): boolean {
 }
 
 /**
- * The first endpoint decides for all. One without a scheme leaves it to the flags, among which `--insecure-skip-tls-verify` does not
- * count: it says only how TLS is done.
+ * Whether to use TLS, which the first endpoint decides for all. If its scheme does not decide, the flags do. `--insecure-skip-tls-verify`
+ * does not enable TLS; it only affects verification.
  */
 export function usesTls(firstEndpoint: string, place: Place): boolean {
   if (/^(?:https|unixs):/i.test(firstEndpoint)) return true;
@@ -75,7 +75,7 @@ export function usesTls(firstEndpoint: string, place: Place): boolean {
   return files || serverName(place) !== undefined || !place["insecure-transport"];
 }
 
-/** The name that certificates must have: with secure DNS discovery, that of the domain. */
+/** The name that server certificates must have: the discovery domain if secure DNS discovery is used. */
 export function serverName(place: Place): string | undefined {
   const domain = place["discovery-srv"];
   return domain === "" || place["insecure-discovery"] ? undefined : domain;
@@ -84,7 +84,7 @@ export function serverName(place: Place): string | undefined {
 export function addressOf(endpoint: string, secure: boolean): string {
   const socket = /^unixs?:(?:\/\/)?(.*)$/i.exec(endpoint)?.[1];
   if (socket !== undefined) return `${secure ? "unixs" : "unix"}:${socket}`;
-  // With an unknown or empty scheme, the endpoint stays as it is, so that the client says what is wrong with it.
+  // An endpoint with an unknown or empty scheme is passed through, so that the client reports the error.
   if (/^(?!https?:)(?:[a-z][a-z0-9+.-]*:)?\/\//i.test(endpoint)) return endpoint;
   return `${secure ? "https" : "http"}://${endpoint.replace(/^https?:\/\//i, "")}`;
 }
@@ -92,8 +92,8 @@ export function addressOf(endpoint: string, secure: boolean): string {
 type DiscoveryFlags = Pick<Place, "discovery-srv" | "discovery-srv-name" | "insecure-discovery">;
 
 /**
- * Endpoints from the SRV records of `--discovery-srv`: those of `_etcd-client-ssl`, then those of `_etcd-client`, each by priority and
- * weight. None without the flag. `tell` gets a line about each that is left out. Throws Failure if both lookups fail.
+ * Returns the endpoints from the SRV records of `--discovery-srv`, or none without that flag: `_etcd-client-ssl` first, then
+ * `_etcd-client`, each ordered by priority and weight. Calls `notify` for each ignored endpoint. Throws Failure if both lookups fail.
  */
 export async function discoverEndpoints(
   place: DiscoveryFlags,
@@ -110,7 +110,7 @@ export async function discoverEndpoints(
     throw new Failure(ExitCode.Error, `dns lookup errors: ${secure.problem} and ${plain.problem}`);
   }
   if (place["insecure-discovery"]) return [...secure.urls, ...plain.urls];
-  // etcdctl leaves the dot of DNS at the end of names.
+  // etcdctl prints the trailing dot of DNS names.
   for (const url of plain.urls) {
     await tell(`ignoring discovered insecure endpoint "${url.replace(/:\d+$/, ".$&")}"`);
   }
@@ -119,7 +119,7 @@ export async function discoverEndpoints(
 
 interface LookedUp {
   readonly urls: readonly string[];
-  /** In the words of Go's resolver. */
+  /** The error, worded like that of Go's resolver. */
   readonly problem?: string;
 }
 

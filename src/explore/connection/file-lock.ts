@@ -1,4 +1,4 @@
-/** One writer of a file at a time, among processes. Whoever makes the lock beside the file has the turn, and removes it at the end. */
+/** A cross-process write lock on a file. The process that creates `<file>.lock` holds the lock, and releases it by removing that file. */
 import { randomUUID } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
@@ -8,9 +8,8 @@ import { ExitCode, Failure } from "../failure.js";
 
 const retryMs = 20;
 
-/** How long others are waited for. */
 interface Patience {
-  /** A turn takes milliseconds. A lock that stays as it is for so long is that of a process that was killed. */
+  /** The lock is normally held for milliseconds. If its holder does not change for this long, the holder is assumed to have been killed. */
   readonly abandonedMs: number;
   readonly allMs: number;
 }
@@ -18,8 +17,8 @@ interface Patience {
 const usual: Patience = { abandonedMs: 5_000, allMs: 15_000 };
 
 /**
- * Runs `work` while no other process has the turn. `mustHoldTurn` throws if others have taken this process for dead meanwhile, and is
- * for the moment before the change takes effect. Throws Failure (2) if others have not let it in in time, and the system's errors.
+ * Runs `work` while holding the lock. `work` should call `assertLockHeld` just before committing its change; it throws if another process
+ * has since broken the lock as stale. Throws Failure (2) on timeout, and propagates system errors.
  */
 export async function inTurn<T>(
   path: string,
@@ -39,7 +38,10 @@ export async function inTurn<T>(
       continue;
     }
     if (nowMs - startedMs >= patience.allMs) {
-      throw new Failure(ExitCode.BadConnection, `${path}: other processes keep changing the file; try again`);
+      throw new Failure(
+        ExitCode.BadConnection,
+        `${path}: timed out waiting for other processes to release the lock; try again`,
+      );
     }
     await delay(retryMs);
   }
@@ -47,7 +49,10 @@ export async function inTurn<T>(
   try {
     return await work(() => {
       if (holderOf(lock) === own) return;
-      throw new Failure(ExitCode.BadConnection, `${path}: this took so long that others went on; try again`);
+      throw new Failure(
+        ExitCode.BadConnection,
+        `${path}: the update took too long and another process took the lock; try again`,
+      );
     });
   } finally {
     forget();
@@ -55,7 +60,7 @@ export async function inTurn<T>(
   }
 }
 
-/** Removes what a dead process has left. Two that do so at once would remove the lock of the next one, so they take turns, too. */
+/** Removes a stale lock. This runs under a second lock, because two concurrent removers could delete the next holder's lock. */
 function remove(lock: string, holder: string, patience: Patience): Promise<void> {
   return inTurn(
     lock,

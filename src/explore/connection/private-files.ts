@@ -1,6 +1,6 @@
 /**
- * Files of the user that nobody else may write: contexts, which name programs to run, and the history of the shell. Each is replaced
- * as a whole, and only its owner can read it.
+ * Per-user files that no other user may write: the contexts, which name programs to run, and the shell history. Files are replaced
+ * atomically and are readable only by their owner.
  */
 import { closeSync, existsSync, fstatSync, mkdirSync, openSync, readFileSync, type Stats, statSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
@@ -9,7 +9,7 @@ import { ExitCode, Failure } from "../failure.js";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** What the XDG Base Directory Specification calls such files: settings, and what is only remembered. */
+/** The file's category in the XDG Base Directory Specification. */
 type Purpose = "config" | "state";
 
 const places = {
@@ -17,7 +17,7 @@ const places = {
   state: { variable: "XDG_STATE_HOME", folder: ".local/state" },
 } as const;
 
-/** Where a file of litectl is or would be; undefined if the user has no home. */
+/** Returns the path of a per-user litectl file, whether or not it exists. Undefined if there is no home directory. */
 export function ownFile(purpose: Purpose, name: string, env: Environment = process.env): string | undefined {
   const { variable, folder } = places[purpose];
   const given = env[variable] ?? "";
@@ -26,17 +26,17 @@ export function ownFile(purpose: Purpose, name: string, env: Environment = proce
   return base === undefined ? undefined : join(base, "litectl", name);
 }
 
-/** Where the clusters of protected contexts are kept; empty if the user has no home. */
+/** Returns the path of the protected clusters file, or an empty string if there is no home directory. */
 export function protectedClustersFile(): string {
   return ownFile("config", "protected-clusters.json") ?? "";
 }
 
-/** Whether there are such clusters, which every command asks. */
+/** Whether the protected clusters file exists. Every command checks this. */
 export function areAnyProtected(): boolean {
   return existsSync(protectedClustersFile());
 }
 
-/** The text of the file; undefined if there is none. Throws Failure (2) for one that somebody else could have written. */
+/** Returns the file's text, or undefined if it does not exist. Throws Failure (2) if another user could have written it. */
 export function readOwn(path: string): string | undefined {
   let file: number;
   try {
@@ -56,14 +56,14 @@ export function readOwn(path: string): string | undefined {
   }
 }
 
-/** Replaces the file, and makes its folder. If anything fails, it stays as it was. Throws Failure (2). */
+/** Atomically replaces the file, creating its directory if needed. On error, leaves the file unchanged and throws Failure (2). */
 export function writeOwn(path: string, text: string): Promise<void> {
   return replace(path, async (write) => write(text));
 }
 
 /**
- * The same with what `change` makes of the text that is there, undefined if there is none. Of several processes that do so at once,
- * each sees what the one before it has written.
+ * Like `writeOwn`, but computes the new text from the current text (undefined if the file does not exist). Concurrent updates are
+ * serialized by a lock, so none is lost.
  */
 export function changeOwn(path: string, change: (text: string | undefined) => string): Promise<void> {
   return replace(path, async (write) => {
@@ -72,19 +72,19 @@ export function changeOwn(path: string, change: (text: string | undefined) => st
   });
 }
 
-/** Writes the whole file. `check` is called right before it gets its name, and can prevent that by throwing. */
+/** Writes the whole file. `check` runs just before the final rename and can abort it by throwing. */
 type Write = (text: string, check?: () => void) => Promise<void>;
 
 async function replace(path: string, work: (write: Write) => Promise<void>): Promise<void> {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
     mustBeOurs(dirname(path), statSync(dirname(path)), "folder");
-    const { writeWhole } = await import("../../base/whole-file.js"); // every command loads this file, and few write
+    const { writeWhole } = await import("../../base/whole-file.js"); // lazy, since every command loads this module but few write
     await work((text, check) => {
       return writeWhole(path, `.${process.pid}.part`, async ({ write, sync }) => {
         await write(text);
         if (check === undefined) return;
-        await sync(); // may take long
+        await sync(); // can be slow, so it comes before the check
         check();
       });
     });
@@ -93,14 +93,14 @@ async function replace(path: string, work: (write: Write) => Promise<void>): Pro
   }
 }
 
-/** The bits of a mode that let the group and everybody write. */
+/** The group and other write bits of a file mode. */
 const writableByOthers = 0o022;
 
 function mustBeOurs(path: string, { uid, mode }: Stats, what: "file" | "folder"): void {
-  if (process.getuid === undefined) return; // Windows keeps the folders of users apart
-  if (uid !== process.getuid()) throw refused(path, `the ${what} belongs to another user (${uid})`);
+  if (process.getuid === undefined) return; // on Windows, user directories are already private
+  if (uid !== process.getuid()) throw refused(path, `the ${what} is owned by another user (uid ${uid})`);
   if ((mode & writableByOthers) === 0) return;
-  throw refused(path, `others can write the ${what}; 'chmod go-w ${path}' ends that, once you have looked into it`);
+  throw refused(path, `the ${what} is writable by other users; check its contents, then run 'chmod go-w ${path}'`);
 }
 
 function refused(path: string, why: string): Failure {

@@ -1,6 +1,6 @@
 /**
- * Which clusters belong to protected contexts, so that they are known when their address is given in place of the context's name. They
- * have a file of their own, since a litectl that does not know of them refuses a file of contexts with anything new in it.
+ * Records which clusters belong to protected contexts, so that they are recognized when addressed by endpoint instead of by context name.
+ * This is a separate file because older litectl versions reject a contexts file with unknown fields.
  */
 import { hexId } from "../../base/shown-numbers.js";
 import type { CallOptions, EtcdClient } from "../../client/index.js";
@@ -8,39 +8,42 @@ import { ExitCode, Failure } from "../failure.js";
 import type { Context, Contexts } from "./contexts.js";
 import { areAnyProtected, changeOwn, protectedClustersFile, readOwn } from "./private-files.js";
 
-/** What a cluster says of itself. */
+/** The identity that a cluster reports. */
 interface Identity {
-  /** In hex. It is made of peer URLs and token, so clusters that were started alike share it. */
+  /** In hex. Derived from the peer URLs and the cluster token, so identically configured clusters share it. */
   readonly clusterId?: string;
-  /** Where its members say that clients find them. */
+  /** The client URLs that the members advertise. */
   readonly clientUrls?: readonly string[];
 }
 
-/** The cluster of a context; without an identity as long as nobody has reached it. */
+/** The cluster of a context. It has no identity until it has been reached once. */
 interface ProtectedCluster extends Identity {
-  /** Of the context. Once that has others, this says nothing of it. */
+  /** The context's endpoints. The record is ignored if they no longer match the context. */
   readonly endpoints: readonly string[];
 }
 
 type ProtectedClusters = Readonly<Record<string, ProtectedCluster>>;
 
-/** Throws Failure (2) for a file that makes no sense: to pass over it would protect nothing, and nobody would know. */
+/** Throws Failure (2) if the file is invalid, because ignoring it would silently disable protection. */
 function clustersIn(text: string | undefined): ProtectedClusters {
   try {
     const { clusters = {} } = JSON.parse(text ?? "{}") as { clusters?: ProtectedClusters };
     if (Object.values(clusters).every(isCluster)) return clusters;
   } catch {
-    // What is no JSON gets the same answer as JSON of another shape.
+    // Invalid JSON gets the same error as JSON of the wrong shape.
   }
-  const way = "remove it, and type 'litectl context set NAME --protected' for each protected context";
-  throw new Failure(ExitCode.BadConnection, `${protectedClustersFile()} is damaged: ${way}`);
+  const way = "delete it, then run 'litectl context set NAME --protected' for each protected context";
+  throw new Failure(ExitCode.BadConnection, `${protectedClustersFile()} is corrupt: ${way}`);
 }
 
 function isCluster({ endpoints, clientUrls = [] }: ProtectedCluster): boolean {
   return [endpoints, clientUrls].every((list) => Array.isArray(list) && list.every((one) => typeof one === "string"));
 }
 
-/** Keeps the cluster of a protected context, and forgets that of another one. Throws Failure (2) if the file cannot be written. */
+/**
+ * Records the context's cluster if the context is protected, and removes the record otherwise. Throws Failure (2) if the file cannot be
+ * written.
+ */
 export async function rememberCluster(
   name: string,
   context: Context | undefined,
@@ -67,22 +70,23 @@ function textOf(clusters: ProtectedClusters): string {
   return `${JSON.stringify({ clusters }, undefined, 2)}\n`;
 }
 
-/** Whether the context is one whose cluster has not told who it is. */
+/** Whether the context's cluster is recorded but its identity is still unknown. */
 export function isIdentityMissing(name: string, context: Context): boolean {
   const known = areAnyProtected() ? clustersIn(readOwn(protectedClustersFile()))[name] : undefined;
   return known !== undefined && known.clusterId === undefined && isSame(known.endpoints, context.endpoints);
 }
 
-/** Asks any member, quorum or not. */
+/** Fetches the identity from any member. Does not need a quorum. */
 export async function identityOf(client: EtcdClient, options: CallOptions): Promise<Identity> {
   const { header, members } = await client.raw.cluster.memberList({ linearizable: false }, options);
-  const id = header?.clusterId ?? 0n; // a proxy may not tell it
+  const id = header?.clusterId ?? 0n; // a proxy may omit the cluster ID
   return id === 0n ? {} : { clusterId: hexId(id), clientUrls: members.flatMap(({ clientURLs }) => clientURLs) };
 }
 
 /**
- * The protected contexts whose cluster is at these endpoints. An address that belongs to a context decides. `ask` is called only if none
- * does: the id has to be the same then, and as clusters that were started alike share it, an address that members advertise, too.
+ * Returns the protected contexts whose cluster is at `endpoints`. If an endpoint appears in any context, that decides. Otherwise
+ * `getIdentity` is called and the cluster ID must match. Since identically configured clusters share an ID, an advertised address must
+ * match too.
  */
 export async function protectorsOf(
   endpoints: readonly string[],
@@ -111,7 +115,7 @@ export async function protectorsOf(
 
 const loopback = "localhost";
 
-/** Host and port, as they are compared. No host, and the one that stands for any, lead to this machine, too. */
+/** Normalizes an endpoint to host and port for comparison. Loopback, wildcard and empty hosts all become localhost. */
 function placeOf(endpoint: string): string {
   const place = endpoint
     .toLowerCase()
@@ -122,7 +126,7 @@ function placeOf(endpoint: string): string {
 
 const isLocal = (place: string): boolean => place === loopback || place.startsWith(`${loopback}:`);
 
-/** Where a cluster is said to be. What members advertise of their own machine means nothing on another one. */
+/** Returns the normalized addresses of a cluster. Advertised loopback addresses count only if the cluster is reached on this machine. */
 function placesOf({ endpoints, clientUrls = [] }: ProtectedCluster): readonly string[] {
   const [own, advertised] = [endpoints.map(placeOf), clientUrls.map(placeOf)];
   return [...own, ...(own.some(isLocal) ? advertised : advertised.filter((place) => !isLocal(place)))];

@@ -1,4 +1,4 @@
-/** Certificates for a connection: those of the flags, and the authorities that the machine trusts. */
+/** Builds the TLS options of a connection from the certificate flags and the system's trusted CAs. */
 import { X509Certificate } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -7,7 +7,7 @@ import { fileName } from "../../base/file-names.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
 import { type Place, serverName } from "./endpoints.js";
 
-/** Files are given by name, so that a long command uses certificates that have been renewed, as in etcdctl. */
+/** Passes files by path, so that a long-running command picks up renewed certificates, as etcdctl does. */
 export function tlsOptions(place: Place): TlsOptions {
   const { cert, key, cacert } = place;
   const name = serverName(place);
@@ -18,7 +18,7 @@ export function tlsOptions(place: Place): TlsOptions {
   };
 }
 
-/** The client takes names of files as text only; a file with another name is read here. */
+/** The client accepts only UTF-8 paths, so a file with any other path is read here. */
 function pemIn(file: string): Pem {
   const name = fileName(file);
   return typeof name === "string" ? { file: name } : readFileSync(name);
@@ -30,7 +30,7 @@ function rootsOf(cacert: string): Pick<TlsOptions, "ca"> {
   return system === undefined ? {} : { ca: system };
 }
 
-/** Where the distributions of Linux keep the certificates of trusted authorities. */
+/** The locations of the CA bundle in Linux distributions. */
 const bundles: readonly string[] = [
   "/etc/ssl/certs/ca-certificates.crt",
   "/etc/pki/tls/certs/ca-bundle.crt",
@@ -41,8 +41,8 @@ const bundles: readonly string[] = [
 ];
 
 /**
- * The authorities that the machine trusts, in PEM, from where Go's programs take them: SSL_CERT_FILE and SSL_CERT_DIR, or else the
- * usual file. undefined if there is none, which leaves Node's own list.
+ * Returns the system's trusted CAs in PEM, from the same sources as Go: SSL_CERT_FILE and SSL_CERT_DIR, or else the standard bundle.
+ * Returns undefined if there are none, so that Node's built-in CAs apply.
  */
 function systemRoots(env: Readonly<Record<string, string | undefined>>): string | undefined {
   const { SSL_CERT_FILE: file = "", SSL_CERT_DIR: directories = "" } = env;
@@ -56,7 +56,7 @@ function systemRoots(env: Readonly<Record<string, string | undefined>>): string 
   return pem === "" ? undefined : pem;
 }
 
-/** The text of the first file that can be read. */
+/** Returns the text of the first readable file. */
 function first(paths: readonly string[]): string | undefined {
   for (const path of paths) {
     const text = tolerant(() => readFileSync(path, "latin1"));
@@ -65,7 +65,7 @@ function first(paths: readonly string[]): string | undefined {
   return undefined;
 }
 
-/** The valid certificates of a text. Go passes over damaged ones, too. */
+/** Returns the valid certificates in a text. Malformed certificates are skipped, as in Go. */
 function certificates(text: string): readonly string[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   return blocks.filter((block) => tolerant(() => new X509Certificate(block)) !== undefined);

@@ -1,4 +1,4 @@
-/** Checks of the members together: who is there, who leads, and whether they agree. */
+/** `doctor` checks of the cluster as a whole: membership, quorum, leadership, alarms and consistency. */
 
 import { hexId } from "../../base/shown-numbers.js";
 import { isPaused } from "../members/disk-report.js";
@@ -21,13 +21,13 @@ import {
   withStatus,
 } from "./judging.js";
 
-/** Whether anything can be written: a read that needs a quorum was answered, or enough members are there. */
+/** Whether the cluster has a quorum: a linearizable read succeeded, or enough voters respond. */
 export function hasQuorum(facts: Facts): boolean {
   const { there, quorum, isReadable } = voting(facts);
   return isReadable || there >= quorum;
 }
 
-/** Voters, how many of them respond and are not paused, and how many it takes. */
+/** Counts the voters, those that respond and are not paused, and the quorum size. */
 function voting({ members }: Facts) {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const there = voters.filter((voter) => answers(voter) && !isPaused(voter)).length;
@@ -43,24 +43,26 @@ function noQuorum(facts: Facts): Outcome {
   const free = paused.length === 0 ? "" : "Free disk space on a paused member. ";
   return found({
     level: "critical",
-    what: `${there} of ${voters} voters ${there === 1 ? "answers" : "answer"}${without}; it takes ${quorum}`,
-    meaning: "Nothing can be written, and nothing be read but stale data.",
-    help: `${free}Start the others again. If they are gone for good, start one that is left with --force-new-cluster, once.`,
+    what: `${there} of ${voters} voters ${there === 1 ? "is" : "are"} responding${without}; a quorum needs ${quorum}`,
+    meaning: "All writes and linearizable reads fail. Only serializable reads, which may be stale, still work.",
+    help:
+      `${free}Restart the missing members. If they are permanently lost, ` +
+      "start one remaining member once with --force-new-cluster.",
   });
 }
 
 function noLeader(facts: Facts): Outcome {
   const { there, quorum, isReadable } = voting(facts);
-  if (there < quorum && !isReadable) return nothing; // said by noQuorum
+  if (there < quorum && !isReadable) return nothing; // reported by noQuorum
   const cutOff = facts.members.flatMap((member): Finding[] => {
     if (!answers(member) || member.isLearner || member.read.kind === "known" || isPaused(member)) return [];
     return [
       {
         level: "critical",
         member: memberName(member),
-        what: `${memberName(member)} answers, but not a read that needs the leader: ${member.read.why}`,
-        meaning: "It is cut off from the others, or there is no leader. Its clients can write nothing.",
-        help: "Look at the network between the members, and at its log. 'litectl endpoint status --cluster' shows who leads.",
+        what: `${memberName(member)} responds, but a linearizable read failed: ${member.read.why}`,
+        meaning: "The member is partitioned from the others, or there is no leader. Its clients cannot write.",
+        help: "Check the network between the members and this member's log. 'litectl endpoint status --cluster' shows the leader.",
       },
     ];
   });
@@ -74,8 +76,12 @@ function clustersDiffer({ clusters }: Facts): Outcome {
   return found({
     level: "critical",
     what: `${listed(strangers.map(({ endpoint }) => endpoint))} and ${first.endpoint} belong to different clusters`,
-    meaning: `Clients with all of these endpoints see one cluster's keys or the other's. Looked at is that of ${first.endpoint}.`,
-    help: "Name the endpoints of one cluster. Members that were to be one have been founded apart: see --initial-cluster.",
+    meaning:
+      "Clients that use all of these endpoints see the keys of either cluster. " +
+      `This report covers the cluster of ${first.endpoint}.`,
+    help:
+      "Use the endpoints of only one cluster. If these members should form one cluster, they were bootstrapped " +
+      "separately: check --initial-cluster.",
   });
 }
 
@@ -87,13 +93,13 @@ function separateStores({ separateStores: pairs = [] }: Facts): Outcome {
     level: "critical",
     what:
       `${first.endpoints.join(" and ")} are separate stores with the same cluster id: ${first.reason}` +
-      (others === "" ? "" : `. So are ${others}`),
+      (others === "" ? "" : `. The same applies to ${others}`),
     meaning:
-      "A write reaches only one of them, and reads from the others miss it. Usually each member first started alone, so that " +
-      "--initial-cluster has been ignored since, or --force-new-cluster has split the cluster.",
+      "A write reaches only one store, and reads from the others miss it. Usually each member was first started alone, " +
+      "so --initial-cluster has been ignored ever since, or --force-new-cluster has split the cluster.",
     help:
-      "Save each store with 'litectl snapshot save'. Keep one, and add the other members to it with 'litectl member add' and " +
-      "empty data directories. Or restore all members from one snapshot.",
+      "Back up each store with 'litectl snapshot save'. Then keep one store and add the other members to it with " +
+      "'litectl member add' and empty data directories, or restore all members from one snapshot.",
   });
 }
 
@@ -102,9 +108,9 @@ function endpointSilent({ strangers }: Facts): Outcome {
     ...strangers.map(({ endpoint, why }): Finding => {
       return {
         level: "warning",
-        what: `${endpoint}, an endpoint of the command line, does not answer: ${why}`,
-        meaning: "No member advertises it. Clients that have it lose time there.",
-        help: "'litectl member list' has the endpoints of the members.",
+        what: `The configured endpoint ${endpoint} is not responding: ${why}`,
+        meaning: "No member advertises this endpoint. Clients that use it lose time on failed connection attempts.",
+        help: "'litectl member list' shows the members' endpoints.",
       };
     }),
   );
@@ -118,30 +124,32 @@ function memberSilent(facts: Facts): Outcome {
       return {
         ...withoutMember(facts, member),
         member: member.name,
-        what: `${member.name} does not answer at ${urls}: ${member.status.kind === "unknown" ? member.status.why : ""}`,
+        what: `${member.name} is not responding at ${urls}: ${member.status.kind === "unknown" ? member.status.why : ""}`,
         help:
-          `Start it again, and look at its log. If its data is lost: 'litectl member remove ${hexId(member.id)}', ` +
+          `Restart the member and check its log. If its data is lost, run 'litectl member remove ${hexId(member.id)}', ` +
           "then 'litectl member add'.",
-        helpAlone: "Start it again, and look at its log.",
+        helpAlone: "Restart the member and check its log.",
       };
     }),
   );
 }
 
-/** What it means for the cluster that this one is missing. */
+/** Returns the severity and impact of losing this member. */
 function withoutMember(facts: Facts, { isLearner }: MemberFacts): Pick<Finding, "level" | "meaning"> {
   const { there, quorum, isReadable } = voting(facts);
-  if (isLearner) return { level: "warning", meaning: "It is a learner: the cluster goes on without it." };
-  if (!isReadable) return { level: "critical", meaning: "The cluster needs it for its quorum." };
-  if (there < quorum) return { level: "warning", meaning: "Others reach it, since there is a quorum." };
+  if (isLearner) return { level: "warning", meaning: "The member is a learner, so the cluster works without it." };
+  if (!isReadable) return { level: "critical", meaning: "The cluster needs this member for a quorum." };
+  if (there < quorum)
+    return { level: "warning", meaning: "The cluster has a quorum, so other members can reach this one." };
   return there === quorum
-    ? { level: "critical", meaning: "The cluster goes on, but stops when one more fails." }
-    : { level: "warning", meaning: `The cluster goes on, and ${there - quorum} more may fail.` };
+    ? { level: "critical", meaning: "The cluster is available, but loses its quorum if one more member fails." }
+    : { level: "warning", meaning: `The cluster is available and can tolerate the loss of ${there - quorum} more.` };
 }
 
 const joinHelp =
-  "If it is not running, start it with what 'litectl member add' has printed. If it is running, its log and the leader's give " +
-  "the reason, such as data restored from another snapshot, or a disk that is too small for the leader's snapshot.";
+  "If the member is not running, start it with the settings that 'litectl member add' printed. Otherwise check its log " +
+  "and the leader's for the cause, such as data restored from a different snapshot or a disk too small for the " +
+  "leader's snapshot.";
 
 function memberUnstarted({ members }: Facts): Outcome {
   return found(
@@ -151,9 +159,11 @@ function memberUnstarted({ members }: Facts): Outcome {
       return {
         level: "warning",
         member: id,
-        what: `The member ${id} has not joined the cluster yet`,
-        meaning: member.isLearner ? "It has no vote yet." : "It counts for the quorum as one that has failed.",
-        help: `${joinHelp} To take it back: 'litectl member remove ${id}'.`,
+        what: `Member ${id} has not joined the cluster yet`,
+        meaning: member.isLearner
+          ? "The member is a learner, so it does not affect the quorum."
+          : "Until it joins, it counts as a failed voter.",
+        help: `${joinHelp} To remove the member, run 'litectl member remove ${id}'.`,
         helpAlone: joinHelp,
       };
     }),
@@ -168,9 +178,9 @@ function urlUnreachable({ members }: Facts): Outcome {
         {
           level: "warning",
           member: memberName(member),
-          what: `${memberName(member)} advertises ${url}, where it cannot be reached from here: ${problem}`,
-          meaning: "Clients that take their endpoints from the member list do not find it there.",
-          help: "Start it with --advertise-client-urls as its clients have to write them: no localhost, no 0.0.0.0.",
+          what: `${memberName(member)} advertises ${url}, which is unreachable from this machine: ${problem}`,
+          meaning: "Clients that discover endpoints from the member list cannot reach the member at this URL.",
+          help: "Set --advertise-client-urls to an address that clients can reach, not localhost or 0.0.0.0.",
         },
       ];
     });
@@ -183,8 +193,8 @@ function twoVoters(facts: Facts): Outcome {
   return found({
     level: "warning",
     what: "The cluster has two voters",
-    meaning: "It stops as soon as one of them fails, which is worse than having one.",
-    help: "Add a third: 'litectl member add'.",
+    meaning: "The cluster loses its quorum if either voter fails, so it is less available than a single member.",
+    help: "Add a third member with 'litectl member add'.",
     helpAlone: quorumFirst,
   });
 }
@@ -200,8 +210,8 @@ function learner(facts: Facts): Outcome {
         level: "warning",
         member: memberName(member),
         what: `${memberName(member)} is a learner and has caught up`,
-        meaning: "It has the data but no vote, so it does not help when another member fails.",
-        help: `'litectl member promote ${hexId(member.id)}' gives it a vote.`,
+        meaning: "A learner has the data but does not vote, so it adds no fault tolerance.",
+        help: `Make it a voter with 'litectl member promote ${hexId(member.id)}'.`,
         helpAlone: quorumFirst,
       };
     }),
@@ -217,28 +227,30 @@ function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
   if (share?.kind === "known" && share.value === undefined) {
     return {
       meaning:
-        `${refusal} The member's database is well below its quota: either it has shrunk since, or an older litecd raised ` +
+        `${refusal} The member's database is well below its quota: either it has since shrunk, or an older litecd raised ` +
         `the alarm because the disk was nearly full.${whatTakesSpace(facts)}`,
-      help: "Check the free space on the disk of the member's data directory. Then 'litectl alarm disarm'.",
+      help: "Check the free space on the disk of the member's data directory. Then run 'litectl alarm disarm'.",
     };
   }
   return {
-    meaning: `Its space has run out. ${refusal}${whatTakesSpace(facts)}`,
-    help: `${makeSpace(facts)} Then 'litectl alarm disarm'.`,
+    meaning: `The member has run out of space. ${refusal}${whatTakesSpace(facts)}`,
+    help: `${makeSpace(facts)} Then run 'litectl alarm disarm'.`,
   };
 }
 
 const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | undefined) => AlarmHelp>> = {
   NOSPACE: noSpaceHelp,
   CORRUPT: () => ({
-    meaning: "Its data differs from that of the others, and the cluster refuses all requests for keys.",
+    meaning:
+      "The member's data differs from that of the other members. The cluster refuses all writes to keys and leases " +
+      "until the alarm is disarmed.",
     help:
-      "Find the one that is wrong with 'litectl endpoint hashkv --cluster', remove it and add it again without its data. " +
-      "Then 'litectl alarm disarm'.",
+      "Find the corrupt member with 'litectl endpoint hashkv --cluster', remove it, and add it again with an empty data " +
+      "directory. Then run 'litectl alarm disarm'.",
   }),
 };
 
-/** Every member lists all alarms among its errors, also without a quorum, in protobuf's text form. */
+/** Reads alarms from the status errors, where every member lists all alarms in protobuf text format, even without a quorum. */
 function alarm(facts: Facts): Outcome {
   const texts = statuses(facts).flatMap(([, { errors }]) => errors);
   const alarms = new Map<string, Finding>();
@@ -249,10 +261,10 @@ function alarm(facts: Facts): Outcome {
     const alarmed = facts.members.find((one) => one.id === id);
     const member = memberName(alarmed ?? { id, name: "" });
     const advice = alarmHelp[kind]?.(facts, alarmed) ?? {
-      meaning: "The cluster may refuse work.",
+      meaning: "The cluster may reject requests.",
       help: "See 'litectl alarm list'.",
     };
-    const what = `${member} has the alarm ${kind}`;
+    const what = `${member} has an active ${kind} alarm`;
     alarms.set(`${id} ${kind}`, { level: "critical", member, what, ...advice, helpAlone: quorumFirst });
   }
   return found(...alarms.values());
@@ -274,19 +286,20 @@ function dataDiffers(facts: Facts): Outcome {
     groups.set(group, [...(groups.get(group) ?? []), member]);
   }
   const compactions = new Set([...groups.keys()].map((group) => group.split(" ")[0]));
-  // The same data has another hash while a compaction is under way.
-  if (compactions.size > 1) return { findings: [], unseen: [{ why: "the members are being compacted" }] };
+  // Identical data can hash differently while a compaction is in progress.
+  if (compactions.size > 1) return { findings: [], unseen: [{ why: "a compaction is in progress" }] };
   const [most = [], ...others] = [...groups.values()].toSorted((left, right) => right.length - left.length);
   if (others.length === 0) return { findings: [], unseen };
   const odd = others.flat().map(memberName);
   const finding: Finding = {
     level: "critical",
     what: `The data of ${listed(odd)} differs from that of ${listed(most.map(memberName))} at the same revision`,
-    meaning: "Reads give one answer or the other. This must not happen, and does not heal by itself.",
+    meaning:
+      "Reads return different results depending on the member. This indicates corruption and does not repair itself.",
     help:
-      "Save what each of them has, with 'litectl snapshot save'. Then remove the one that is wrong, and add it again without " +
-      "its data.",
-    helpAlone: `Save what each of them has, with 'litectl snapshot save'. ${quorumFirst}`,
+      "Back up each member with 'litectl snapshot save'. Then remove the corrupt member and add it again with an empty " +
+      "data directory.",
+    helpAlone: `Back up each member with 'litectl snapshot save'. ${quorumFirst}`,
   };
   return { findings: [finding], unseen };
 }
@@ -300,9 +313,11 @@ function memberLags({ members }: Facts): Outcome {
       return {
         level: "warning",
         member: memberName(member),
-        what: `${memberName(member)} is more than a second behind the others: ${grouped(newest - later.raftAppliedIndex)} entries of the log`,
-        meaning: "Its watchers and serializable reads get old data, and it cannot help if another member fails.",
-        help: "Look at its disk, its processor and its network. A member that never catches up has too little of one.",
+        what:
+          `${memberName(member)} lags the other members by more than a second: ` +
+          `${grouped(newest - later.raftAppliedIndex)} log entries`,
+        meaning: "Its watches and serializable reads return stale data, and it cannot help if another member fails.",
+        help: "Check the member's disk, CPU and network. If it never catches up, one of them is a bottleneck.",
       };
     }),
   );
@@ -313,9 +328,10 @@ function versionsDiffer(facts: Facts): Outcome {
   if (new Set(known.map(([, { version }]) => version)).size < 2) return nothing;
   return found({
     level: "warning",
-    what: `The members have different versions: ${known.map(([member, { version }]) => `${memberName(member)} ${version}`).join(", ")}`,
-    meaning: "That is for the time of an upgrade. What the oldest one does not know, the cluster does not use.",
-    help: "Upgrade the others, one at a time: 'litectl endpoint status --cluster' shows who is left.",
+    what: `The members run different versions: ${known.map(([member, { version }]) => `${memberName(member)} ${version}`).join(", ")}`,
+    meaning:
+      "This is expected only during an upgrade. The cluster uses only the features that its oldest member supports.",
+    help: "Upgrade the remaining members one at a time. 'litectl endpoint status --cluster' shows their versions.",
   });
 }
 
@@ -324,9 +340,9 @@ function downgradeOpen(facts: Facts): Outcome {
   if (target === undefined) return nothing;
   return found({
     level: "warning",
-    what: `A downgrade to ${target.targetVersion} is under way`,
-    meaning: "Until it ends, the cluster is neither upgraded nor uses what is new.",
-    help: "Start the members with the version before theirs, one at a time, or call it off: 'litectl downgrade cancel'.",
+    what: `A downgrade to ${target.targetVersion} is in progress`,
+    meaning: "Until the downgrade ends, the cluster version is not upgraded and newer features are disabled.",
+    help: "Restart the members on the previous version one at a time, or cancel with 'litectl downgrade cancel'.",
     helpAlone: quorumFirst,
   });
 }

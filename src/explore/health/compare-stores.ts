@@ -1,13 +1,13 @@
-/** Compares the endpoints of a command line, to find separate stores that share a cluster id. */
+/** Compares the configured endpoints to find separate stores that share a cluster ID. */
 import { proveSeparate, refusalText, type StoreCalls } from "../../base/separate-stores.js";
 import type { EtcdClient } from "../../client/index.js";
 import { answerOf } from "../members/survey.js";
 import type { ReachedCluster } from "../reached-cluster.js";
 import type { SeparateStores } from "./facts.js";
 
-/** An endpoint may be down, and a linearizable call may wait for a quorum that does not exist. Other checks report that. */
+/** Timeout per call. An endpoint may be down, or a linearizable call may wait for a missing quorum; other checks report both. */
 const callMsMax = 1_000;
-/** For the first call, if it includes a login. */
+/** Timeout of the first call if it includes a login. */
 const loginMsMax = 3_000;
 
 interface Compared {
@@ -17,14 +17,14 @@ interface Compared {
   readonly calls: StoreCalls;
 }
 
-/** Compares all pairs of the endpoints that respond. Endpoints of clusters with different ids are not reported. */
+/** Compares every pair of responding endpoints. Pairs with different cluster IDs are not reported. */
 export async function findSeparateStores(
   cluster: ReachedCluster,
   endpoints: readonly string[],
 ): Promise<readonly SeparateStores[]> {
   const distinct = [...new Set(endpoints)];
   if (distinct.length < 2) return [];
-  // A store rejects the tokens of other stores.
+  // Log in at each endpoint, because a store rejects tokens issued by another store.
   const clients = distinct.map((endpoint) => cluster.loginAt?.(endpoint));
   try {
     const reached = await Promise.all(distinct.map((endpoint, at) => reach(cluster, endpoint, clients[at])));
@@ -36,7 +36,7 @@ export async function findSeparateStores(
   }
 }
 
-/** The reason to refuse these endpoints; undefined if they are not proven to be separate stores. */
+/** Returns the error message for rejecting these endpoints, or undefined unless they are proven to be separate stores. */
 export async function separateStoresProblem(
   cluster: ReachedCluster,
   endpoints: readonly string[],
@@ -57,7 +57,7 @@ async function reach(
   const calls: StoreCalls = {
     status: () => responseOf(raw.maintenance.status({}, within(callMsMax))),
     memberList: (linearizable) => responseOf(raw.cluster.memberList({ linearizable }, within(callMsMax))),
-    // No lease has the id 0, so this goes through the log and changes nothing.
+    // No lease has ID 0, so this goes through the Raft log and changes nothing.
     advanceLog: () => responseOf(raw.lease.leaseRevoke({ ID: 0n }, within(callMsMax))),
   };
   return { endpoint, clusterId: first.header.clusterId, memberId: first.header.memberId, calls };

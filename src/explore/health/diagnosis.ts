@@ -1,4 +1,4 @@
-/** From what was gathered of a cluster to what is wrong with it, and what could not be looked at. */
+/** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
 import type { ReachedCluster } from "../reached-cluster.js";
 import { clusterChecks, hasQuorum } from "./cluster-checks.js";
 import type { Facts, Finding, Unseen } from "./facts.js";
@@ -6,30 +6,30 @@ import { gather } from "./gather.js";
 import { resourceChecks } from "./resource-checks.js";
 import { findWithoutLogin } from "./without-login.js";
 
-// Exported here because another dynamically imported file would enlarge the code that every command loads.
+// Re-exported here because another dynamically imported module would enlarge the code that every command loads.
 export { separateStoresProblem } from "./compare-stores.js";
 
-/** All that is looked at, each by its name. */
+/** All checks. */
 export const checks = [...clusterChecks, ...resourceChecks];
 
 export type Named<T> = T & { readonly name: string };
 
 export interface Diagnosis {
-  /** Critical ones first. */
+  /** Critical findings first. */
   readonly findings: readonly Named<Finding>[];
   readonly unseen: readonly Named<Unseen>[];
-  /** 0 if it is unknown. */
+  /** 0 if unknown. */
   readonly memberCount: number;
-  /** Whether a question of the API stayed open, so that nobody can say that all is well. */
+  /** Whether a check that needs only the API could not run, so the cluster cannot be declared healthy. */
   readonly isOpen: boolean;
 }
 
-/** Looks at a cluster. Throws Failure if no endpoint tells who the members are. */
+/** Gathers facts and runs all checks. Throws Failure if no endpoint returns the member list. */
 export async function examine(cluster: ReachedCluster): Promise<Diagnosis> {
   return diagnose(await gather(cluster));
 }
 
-/** What can be diagnosed without a login. Undefined if that finds no cause for a failed login. */
+/** Runs the checks that need no login. Returns undefined if they do not explain why the login failed. */
 export async function examineWithoutLogin(cluster: ReachedCluster): Promise<Diagnosis | undefined> {
   const found = await findWithoutLogin(cluster);
   if (found === undefined) return undefined;

@@ -1,16 +1,16 @@
-/** What a look at a cluster gathers, and what its checks are given. */
+/** Types of `doctor`: the facts gathered from a cluster, and the findings that the checks derive from them. */
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { Part } from "../keys/kept-history.js";
 import type { Certificate } from "../members/certificates.js";
 import type { Metrics } from "../members/metrics.js";
 
-/** Something that was asked for, or why it is not known. */
+/** A fetched value, or the reason why it is unknown. */
 export type Answer<T> = { readonly kind: "known"; readonly value: T } | Unknown;
 
 export interface Unknown {
   readonly kind: "unknown";
   readonly why: string;
-  /** The server has refused to tell, so that somebody is there. */
+  /** Set if the server rejected the request, which proves that it is reachable. */
   readonly isRefusal?: true;
 }
 
@@ -23,29 +23,29 @@ export function unknown(why: string): Unknown {
 }
 
 export interface Facts {
-  /** The clock of this machine, in milliseconds since 1970. */
+  /** The local time, in ms since the Unix epoch. */
   readonly nowMs: number;
   readonly members: readonly MemberFacts[];
-  /** Endpoints of the command line that answer, each with the cluster that it belongs to. */
+  /** The configured endpoints that respond, with their cluster IDs. */
   readonly clusters: readonly { readonly endpoint: string; readonly clusterId: bigint }[];
-  /** Endpoints of the command line that do not answer, and that no member advertises. */
+  /** The configured endpoints that do not respond and that no member advertises. */
   readonly strangers: readonly { readonly endpoint: string; readonly why: string }[];
-  /** Pairs of those endpoints that are separate stores with one cluster id; none if absent. */
+  /** Pairs of configured endpoints that are separate stores with the same cluster ID. */
   readonly separateStores?: readonly SeparateStores[];
   readonly leases: Answer<number>;
-  /** Whether writes were answered between the two looks at the metrics of each member. */
+  /** Whether the probe writes between the two metrics scrapes succeeded. */
   readonly writes: Answer<true>;
-  /** What takes the most space, with its old values. Only asked for where space is short. */
+  /** The prefixes that use the most space, including history. Fetched only if space is low. */
   readonly largest: Answer<readonly Part[]> | undefined;
-  /** Only counted where there are many leases. */
+  /** The number of keys. Counted only if there are many leases. */
   readonly keys: Answer<number> | undefined;
-  /** `--cert` of the command line, if it was given. */
+  /** The client certificate of `--cert`, if given. */
   readonly ownCertificate: Certificate | undefined;
 }
 
 export interface SeparateStores {
   readonly endpoints: readonly [string, string];
-  /** What proves it. */
+  /** The evidence that they are separate. */
   readonly reason: string;
 }
 
@@ -54,44 +54,44 @@ export interface MemberFacts {
   /** Empty for a member that has not joined yet. */
   readonly name: string;
   readonly isLearner: boolean;
-  /** Each client URL that it advertises, with what is wrong with it; undefined if the member answers there. */
+  /** The advertised client URLs. `problem` is undefined if the member responds at that URL. */
   readonly urls: readonly { readonly url: string; readonly problem: string | undefined }[];
-  /** What the member was asked through; undefined if it does not answer. */
+  /** The endpoint used to query the member, or undefined if it does not respond. */
   readonly endpoint: string | undefined;
   readonly status: Answer<StatusResponse>;
-  /** The status a moment later, for a member that was behind. */
+  /** A second status, fetched only if the member was lagging. */
   readonly later: StatusResponse | undefined;
-  /** How many milliseconds a read took that needs a quorum. */
+  /** Latency of a linearizable read, in ms. */
   readonly read: Answer<number>;
   readonly hash: Answer<HashKVResponse>;
   readonly metrics: Answer<Metrics>;
-  /** The same from a moment before, in which something was written. */
+  /** The metrics scraped before the probe writes. */
   readonly earlierMetrics: Answer<Metrics>;
-  /** How many milliseconds longer a read takes that the member has to agree on with others than one of its own data. */
+  /** How much longer a linearizable read takes than a serializable read, in ms. */
   readonly agreementMs: Answer<number>;
-  /** How far its clock is ahead of this machine's, in milliseconds, give or take a second. */
+  /** How far the member's clock is ahead of the local clock, in ms. Accurate to about a second. */
   readonly clockAheadMs: Answer<number>;
-  /** Of the https URLs that it advertises, to clients and to members. */
+  /** The certificate chains at the member's https client and peer URLs. */
   readonly certificates: readonly { readonly url: string; readonly chain: Answer<readonly Certificate[]> }[];
 }
 
-/** What needs attention. */
+/** A problem that needs attention. */
 export interface Finding {
-  /** "critical" if the cluster refuses work, loses data, or soon will. */
+  /** "critical" if the cluster is rejecting requests or losing data, or soon will. */
   readonly level: "critical" | "warning";
-  /** Name of the member that it is about; undefined if it is about the cluster. */
+  /** Name of the affected member, or undefined if the finding applies to the whole cluster. */
   readonly member?: string;
-  /** What was seen. */
+  /** The observation. */
   readonly what: string;
-  /** What it means. */
+  /** The impact. */
   readonly meaning: string;
-  /** The command that helps, or what else does. */
+  /** The recommended command or action. */
   readonly help: string;
-  /** What helps as long as there is no quorum, if that is something else. */
+  /** Replaces `help` while the cluster has no quorum. */
   readonly helpAlone?: string;
 }
 
-/** What a check could not look at: of which member, and why. */
+/** The reason why a check was skipped, and the affected member, if any. */
 export interface Unseen {
   readonly member?: string;
   readonly why: string;

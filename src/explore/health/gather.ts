@@ -1,4 +1,4 @@
-/** Gathers what the checks look at. Every question has a bound, and a member that does not answer is asked nothing more. */
+/** Gathers the facts for the `doctor` checks. Every request has a timeout, and a member that does not respond gets no further requests. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status as errors } from "../../../proto/status.js";
@@ -14,10 +14,10 @@ import { findSeparateStores } from "./compare-stores.js";
 import { type Answer, type Facts, known, type MemberFacts, type SeparateStores, unknown } from "./facts.js";
 import { answers, highShare, newestIndex } from "./judging.js";
 
-/** From as many leases on it is worth counting the keys. */
+/** Keys are counted only if there are at least this many leases. */
 const leasesMany = 1_000;
 
-/** Each question to a member takes `--command-timeout` at most. Throws Failure if no endpoint tells who the members are. */
+/** Each request is limited to `--command-timeout`. Throws Failure if no endpoint returns the member list. */
 export async function gather(cluster: ReachedCluster): Promise<Facts> {
   const look = { cluster, timeoutMs: cluster.deadline().timeoutMs };
   const [survey, separateStores] = await Promise.all([
@@ -27,7 +27,7 @@ export async function gather(cluster: ReachedCluster): Promise<Facts> {
   const first = separateStores[0]?.endpoints[0];
   await using client = first === undefined ? undefined : cluster.loginAt?.(first);
   if (first === undefined || client === undefined) return await gatherFrom(look, survey, separateStores);
-  // A token is valid in one store only, so the other checks look at that store.
+  // A token is valid in only one store, so the remaining checks examine only that store.
   const alone = { ...look, cluster: narrowed(cluster, first, client) };
   return await gatherFrom(alone, await surveyMembers(alone), separateStores);
 }
@@ -55,7 +55,7 @@ async function gatherFrom(look: Look, survey: Survey, separateStores: readonly S
   const hashed = await withHashes(look, asked);
   const chosen = quorate ?? asked.find(answers)?.endpoint;
   const any = chosen === undefined ? undefined : cluster.at(chosen, cluster.deadline());
-  const leases = any === undefined ? unknown("no member answers") : await answerOf(countLeases(cluster, any));
+  const leases = any === undefined ? unknown("no member is responding") : await answerOf(countLeases(cluster, any));
   const isMany = leases.kind === "known" && leases.value >= leasesMany;
   return {
     nowMs: Date.now(),
@@ -76,7 +76,7 @@ async function gatherFrom(look: Look, survey: Survey, separateStores: readonly S
 
 async function askMember(look: Look, { member, urls, endpoint, status }: Surveyed): Promise<MemberFacts> {
   const { ID: id, name, isLearner } = member;
-  const silent = unknown("it does not answer");
+  const silent = unknown("the member is not responding");
   const isVoter = endpoint !== undefined && !isLearner;
   const [certificates, read, page] = await Promise.all([
     certificatesOf(look, [...member.clientURLs, ...member.peerURLs]),
@@ -101,10 +101,10 @@ async function askMember(look: Look, { member, urls, endpoint, status }: Surveye
   };
 }
 
-/** How often it is tried: a single read may have waited for something else. */
+/** Number of samples, since a single read may be delayed by something else. */
 const agreementReads = 3;
 
-/** How many milliseconds a read takes longer that needs a quorum than one that does not. */
+/** Returns how much longer a linearizable read takes than a serializable read, in ms. */
 async function timeAgreement(look: Look, endpoint: string): Promise<number> {
   const [agreed, own]: [number[], number[]] = [[], []];
   for (let at = 0; at < agreementReads; at++) {
@@ -119,8 +119,8 @@ const writesMsMax = 3_000;
 const writePauseMs = 100;
 
 /**
- * Has the members write to their disks for a while, so that there is something to see also where nobody writes: the revocation of a lease
- * that cannot be goes through the log, and changes nothing.
+ * Makes the members write to disk for a while, so that an idle cluster also has fsync metrics. Revoking lease 0, which cannot exist, goes
+ * through the Raft log and changes nothing.
  */
 async function writeNothing({ cluster, timeoutMs }: Look, endpoint: string): Promise<true> {
   const startedMs = performance.now();
@@ -134,7 +134,7 @@ async function writeNothing({ cluster, timeoutMs }: Look, endpoint: string): Pro
   return true;
 }
 
-/** Looks at the metrics a second time. */
+/** Scrapes the metrics a second time. */
 async function askAgain(look: Look, member: MemberFacts): Promise<MemberFacts> {
   const { endpoint, metrics: earlierMetrics } = member;
   if (endpoint === undefined || earlierMetrics.kind === "unknown") return member;
@@ -174,27 +174,27 @@ async function pageAt(
   };
 }
 
-/** The date of a page is cut to seconds, so that half a second is added. */
+/** The Date header is truncated to seconds, so half a second is added. */
 function aheadMs({ dateMs }: Page, nowMs: number): Answer<number> {
-  return dateMs === undefined ? unknown("/metrics has no date") : known(dateMs + 500 - nowMs);
+  return dateMs === undefined ? unknown("/metrics has no Date header") : known(dateMs + 500 - nowMs);
 }
 
-/** One member after the other, since writes may have to wait while a member reads all that it has. */
+/** Hashes one member at a time, since hashing reads the whole store and can block writes. */
 async function withHashes(look: Look, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
   if (members.filter(answers).length < 2) return members;
-  // A paused member is behind, perhaps by more than the history that the others keep.
+  // A paused member lags, possibly by more than the history that the others retain.
   if (members.some(isPaused)) {
     const others = await withHashes(
       look,
       members.filter((member) => !isPaused(member)),
     );
     return members.map(
-      (member) => others.find(({ id }) => id === member.id) ?? { ...member, hash: unknown("it is paused") },
+      (member) => others.find(({ id }) => id === member.id) ?? { ...member, hash: unknown("the member is paused") },
     );
   }
   const first = await hashesAt(look, members);
   const compactions = new Set(first.map(({ hash }) => (hash.kind === "known" ? hash.value.compactRevision : hash.why)));
-  // Hashes of histories that begin at different revisions differ. All members are through with a compaction in a moment.
+  // Hashes differ if the compact revisions differ. All members finish a compaction quickly, so retry once.
   const isDisturbed = compactions.size > 1 || compactions.has(errors.Compacted.message);
   return isDisturbed ? hashesAt(look, members) : first;
 }
@@ -207,7 +207,7 @@ async function hashesAt(look: Look, members: readonly MemberFacts[]): Promise<re
   const hashed: MemberFacts[] = [];
   for (const member of members) {
     const { endpoint, status } = member;
-    // Without the status of each, there is no revision that all of them have.
+    // `revision` was computed without this member's status, so the member may not have it.
     const isAsked = endpoint !== undefined && status.kind === "known";
     hashed.push(
       isAsked ? { ...member, hash: await hashAt(look, endpoint, revision) } : { ...member, hash: unasked(status) },
@@ -217,7 +217,7 @@ async function hashesAt(look: Look, members: readonly MemberFacts[]): Promise<re
 }
 
 function unasked(status: MemberFacts["status"]): MemberFacts["hash"] {
-  return status.kind === "unknown" ? status : unknown("it does not answer");
+  return status.kind === "unknown" ? status : unknown("the member is not responding");
 }
 
 function hashAt({ cluster, timeoutMs }: Look, endpoint: string, revision: bigint): Promise<Answer<HashKVResponse>> {
@@ -234,10 +234,10 @@ async function countKeys(cluster: ReachedCluster, options: CallOptions): Promise
   return Number(count);
 }
 
-/** Long enough for a healthy member to apply what it was behind. */
+/** Long enough for a healthy member to catch up, in ms. */
 const catchUpMs = 1_000;
 
-/** Asks those again that were behind, at once and after a moment: on a busy cluster everybody is, by a little. */
+/** Fetches the status of lagging members again, immediately and after a pause, since every member of a busy cluster lags slightly. */
 async function withLater(look: Look, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
   const newest = newestIndex(members);
   const isBehind = ({ status, later }: MemberFacts): boolean => {

@@ -1,15 +1,15 @@
-/** What the checks share: how they go from member to member, and how they word things. */
+/** The `Check` type, and the functions that checks use to iterate over members and format findings. */
 
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { humanSize } from "../../base/shown-numbers.js";
 import { memberName } from "../members/member-name.js";
 import { type Answer, type Facts, type Finding, known, type MemberFacts, type Outcome, unknown } from "./facts.js";
 
-/** A pure function of what was gathered. */
+/** A `doctor` check: a pure function of the gathered facts. */
 export interface Check {
-  /** Of its findings: stable, for programs. */
+  /** The check's ID. Scripts rely on it, so it must not change. */
   readonly name: string;
-  /** What it needs: a check that only lacks more than the API does not make the whole look fail. */
+  /** "more" if the check needs more than the API, such as /metrics. Skipping such a check does not fail the diagnosis. */
   readonly needs: "api" | "more";
   readonly look: (facts: Facts) => Outcome;
 }
@@ -20,7 +20,7 @@ export function found(...findings: readonly (Finding | undefined)[]): Outcome {
   return { findings: findings.filter((finding) => finding !== undefined), unseen: [] };
 }
 
-/** Judges what each member that answers has told. A member that does not answer is a finding of its own. */
+/** Runs `evaluate` on a fact of each responding member. Members that do not respond are reported by another check. */
 export function ofEach<T>(
   { members }: Facts,
   told: (member: MemberFacts) => Answer<T>,
@@ -41,7 +41,7 @@ export function answers({ endpoint }: MemberFacts): boolean {
   return endpoint !== undefined;
 }
 
-/** For a check of the members' status: says which of them answer, but may not tell it. */
+/** Wraps a check that needs member status, so that it reports responding members whose status is unavailable as skipped. */
 export function withStatus(look: Check["look"]): Check["look"] {
   return (facts) => {
     const { findings, unseen } = look(facts);
@@ -54,18 +54,18 @@ export function withStatus(look: Check["look"]): Check["look"] {
   };
 }
 
-/** The members that tell their status. */
+/** Returns the members whose status is known. */
 export function statuses({ members }: Facts): readonly (readonly [member: MemberFacts, status: StatusResponse])[] {
   return members.flatMap((member) => (member.status.kind === "known" ? [[member, member.status.value] as const] : []));
 }
 
-/** The newest entry of the log that any member knows to be committed. */
+/** Returns the highest commit index that any member reports. */
 export function newestIndex(members: readonly MemberFacts[]): bigint {
   const indexes = members.flatMap(({ status }) => (status.kind === "known" ? [status.value.raftIndex] : []));
   return indexes.reduce((newest, one) => (one > newest ? one : newest), 0n);
 }
 
-/** The command that forgets all old values. */
+/** Returns the command that compacts all history. */
 export function compaction(facts: Facts): string {
   const revisions = statuses(facts).map(([, { header }]) => header?.revision ?? 0n);
   return `'litectl compaction ${revisions.reduce((newest, one) => (one > newest ? one : newest), 0n)}'`;
@@ -73,17 +73,17 @@ export function compaction(facts: Facts): string {
 
 export function makeSpace(facts: Facts): string {
   return (
-    `${compaction(facts)} forgets old values, and 'litectl defrag --cluster' then gives their space back. If that is not ` +
-    "enough, start the members with a larger --quota-backend-bytes."
+    `Run ${compaction(facts)} to discard old revisions and 'litectl defrag --cluster' to reclaim their space. If that ` +
+    "is not enough, restart the members with a larger --quota-backend-bytes."
   );
 }
 
-/** For what can only be done by a cluster that takes writes. */
-export const quorumFirst = "That takes a quorum: start the members that are missing first.";
+/** Replaces advice that requires a writable cluster. */
+export const quorumFirst = "Fixing this requires a quorum, so restart the missing members first.";
 
 const quotaShareMax = 0.8;
 
-/** How much of its quota a member uses, if that is so much that it has to be told. */
+/** Returns the fraction of its quota that a member uses, or undefined if it is below the warning threshold. */
 export function highShare({ status, metrics }: MemberFacts): Answer<number | undefined> {
   const quota = quotaOf({ status, metrics });
   if (status.kind === "unknown") return status;
@@ -92,23 +92,23 @@ export function highShare({ status, metrics }: MemberFacts): Answer<number | und
   return known(share < quotaShareMax ? undefined : share);
 }
 
-/** Bytes. Servers before 3.6 tell it in their metrics alone. */
+/** Returns the quota in bytes. Servers before 3.6 report it only in their metrics. */
 export function quotaOf({ status, metrics }: Pick<MemberFacts, "status" | "metrics">): Answer<number> {
   if (status.kind === "unknown") return status;
   if (status.value.dbSizeQuota > 0n) return known(Number(status.value.dbSizeQuota));
   if (metrics.kind === "unknown") return metrics;
   const quota = metrics.value.sum("etcd_server_quota_backend_bytes") ?? 0;
-  return quota > 0 ? known(quota) : unknown("it does not tell its quota");
+  return quota > 0 ? known(quota) : unknown("the member does not report its quota");
 }
 
-/** What takes the space, as a sentence; empty if nobody has found out. */
+/** Returns a sentence that lists the largest prefixes, or an empty string if they are unknown. */
 export function whatTakesSpace({ largest }: Facts): string {
   if (largest?.kind !== "known" || largest.value.length === 0) return "";
   const parts = largest.value.map(({ prefix, bytes }) => `${word(prefix)} (about ${humanSize(BigInt(bytes))})`);
-  return ` Old values included, most is in ${listed(parts)}; 'litectl tree --sort history' has more.`;
+  return ` The most space, including history, is used by ${listed(parts)}; see 'litectl tree --sort history'.`;
 }
 
-/** A word for a shell. Names and URLs are those of the member list, where anybody may have written them. */
+/** Quotes text for a shell. Names and URLs come from the member list and are untrusted. */
 export function word(text: string): string {
   return /^[\w@%+=:,./[\]-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }
@@ -119,7 +119,7 @@ export function listed(names: readonly string[]): string {
   return names.length < 2 ? last : `${names.slice(0, -1).join(", ")} and ${last}`;
 }
 
-/** Numbers with a comma between thousands. */
+/** Formats a number with thousands separators. */
 export function grouped(count: number | bigint): string {
   return count.toLocaleString("en-US");
 }

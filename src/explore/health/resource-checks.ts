@@ -1,4 +1,4 @@
-/** Checks of what a cluster lives on: space, disks, network, clocks, files and certificates. */
+/** `doctor` checks of resources: quota, disks, history, leases, network, clocks, file descriptors and certificates. */
 
 import { describeShortage } from "../../base/disk-shortage.js";
 import { humanSize } from "../../base/shown-numbers.js";
@@ -47,10 +47,10 @@ function spaceLow(facts: Facts): Outcome {
     return {
       level: share < quotaShareCritical ? "warning" : "critical",
       member: memberName(member),
-      what: `${memberName(member)} uses ${percent(share)} of its space: ${humanSize(dbSize)} of ${humanSize(BigInt(quota.value))}`,
+      what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(dbSize)} of ${humanSize(BigInt(quota.value))}`,
       meaning: `At 100 % the whole cluster refuses writes.${whatTakesSpace(facts)}`,
       ...(isFragmented(dbSize, dbSizeInUse)
-        ? { help: `'litectl defrag --endpoints ${url}' gives ${humanSize(dbSize - dbSizeInUse)} back.` }
+        ? { help: `Run 'litectl defrag --endpoints ${url}' to reclaim ${humanSize(dbSize - dbSizeInUse)}.` }
         : { help: makeSpace(facts), helpAlone: quorumFirst }),
     };
   });
@@ -65,13 +65,13 @@ function diskFull({ members }: Facts): Outcome {
       const shortage = shortageOf(member);
       if (shortage === undefined) return undefined;
       const effect = isPaused(member)
-        ? "The member is paused: it stores no new writes, and its clients have to use other members."
-        : "The member is writing to its last reserve.";
-      const refusal = " No quorum has space, so the cluster refuses writes that add data.";
-      const help = "Free space on that disk, or enlarge it. The member then resumes by itself.";
+        ? "The member is paused: it stores no new writes, and its clients must use other members."
+        : "The member is using its last reserve of disk space.";
+      const refusal = " Fewer than a quorum of members have free space, so the cluster refuses writes that add data.";
+      const help = "Free up space on the disk or enlarge it. The member then resumes automatically.";
       const replace =
-        " If it waits for a snapshot, shrink that: delete keys, compact, and defragment the other members." +
-        " If its own data fills the disk, replace the member.";
+        " If the member is waiting for a snapshot, shrink the snapshot: delete keys, compact, and defragment the other" +
+        " members. If its own data fills the disk, replace the member.";
       return {
         level: member.isLearner ? "warning" : "critical",
         member: memberName(member),
@@ -83,7 +83,7 @@ function diskFull({ members }: Facts): Outcome {
   );
 }
 
-/** Below this it is not worth a defragmentation. */
+/** Smaller databases are not worth defragmenting. */
 const fragmentedBytesMin = 100_000_000n;
 
 function isFragmented(sizeBytes: bigint, inUseBytes: bigint): boolean {
@@ -97,17 +97,19 @@ function fragmented(facts: Facts): Outcome {
       return {
         level: "warning",
         member: memberName(member),
-        what: `${memberName(member)} uses ${humanSize(dbSizeInUse)} of the ${humanSize(dbSize)} that its database takes`,
-        meaning: "The rest is free, but counts for the quota, and belongs to no other program.",
-        help: `'litectl defrag --endpoints ${word(member.endpoint ?? "")}' gives it back. The member does not answer meanwhile.`,
+        what: `The database of ${memberName(member)} is fragmented: ${humanSize(dbSizeInUse)} of ${humanSize(dbSize)} in use`,
+        meaning: "The unused space counts towards the quota and is not available to other programs.",
+        help:
+          `Run 'litectl defrag --endpoints ${word(member.endpoint ?? "")}' to reclaim it. ` +
+          "The member does not respond while it defragments.",
       };
     }),
   );
 }
 
-/** A cluster that was never compacted is small up to here. */
+/** A cluster that has never been compacted is reported from this many revisions. */
 const neverCompactedRevisionsMin = 10_000;
-/** An hour of five thousand writes a second is less. */
+/** Limit on revisions since the last compaction. Exceeds one hour of history at 5,000 writes per second. */
 const keptRevisionsMax = 20_000_000;
 
 function historyGrows(facts: Facts): Outcome {
@@ -115,7 +117,7 @@ function historyGrows(facts: Facts): Outcome {
   for (const [member, { header }] of statuses(facts)) {
     const compacted = compactRevisionOf(member);
     if (compacted === undefined) {
-      unseen.push({ member: memberName(member), why: "it does not tell when it was compacted" });
+      unseen.push({ member: memberName(member), why: "the member does not report its compact revision" });
       continue;
     }
     const isNever = compacted <= 0;
@@ -124,12 +126,12 @@ function historyGrows(facts: Facts): Outcome {
     return found({
       level: "warning",
       what: isNever
-        ? `The history has never been compacted, and has ${grouped(kept)} revisions`
+        ? `The history has never been compacted and has ${grouped(kept)} revisions`
         : `${grouped(kept)} revisions have been written since the last compaction`,
-      meaning: "The cluster keeps every old value, until its space has run out.",
+      meaning: "The cluster retains every old value until it runs out of space.",
       help:
-        "Start the members with --auto-compaction-retention, such as 1h, so that they forget old values. " +
-        `${compaction(facts)} does it once.`,
+        "Start the members with --auto-compaction-retention (for example 1h) to compact automatically, " +
+        `or run ${compaction(facts)} to compact once.`,
       helpAlone: quorumFirst,
     });
   }
@@ -148,28 +150,31 @@ function leasesPileUp({ leases, keys }: Facts): Outcome {
   if (leases.kind === "unknown") return { findings: [], unseen: [{ why: leases.why }] };
   const idle = keys?.kind === "known" ? leases.value - keys.value : 0;
   if (idle < idleLeasesMax && leases.value < leasesMax) return nothing;
-  const without = idle > 0 ? `, of which ${grouped(idle)} or more have no key` : "";
+  const without = idle > 0 ? `, at least ${grouped(idle)} of them without keys` : "";
   return found({
     level: "warning",
     what: `There are ${grouped(leases.value)} leases${without}`,
     meaning:
-      "A program grants leases and neither uses nor revokes them. They cost memory, and time when the leader changes.",
-    help: "'litectl lease list' shows them, 'litectl lease timetolive ID --keys' what one is for. Share a lease among keys.",
+      "An application probably grants leases that it neither uses nor revokes. " +
+      "Leases consume memory and slow down leader changes.",
+    help:
+      "List the leases with 'litectl lease list' and inspect one with 'litectl lease timetolive ID --keys'. " +
+      "Share one lease among many keys.",
   });
 }
 
 const fsyncSecondsMax = 0.1;
-/** A single slow write says nothing: disks have hiccups. */
+/** A single slow fsync is ignored, since every disk has occasional latency spikes. */
 const slowWritesMin = 2;
 
-/** What the disk has taken for each batch of the log, since the look began. */
+/** Returns the WAL fsync latencies observed between the two metrics scrapes. */
 function recentWrites({ writes }: Facts, { metrics, earlierMetrics }: MemberFacts): Answer<Observations> {
   if (metrics.kind === "unknown") return metrics;
   if (earlierMetrics.kind === "unknown") return earlierMetrics;
   const recent = metrics.value.since(earlierMetrics.value, "etcd_disk_wal_fsync_duration_seconds", fsyncSecondsMax);
-  // With --unsafe-no-fsync nothing waits for the disk, whatever is written.
+  // With --unsafe-no-fsync, there are no fsyncs even if the probe writes succeeded.
   return recent.count === 0 && writes.kind === "unknown"
-    ? unknown(`nothing was written: ${writes.why}`)
+    ? unknown(`the test writes failed: ${writes.why}`)
     : known(recent);
 }
 
@@ -182,9 +187,9 @@ function diskSlow(facts: Facts): Outcome {
       return {
         level: "warning",
         member: memberName(member),
-        what: `${grouped(above)} of ${grouped(count)} writes to the disk of ${memberName(member)} have just taken more than ${inMs(bound)}`,
-        meaning: "Every put waits for the disks of a majority, and a slow one can cost the leader its office.",
-        help: "Give the log an SSD that nobody else keeps busy (--wal-dir). 'litectl check perf' measures the cluster.",
+        what: `${grouped(above)} of ${grouped(count)} recent fsyncs on ${memberName(member)} took more than ${inMs(bound)}`,
+        meaning: "Every write waits for fsync on a quorum, and a slow disk can trigger a leader election.",
+        help: "Put the WAL on a dedicated SSD (--wal-dir). Benchmark the cluster with 'litectl check perf'.",
       };
     },
   );
@@ -196,16 +201,19 @@ function networkSlow(facts: Facts): Outcome {
   if (facts.members.filter(({ isLearner }) => !isLearner).length < 2) return nothing;
   return ofEach(
     facts,
-    // What keeps a member from agreeing with others is told by other checks.
+    // Other checks report why a member cannot serve a linearizable read.
     ({ agreementMs }) => (agreementMs.kind === "known" ? agreementMs : known(0)),
     (ms, member) => {
       if (ms < agreementMsMax) return undefined;
       return {
         level: "warning",
         member: memberName(member),
-        what: `A read that ${memberName(member)} has to agree on with others takes ${Math.round(ms)} ms longer than one of its own data`,
-        meaning: "Writes wait for a majority, and members that hear nothing of their leader elect another one.",
-        help: "For members that are far apart: --heartbeat-interval of about the round trip, --election-timeout ten times that.",
+        what: `A linearizable read on ${memberName(member)} takes ${Math.round(ms)} ms longer than a serializable read`,
+        meaning:
+          "Network latency delays every write, and followers that miss the leader's heartbeats start an election.",
+        help:
+          "If the members are far apart, set --heartbeat-interval to about the round-trip time and --election-timeout " +
+          "to ten times that.",
       };
     },
   );
@@ -229,9 +237,12 @@ function manyElections(facts: Facts): Outcome {
       return {
         level: "warning",
         member: memberName(member),
-        what: `${memberName(member)} has seen ${grouped(changes)} leaders in ${hours < 2 ? "the last hour" : `${Math.round(hours)} hours`}`,
-        meaning: "Nothing is written while there is no leader. Disks or network are too slow, or members restart.",
-        help: "Look at disk-slow, network-slow and the members' logs; --heartbeat-interval and --election-timeout can be raised.",
+        what: `${memberName(member)} has seen ${grouped(changes)} leader changes in ${hours < 2 ? "the last hour" : `${Math.round(hours)} hours`}`,
+        meaning:
+          "Writes stall while there is no leader. Likely causes are slow disks, a slow network or restarting members.",
+        help:
+          "Check for disk-slow and network-slow findings and read the members' logs. " +
+          "Consider raising --heartbeat-interval and --election-timeout.",
       };
     },
   );
@@ -250,18 +261,18 @@ function filesRunOut(facts: Facts): Outcome {
       return {
         level: "warning",
         member: memberName(member),
-        what: `${memberName(member)} has ${grouped(open)} files open, and may have ${grouped(limit)}`,
-        meaning: "Each connection takes one. When they have run out, nobody can connect.",
-        help: "Raise the limit (LimitNOFILE in systemd), or find out who has so many connections.",
+        what: `${memberName(member)} has ${grouped(open)} files open, of a maximum of ${grouped(limit)}`,
+        meaning: "Each connection uses a file descriptor. At the limit, the member cannot accept new connections.",
+        help: "Raise the limit (LimitNOFILE in systemd), or find the client that opens so many connections.",
       };
     },
   );
 }
 
-/** Of what a page tells, which is cut to seconds and may have been under way for a while. */
+/** Maximum clock skew. Allows for the Date header's one-second resolution and for network delay. */
 const clockMsMax = 3_000;
 
-/** The members' clocks are compared with the middle one of them, so that it is told if this machine's is wrong. */
+/** Compares each member's clock with the median of the members, so that a wrong local clock is reported as such. */
 function clockOff(facts: Facts): Outcome {
   const ahead = facts.members.flatMap(({ clockAheadMs }) =>
     clockAheadMs.kind === "known" ? [clockAheadMs.value] : [],
@@ -287,7 +298,7 @@ function clockOff(facts: Facts): Outcome {
   return { ...members, findings: [...members.findings, ...found(own).findings] };
 }
 
-/** Of two in the middle, the one that is closer to this machine's clock. */
+/** Returns the median. Of two middle values, picks the one closer to the local clock. */
 function middleOf(aheadMs: readonly number[]): number {
   const sorted = aheadMs.toSorted((left, right) => left - right);
   const [low = 0, high = 0] = [sorted[Math.floor((sorted.length - 1) / 2)], sorted[Math.floor(sorted.length / 2)]];
@@ -301,8 +312,9 @@ function clockFinding(whose: string, aheadMs: number, others: string, member?: s
     level: "warning",
     ...(member === undefined ? {} : { member }),
     what: `${whose} is ${seconds} s ${aheadMs > 0 ? "ahead of" : "behind"} ${others}`,
-    meaning: "Logs cannot be compared, and certificates and tokens are valid too late or too long.",
-    help: "Let a time service set it, such as chrony.",
+    meaning:
+      "Log timestamps cannot be correlated, and certificates and tokens become valid or expire at the wrong time.",
+    help: "Synchronize the clock with an NTP service such as chrony.",
   };
 }
 
@@ -312,7 +324,7 @@ const certificateDaysCritical = 3;
 
 function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome {
   const unseen: Unseen[] = [];
-  /** One certificate often serves several URLs, and an authority several certificates. */
+  /** Deduplicates certificates, since one certificate often serves several URLs and one CA signs several certificates. */
   const places = new Map<string, { readonly certificate: Certificate; readonly urls: string[] }>();
   for (const member of members) {
     for (const { url, chain } of member.certificates) {
@@ -332,7 +344,7 @@ function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome 
   return { ...found(...shown, own), unseen };
 }
 
-/** Certificates that live for days only are renewed late: a fifth of their life is enough for them. */
+/** Short-lived certificates are renewed close to expiry, so they are reported only in the last fifth of their lifetime. */
 function expiry({ subject, fromMs, untilMs }: Certificate, where: string, nowMs: number): Finding | undefined {
   const leftDays = (untilMs - nowMs) / dayMs;
   const lifeDays = (untilMs - fromMs) / dayMs;
@@ -340,9 +352,9 @@ function expiry({ subject, fromMs, untilMs }: Certificate, where: string, nowMs:
   const date = new Date(untilMs).toISOString().slice(0, 16).replace("T", " ");
   return {
     level: leftDays < Math.min(certificateDaysCritical, lifeDays / 10) ? "critical" : "warning",
-    what: `The certificate "${subject}" ${where} ${leftDays < 0 ? "has expired" : "expires"}: ${date} UTC`,
-    meaning: "From then on no connection is made that needs it.",
-    help: "Put a new one into the same file. Servers and clients take it for their next connection, without a restart.",
+    what: `The certificate "${subject}" ${where} ${leftDays < 0 ? "expired" : "expires"} on ${date} UTC`,
+    meaning: "After expiry, new connections that use this certificate fail.",
+    help: "Replace the certificate in the same file. Servers and clients load it for their next connection, without a restart.",
   };
 }
 

@@ -1,4 +1,4 @@
-/** The diagnosis of a cluster that accepts no login or does not list its members: from the metrics of the given endpoints alone. */
+/** Diagnoses a cluster that accepts no login or does not list its members, using only the metrics of the configured endpoints. */
 import { describeShortage } from "../../base/disk-shortage.js";
 import { isPaused, shortageOf } from "../members/disk-report.js";
 import { connectTrouble } from "../members/endpoint-trouble.js";
@@ -8,7 +8,7 @@ import { type Finding, unknown } from "./facts.js";
 
 type NamedFinding = Finding & { readonly name: string };
 
-/** Undefined if no endpoint is paused or lacks a leader, so that the failure has another cause, such as a wrong password. */
+/** Returns undefined if no endpoint is paused or leaderless. The failure then has another cause, such as a wrong password. */
 export async function findWithoutLogin(
   cluster: ReachedCluster,
 ): Promise<{ readonly findings: readonly NamedFinding[]; readonly memberCount: number } | undefined> {
@@ -32,7 +32,7 @@ async function lookAt(cluster: ReachedCluster, endpoint: string): Promise<Endpoi
   return trouble === undefined ? report : { endpoint, metrics: unknown(trouble) };
 }
 
-/** 0 if the endpoint does not report it, as etcd 3.4. */
+/** Returns 0 if the endpoint does not report its peers, as with etcd 3.4. */
 function memberCountAt({ metrics }: EndpointMetrics): number {
   return (metrics.kind === "known" ? metrics.value.sum("etcd_network_known_peers") : undefined) ?? 0;
 }
@@ -42,10 +42,10 @@ function noQuorum(what: string): NamedFinding {
     name: "no-quorum",
     level: "critical",
     what,
-    meaning: "Writes, linearizable reads and logins fail there until a majority of the members is connected.",
+    meaning: "Writes, linearizable reads and logins fail until a majority of the members is connected.",
     help:
-      "Start the missing members, and check the network between the members. If a majority is gone for good, start one " +
-      "that is left with --force-new-cluster, once.",
+      "Start the missing members and check the network between the members. If a majority is permanently lost, start " +
+      "one remaining member once with --force-new-cluster.",
   };
 }
 
@@ -54,8 +54,8 @@ function cutOff({ endpoint }: EndpointMetrics): NamedFinding {
     name: "no-leader",
     level: "critical",
     what: `${endpoint} has no leader, although other endpoints have one`,
-    meaning: "The member is cut off from the others. Its clients cannot write or log in.",
-    help: "Check the network between the members, and the member's log.",
+    meaning: "The member is partitioned from the others. Its clients cannot write or log in.",
+    help: "Check the network between the members and this member's log.",
   };
 }
 
@@ -68,8 +68,8 @@ function pauseOf({ endpoint, metrics }: EndpointMetrics): readonly NamedFinding[
       name: "disk-full",
       level: "critical",
       what: `The member at ${endpoint} is paused because its disk is nearly full: ${describeShortage(shortage)}`,
-      meaning: "The member accepts no writes or logins, and does not count for the quorum.",
-      help: "Free disk space there. The member then resumes by itself.",
+      meaning: "The member accepts no writes or logins, and does not count towards the quorum.",
+      help: "Free up space on the member's disk. The member then resumes automatically.",
     },
   ];
 }
@@ -80,9 +80,9 @@ function silenceOf({ endpoint, metrics }: EndpointMetrics): readonly NamedFindin
     {
       name: "endpoint-silent",
       level: "warning",
-      what: `${endpoint} does not respond: ${metrics.why}`,
-      meaning: "If it is a member, the cluster may need it for its quorum.",
-      help: "Start it again, and check its log.",
+      what: `${endpoint} is not responding: ${metrics.why}`,
+      meaning: "If this endpoint is a member, the cluster may need it for a quorum.",
+      help: "Restart the member and check its log.",
     },
   ];
 }

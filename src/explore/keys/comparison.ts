@@ -1,4 +1,4 @@
-/** What is not the same in two clusters, or in one and its past. */
+/** Compares the keys of two clusters, or of one cluster at two revisions. */
 import type { KeyRange, KeyValue, ReadOptions } from "../../client/index.js";
 import { borrowed, type KeyReader } from "./ranges.js";
 
@@ -7,24 +7,24 @@ export interface Side {
   readonly client: KeyReader;
   /** The keys that are compared. */
   readonly range: KeyRange;
-  /** For each of many calls; the newest revision unless they say another. */
+  /** Options for every request. Reads the latest revision unless they specify one. */
   readonly options: ReadOptions;
 }
 
 interface ComparisonRules {
-  /** The name that a key of this side has on the other; the same if absent. */
+  /** Maps a key of `here` to its name in `there`. Default: the same name. */
   readonly rename?: (key: Uint8Array) => Uint8Array;
-  /** Whether a key with another lease counts as changed. */
+  /** Whether a different lease counts as a change. */
   readonly withLeases?: boolean;
-  /** Leaves out keys of this side that have not changed from this revision on; undefined compares all. */
+  /** Skips keys of `here` that were last modified before this revision. If undefined, all keys are compared. */
   readonly since?: bigint | undefined;
 }
 
-/** "missing" is there on this side alone, "surplus" on the other one alone. */
+/** "missing": the key exists only in `here`. "surplus": only in `there`. */
 export type Difference = "missing" | "surplus" | "changed";
 
 export interface ComparisonState {
-  /** Keys that are the same on both sides. */
+  /** Number of keys that are equal on both sides. */
   same: number;
   missing: number;
   surplus: number;
@@ -35,17 +35,17 @@ export interface ComparisonState {
 interface Found {
   readonly difference: Difference;
   readonly key: Uint8Array;
-  /** The key on each side, undefined where it is missing. The values are good until the next differences are asked for. */
+  /** The key-value pair on each side, or undefined if absent. Values are valid only until the next batch is requested. */
   readonly here: Pair | undefined;
   readonly there: Pair | undefined;
 }
 
 type Pair = KeyValue<Uint8Array>;
 
-/** Compares by two scans side by side, each at a revision of its own, with a page of each in memory. */
+/** Compares two stores by merging two scans, each at its own revision. Holds one page of each in memory. */
 export class Comparison {
   readonly state: ComparisonState = { same: 0, missing: 0, surplus: 0, changed: 0 };
-  /** The last key that was looked at; empty before the first one. */
+  /** The last key compared. Initially empty. */
   position: Uint8Array = new Uint8Array();
   private readonly sides: { readonly here: Side; readonly there: Side };
   private readonly rules: ComparisonRules;
@@ -55,7 +55,7 @@ export class Comparison {
     this.rules = rules;
   }
 
-  /** What differs, in the order of keys, some at a time, and perhaps none. Rejects with what a call throws. */
+  /** Yields the differences in key order, in batches that may be empty. Propagates RPC errors. */
   async *run(): AsyncGenerator<readonly Found[]> {
     const { rename = (key: Uint8Array): Uint8Array => key } = this.rules;
     const here = new Cursor(pagesOf(this.sides.here), rename);
@@ -81,7 +81,7 @@ export class Comparison {
         yield found;
         found = [];
       }
-      // Within a page nothing is waited for.
+      // Await only at the end of a page.
       if (order <= 0 && !here.step()) await here.next();
       if (order >= 0 && !there.step()) await there.next();
     }
@@ -117,7 +117,7 @@ class Cursor {
     return this.index >= this.page.length - 1;
   }
 
-  /** To the next pair of the page; false if there is none. */
+  /** Advances to the next pair in the page. Returns false at the end of the page. */
   step(): boolean {
     if (this.isLastOfPage) return false;
     this.index++;
@@ -126,7 +126,7 @@ class Cursor {
     return true;
   }
 
-  /** To the first pair of the next page that has any; `pair` is undefined when there is none. */
+  /** Advances to the first pair of the next non-empty page. At the end of the scan, `pair` is undefined. */
   async next(): Promise<void> {
     do {
       const { done, value } = await this.pages.next();
@@ -137,7 +137,7 @@ class Cursor {
   }
 }
 
-/** Below 0 if the key of this side comes first, above 0 if that of the other does. */
+/** Returns a negative number if the key of `here` sorts first, and a positive number if the key of `there` does. */
 function orderOf(here: Cursor, there: Cursor): number {
   if (there.pair === undefined) return -1;
   return here.pair === undefined ? 1 : Buffer.compare(here.key, there.key);

@@ -1,16 +1,16 @@
-/** Patterns for keys, as shells have them for files: `*` and `?` stay within a level, `**` does not. */
+/** Shell-style glob patterns for keys. `*` and `?` match within one level, and `**` matches across levels. */
 import { InputError } from "../../base/go.js";
 
 export interface Glob {
-  /** What all fitting keys begin with; byte text like the pattern. */
+  /** The literal prefix of all matching keys, as byte text. */
   readonly start: string;
-  /** Whether the pattern is a key as it stands. */
+  /** Whether the pattern has no wildcards. */
   readonly isKey: boolean;
-  /** Whether a key fits, which is given as byte text. */
+  /** Whether a key, given as byte text, matches. */
   readonly fits: (key: string) => boolean;
 }
 
-/** Throws InputError for a pattern that makes no sense. */
+/** Compiles a pattern. Throws InputError if it is invalid. */
 export function globOf(pattern: string, separator: string): Glob {
   const characters = Array.from(pattern);
   const wall = Array.from(separator, literal).join("");
@@ -34,13 +34,13 @@ export function globOf(pattern: string, separator: string): Glob {
   return { start, isKey, fits: (key) => expression.test(key) };
 }
 
-/** Stands for the separator; no source of an expression has this character. */
+/** Placeholder for the separator. This character never occurs in the generated regex source. */
 const wallMark = "\0";
 const within = `(?:(?!${wallMark}).)`;
 
 interface Piece {
   readonly source: string;
-  /** Where the pattern goes on. */
+  /** Index of the next character in the pattern. */
   readonly end: number;
 }
 
@@ -50,25 +50,25 @@ function wildcard(characters: readonly string[], at: number, separator: string):
   let end = at;
   while (characters[end] === "*") end++;
   if (end - at === 1) return { source: `${within}*`, end };
-  // Between separators ** also stands for no level at all: a/**/b fits a/b.
+  // Between two separators, `**` also matches zero levels.
   const isLevel = at === 0 || characters.slice(0, at).join("").endsWith(separator);
   const behind = end + Array.from(separator).length;
   if (!isLevel || characters.slice(end, behind).join("") !== separator) return { source: ".*", end };
   return { source: `(?:.*${wallMark})?`, end: behind };
 }
 
-/** `[abc]`, `[a-z]`, and with `!` or `^` at the beginning all others. A `]` that comes first is one of the characters. */
+/** Compiles a character class such as `[abc]` or `[a-z]`. A leading `!` or `^` negates it, and a leading `]` is literal. */
 function set(characters: readonly string[], at: number): Piece {
   const isNegated = /[!^]/.test(characters[at + 1] ?? "");
   const first = at + (isNegated ? 2 : 1);
   const end = characters.indexOf("]", first + 1);
-  if (end === -1) throw new InputError("the pattern has a [ without a ]; \\[ stands for the character");
+  if (end === -1) throw new InputError("the pattern has a [ without a closing ]; use \\[ for a literal [");
   let source = "";
   for (let index = first; index < end; index++) {
     const [from = "", dash, to = ""] = characters.slice(index, index + 3);
     const isRange = dash === "-" && index + 2 < end;
     if (isRange && (from.codePointAt(0) ?? 0) > (to.codePointAt(0) ?? 0)) {
-      throw new InputError(`the pattern has the range ${from}-${to}, which ends before it begins`);
+      throw new InputError(`the pattern has an invalid range ${from}-${to}: its end is before its start`);
     }
     source += isRange ? `${literal(from)}-${literal(to)}` : literal(from);
     if (isRange) index += 2;

@@ -1,4 +1,4 @@
-/** What became of a key, change by change. */
+/** The change history of a single key. */
 import {
   bytes,
   type CallOptions,
@@ -10,7 +10,7 @@ import {
 
 export type ChangeKind = "created" | "changed" | "deleted";
 
-/** A change of a key, or the place where compaction has cut its history. */
+/** A change of a key, or the revision at which compaction truncated its history. */
 export type Past =
   | (Moment & {
       readonly kind: "created" | "changed";
@@ -19,13 +19,13 @@ export type Past =
       /** undefined if none. */
       readonly lease: bigint | undefined;
       readonly value: Uint8Array;
-      /** The value that it had; undefined if it was not there, or if that is not known. */
+      /** The previous value. Undefined if the key did not exist or the value is unknown. */
       readonly before: Uint8Array | undefined;
     })
   | (Moment & { readonly kind: "deleted"; readonly revision: bigint })
   | { readonly kind: "compacted"; readonly revision: bigint };
 
-/** From the oldest revision that is left up to now. Rejects with what a call throws. */
+/** Yields the changes from the oldest retained revision to the current one. Propagates RPC errors. */
 export async function* historyOf(client: EtcdClient, key: Uint8Array, options: CallOptions): AsyncGenerator<Past> {
   let before: Uint8Array | undefined;
   for await (const change of client.as(bytes).history(key, options)) {
@@ -51,7 +51,7 @@ function momentIn({ time, uncertain, user, expired }: Moment): Moment {
   };
 }
 
-/** What an event did to its key, and when. */
+/** Returns the kind and revision of the change in a watch event. */
 export function outlineOf(event: WatchEvent<unknown>): { readonly kind: ChangeKind; readonly revision: bigint } {
   if (event.type === "delete") return { kind: "deleted", revision: event.modRevision };
   return { kind: event.kv.version === 1 ? "created" : "changed", revision: event.kv.modRevision };

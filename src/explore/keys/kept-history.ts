@@ -1,11 +1,13 @@
-/** What keys take with their old values. No server tells it, so it is an estimate from versions and sizes. */
+/**
+ * Estimates the space that keys use including their MVCC history. No server reports this, so it is derived from versions and value sizes.
+ */
 import { performance } from "node:perf_hooks";
 import { byteText } from "../../base/go.js";
 import { CompactedError, type EtcdClient, type KeyRange, type KeyValue, type ReadOptions } from "../../client/index.js";
 import { borrowed, type KeyReader } from "./ranges.js";
 import { partOf } from "./write-counter.js";
 
-/** As if each old value had been as large as the present one. Versions before the compaction are gone. */
+/** Assumes that every old value had the size of the current one. Excludes versions that must have been compacted. */
 export function keptBytes(
   {
     keyBytes,
@@ -19,7 +21,7 @@ export function keptBytes(
   return kept * (keyBytes.length + value.length);
 }
 
-/** The revision that the store is compacted to; 0n if it never was. `range` are keys that the user may read. */
+/** Returns the store's compact revision, or 0n if it was never compacted. `range` must be readable by the user. */
 export async function compactRevisionOf(reader: KeyReader, range: KeyRange, options: ReadOptions): Promise<bigint> {
   try {
     await reader.list(range, { ...options, revision: 1, limit: 1, keysOnly: true });
@@ -30,16 +32,16 @@ export async function compactRevisionOf(reader: KeyReader, range: KeyRange, opti
   }
 }
 
-/** A prefix, or a key that is in no folder. */
+/** A prefix, or a key without a parent prefix, with its size. */
 export interface Part {
   readonly prefix: string;
   readonly bytes: number;
 }
 
-/** Somebody waits for the answer; what was read by then tells enough. */
+/** Time limit of the scan. A user is waiting, and a partial scan is good enough. */
 const readingMsMax = 10_000;
 
-/** The parts of the store that take the most space, the largest first. Reads all values, as far as there is time. */
+/** Returns the prefixes that use the most space, largest first. Reads all values, up to the time limit. */
 export async function largestParts(client: EtcdClient, count: number, options: ReadOptions): Promise<readonly Part[]> {
   const compactRevision = await compactRevisionOf(client, { all: true }, options);
   const endMs = performance.now() + readingMsMax;

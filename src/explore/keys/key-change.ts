@@ -1,15 +1,15 @@
-/** A change of one key by somebody who has seen what it was: made only if nobody was faster. */
+/** A compare-and-swap on one key: the change is applied only if the key has not been modified since it was read. */
 import type { CallOptions, KeyValue, Kv, PutOptions } from "../../client/index.js";
 
-/** A key as it is, or was; undefined if it is not there. */
+/** The state of a key, or undefined if it does not exist. */
 export type State = KeyValue<Uint8Array> | undefined;
 
-/** What a key was, and which value it is to have; undefined deletes it. */
+/** A key's last known state and its new value. An undefined `after` deletes the key. */
 export interface KeyChange {
   readonly key: Uint8Array;
   readonly before: State;
   readonly after: Uint8Array | undefined;
-  /** The lease that the key had together with the value `after`, if that is an earlier value. */
+  /** If `after` is a historical value, the lease that the key had at that time. */
   readonly lease?: bigint | undefined;
 }
 
@@ -22,10 +22,7 @@ export function isSameValue(before: Uint8Array | undefined, after: Uint8Array | 
   return before === undefined || after === undefined ? before === after : Buffer.compare(before, after) === 0;
 }
 
-/**
- * Puts or deletes the key if it is still as it was, and resolves with the revision of that. Rejects with a
- * ConflictError if somebody has changed it.
- */
+/** Puts or deletes the key if it is unmodified, and resolves with the new revision. Rejects with ConflictError otherwise. */
 export async function apply(store: Kv<Uint8Array>, change: KeyChange, bounds: CallOptions): Promise<bigint> {
   const { key, before, after } = change;
   const options = { ...bounds, ifRevision: before?.modRevision ?? 0n };

@@ -1,23 +1,25 @@
-/** Decides which keys a revert must leave alone because of their leases. */
+/** Decides which keys a revert must skip because of their leases. */
 import { forEach } from "../../base/concurrently.js";
 import { type CallOptions, type EtcdClient, formatId } from "../../client/index.js";
 import type { KeyChange } from "./key-change.js";
 
 /**
- * Why a key is skipped. "expired": it was deleted and its lease has ended, so nothing would ever remove it again. "lock": it was a
- * place in the queue of a lock or an election, which its owner no longer claims and would not release. "held": it is such a place
- * now, and deleting it would let a second client in while its owner carries on. "taken": it has passed from one lease to another,
- * like a lock with a fixed name, and its earlier value would name the earlier owner.
+ * The reason to skip a key:
+ *
+ * - "expired": the key was deleted and its lease has ended, so nothing would ever remove the restored key.
+ * - "lock": the key was a queue entry of a lock or an election. Its owner no longer claims it and would not release it.
+ * - "held": the key is currently such an entry. Deleting it would admit a second client while its owner is still running.
+ * - "taken": the key has moved to another lease, like a lock with a fixed name, and its old value would name the previous owner.
  */
 export type Skipped = "expired" | "lock" | "held" | "taken";
 
-/** For each change, the reason to skip it, or undefined. Rejects with what a call throws. */
+/** Returns the reason to skip each change, or undefined for changes to apply. Propagates RPC errors. */
 export async function skipReasons(
   client: EtcdClient,
   changes: readonly KeyChange[],
   options: CallOptions,
 ): Promise<readonly (Skipped | undefined)[]> {
-  // A key that exists keeps its present lease, so it does not matter whether its earlier one has ended.
+  // An existing key keeps its current lease, so it does not matter whether its earlier lease has ended.
   const leases = [...new Set(changes.flatMap(({ before, lease }) => (before === undefined ? (lease ?? []) : [])))];
   const times = await forEach(leases, (id) => client.leases.timeToLive(id, options));
   const ended = new Set(leases.filter((_, at) => times[at] === undefined));
@@ -33,7 +35,7 @@ export async function skipReasons(
   });
 }
 
-/** Locks and elections, ours and etcd's, end a key with the id of its lease in hex; shared locks and barriers add a suffix. */
+/** In litecd and etcd, lock and election keys end with their lease ID in hex. Shared locks and barriers add a suffix. */
 function isNamedAfter(key: Uint8Array, lease: bigint): boolean {
   const [, id] = /\/0*(-?[0-9a-f]+)(?:-[^/]*)?$/.exec(Buffer.from(key).toString("latin1")) ?? [];
   return id === lease.toString(16) || id === formatId(lease);

@@ -1,9 +1,9 @@
-/** Keys that are read in pages: their ranges, and values that are not copied. */
+/** Key ranges and a zero-copy codec for paginated scans. */
 import { rangeObjectInterval } from "../../base/key-range.js";
 import { type Interval, intervalOf, keyBytes } from "../../base/keys.js";
 import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
 
-/** What keys are read through: a client, or the part of one that a user may read. */
+/** The read API: either a client, or a view that is limited to the keys that the user can read. */
 export interface KeyReader {
   count: EtcdClient["count"];
   list(
@@ -13,21 +13,21 @@ export interface KeyReader {
   as(codec: Codec<Uint8Array>): Pick<Kv<Uint8Array>, "scan">;
 }
 
-/** For values that are used before the next part is read, and so need not be copied. */
+/** A zero-copy codec, for values that are consumed before the next page is read. */
 export const borrowed: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value, borrows: true };
 
-/** All keys under a prefix, as the SDK wants to be told; an empty prefix stands for all keys there are. */
+/** Returns the SDK range for a prefix. An empty prefix means all keys. */
 export function scanRange(prefix: Uint8Array): { readonly all: true } | { readonly prefix: Uint8Array } {
   return prefix.length === 0 ? { all: true } : { prefix };
 }
 
-/** The interval of a range. */
+/** Converts a range to an interval. */
 export function intervalIn(range: KeyRange): Interval {
   if (typeof range === "string" || range instanceof Uint8Array) return intervalOf(Buffer.from(range), new Uint8Array());
   return rangeObjectInterval(range, (key) => Buffer.from(key));
 }
 
-/** The same for an interval. */
+/** Converts an interval to a range. */
 export function intervalRange({ start, end }: Interval): KeyRange {
   return { from: keyBytes(start), ...(end === undefined ? {} : { to: keyBytes(end) }) };
 }

@@ -1,4 +1,4 @@
-/** Which keys a user may read and write, where users have rights, and a way to read some keys as if there were no others. */
+/** Determines which keys a user can read and write when authentication is enabled, and provides a reader that is limited to those keys. */
 
 import { forEach } from "../../base/concurrently.js";
 import { byteText } from "../../base/go.js";
@@ -32,16 +32,19 @@ export function isEverything([first]: readonly Interval[]): boolean {
 
 const shown = (key: KeyText): string => byteText(keyBytes(key));
 
-/** "below app/", "app/port", "all keys", "from a to before b". */
+/** Describes an interval: "under app/", "app/port", "all keys" or "from a up to but excluding b". */
 export function rangeText(interval: Interval): string {
   const { start, end } = interval;
   if (isSingleKey(interval)) return shown(start);
   if (end === undefined && (start === "" || start === "\0")) return "all keys";
-  if (intervalBelow(start).end === end) return `below ${shown(start)}`;
-  return end === undefined ? `from ${shown(start)} on` : `from ${shown(start)} to before ${shown(end)}`;
+  if (intervalBelow(start).end === end) return `under ${shown(start)}`;
+  return end === undefined ? `from ${shown(start)} onwards` : `from ${shown(start)} up to but excluding ${shown(end)}`;
 }
 
-/** Reads what is in some intervals, which do not touch and are in their order. Of a range without any of it, the server says why. */
+/**
+ * Reads only the keys in the given intervals, which must be sorted and disjoint. A range outside all of them is sent unchanged, so that the
+ * server returns the error.
+ */
 export class ReadablePart implements KeyReader {
   private readonly client: EtcdClient;
   private readonly intervals: readonly Interval[];
@@ -98,11 +101,13 @@ export class ReadablePart implements KeyReader {
   }
 }
 
-/** Everything, unless the server refuses that; then what the roles of the user allow. Rejects with what a call throws. */
+/**
+ * Returns all keys unless the server denies reading them, and otherwise the intervals that the user's roles grant. Propagates RPC errors.
+ */
 export async function readableBy(cluster: ReachedCluster): Promise<readonly Interval[]> {
   const options = cluster.deadline();
   try {
-    // Any member knows, also where they have no quorum: the page then says what is wrong.
+    // Any member can check permissions, even without a quorum, so the console can still load and report the problem.
     const reading = { ...options, limit: 1, keysOnly: true, consistency: "serializable" } as const;
     await cluster.client.list({ all: true }, reading);
     return everything;
@@ -112,13 +117,13 @@ export async function readableBy(cluster: ReachedCluster): Promise<readonly Inte
   return await grantedTo(cluster, "read", options);
 }
 
-/** Everything where nobody has to log in; otherwise what the roles of the user allow. Rejects with what a call throws. */
+/** Returns all keys if authentication is not in use, and otherwise the intervals that the user's roles grant. Propagates RPC errors. */
 export async function writableBy(cluster: ReachedCluster, options: CallOptions): Promise<readonly Interval[]> {
   if (userOf(cluster) === "") return everything;
   try {
     if (!(await cluster.client.raw.auth.authStatus({}, options)).enabled) return everything;
   } catch (error) {
-    // Some servers tell that to root alone, and the oldest ones to nobody.
+    // Some servers allow AuthStatus only for root, and the oldest do not support it.
     if (!isEtcdError(error, "PermissionDenied") && !isEtcdError(error, "Unsupported")) throw error;
   }
   return await grantedTo(cluster, "write", options);
@@ -140,16 +145,16 @@ async function grantedTo(
   return merged(intervals);
 }
 
-/** Who a server with users takes this one for: without a login, whom the certificate names. */
+/** Returns the name that the server authenticates this client as: the login name, or else the certificate's common name. */
 export function userOf(cluster: ReachedCluster): string {
   const [endpoint = ""] = cluster.endpoints;
   return cluster.user || (ownCertificate(cluster.web(endpoint))?.subject ?? "");
 }
 
-/** Values of Permission.Type. */
+/** For each operation, the Permission.Type value that does not grant it. */
 const uselessFor = { read: 1, write: 0 } as const;
 
-/** The same keys in intervals that do not touch. */
+/** Sorts the intervals and merges those that overlap or are adjacent. */
 function merged(intervals: readonly Interval[]): readonly Interval[] {
   const found: Interval[] = [];
   for (const next of intervals.toSorted((one, other) => (one.start < other.start ? -1 : 1))) {

@@ -1,6 +1,6 @@
 /**
- * Keys go back to what they were at a revision: in one transaction if the server accepts one that large, and in batches if not. What
- * somebody changes meanwhile is left alone.
+ * Reverts keys to their state at a revision, in one transaction if the server accepts its size and otherwise in batches. Keys that are
+ * modified concurrently are never overwritten.
  */
 import { Code } from "../../../proto/status.js";
 import { goQuote } from "../../base/go.js";
@@ -23,36 +23,38 @@ import { type Skipped, skipReasons } from "./old-leases.js";
 export interface RevertPlan {
   readonly range: KeyRange;
   readonly revision: bigint;
-  /** Only what was changed up to this revision is taken back, and a key that has changed again is a conflict; now if absent. */
+  /** Reverts only changes up to this revision (default: the current one). A key that changed again later is a conflict. */
   readonly until?: bigint;
-  /** Whether keys go that have come since. */
+  /** Whether to delete keys that were created after `revision`. */
   readonly deletesNew: boolean;
-  /** Whether to disregard the leases that keys had: all deleted keys come back, without a lease. */
+  /** Whether to ignore earlier leases, so that all deleted keys are restored without a lease. */
   readonly ignoresLeases?: boolean;
-  /** Nothing is written then. */
+  /** Dry run: nothing is written. */
   readonly isRehearsal: boolean;
-  /** For each of many calls. */
+  /** Options for every request. */
   readonly options: CallOptions;
 }
 
-/** A key that is another one than it was. "kept" has come since, and was not asked to go; "conflict" was changed meanwhile. */
+/**
+ * The outcome for a key that differs from its old state. "kept": created later, and `deletesNew` is off. "conflict": modified concurrently.
+ */
 export interface Reverted extends KeyChange {
   readonly outcome: "written" | "deleted" | "kept" | "conflict" | Skipped;
-  /** Of the change; in a rehearsal that at which the key is. */
+  /** The revision of the write. In a dry run, the key's current mod revision. */
   readonly revision: bigint | undefined;
 }
 
 /**
- * Only the server knows its limits, so one transaction is tried first, unless the request or the values that are held for it exceed
- * these sizes.
+ * Only the server knows its limits, so a single transaction is tried first, unless the request or the values buffered for it exceed these
+ * sizes.
  */
 const together = { requestBytes: 16 * 2 ** 20, heldBytes: 256 * 2 ** 20 } as const;
 /** Within a server's default limits. */
 const batchMax = { keys: 128, bytes: 2 ** 20 } as const;
 
 /**
- * Yields the outcome of each key, a written one after its transaction. Throws Failure (1) if all were to change at once and somebody
- * has changed one.
+ * Yields the outcome of each key. A written key is yielded after its transaction commits. Throws Failure (1) if the revert is atomic and a
+ * key was modified concurrently.
  */
 export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
   const writer = new RevertWriter(client, plan);
@@ -76,12 +78,12 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
   yield* isTogether ? writer.atOnce(changes) : writer.inBatches(changes);
 }
 
-/** Approximate bytes in a transaction, which names the key three times. */
+/** Returns the approximate size of a change in a transaction, which contains the key three times. */
 function sizeOf({ key, after }: KeyChange): number {
   return 3 * key.length + (after?.length ?? 0) + 32;
 }
 
-/** What has to be done to each key, in their order. */
+/** Yields the change that each key needs, in key order. */
 async function* changesSince(
   client: EtcdClient,
   plan: RevertPlan,
@@ -89,7 +91,7 @@ async function* changesSince(
   const { range, revision, until = 0n, options } = plan;
   const then = { client, range, options: { ...options, revision } };
   for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
-    // The values are good only until the next page is read.
+    // Copy the values, which are valid only until the next page is read.
     const changes = found.map(({ key, here, there }) => ({
       key,
       before: there && { ...there, value: Uint8Array.from(there.value) },
@@ -101,7 +103,7 @@ async function* changesSince(
   }
 }
 
-/** Writes changes in transactions that are guarded by the revisions of their keys. */
+/** Writes changes in transactions that compare the mod revision of each key. */
 class RevertWriter {
   private readonly client: EtcdClient;
   private readonly plan: RevertPlan;
@@ -113,9 +115,9 @@ class RevertWriter {
     this.plan = plan;
   }
 
-  /** Writes all or nothing, unless the server refuses so large a transaction. */
+  /** Writes the changes atomically. Falls back to batches if the server rejects the transaction as too large. */
   async *atOnce(changes: readonly KeyChange[]): AsyncGenerator<Reverted> {
-    // With `until`, the conflict is part of the history and would be there at the next attempt too.
+    // With `until`, a conflict is part of the history, so a retry would hit it again.
     yield* this.inBatches(yield* this.write(changes, this.plan.until === undefined ? "fail" : "skip"));
   }
 
@@ -130,7 +132,7 @@ class RevertWriter {
     }
   }
 
-  /** One transaction, repeated without the keys that made it fail. Returns the changes that the server refused as too large. */
+  /** Runs one transaction, retrying without the keys that made it fail. Returns the changes that the server rejected as too large. */
   private async *write(
     all: readonly KeyChange[],
     onConflict: "fail" | "skip",
@@ -154,7 +156,7 @@ class RevertWriter {
     return [];
   }
 
-  /** The revision of the transaction, or for each change what stood in its way: at least one has an obstacle then. */
+  /** Returns the transaction's revision, or else the reason why each change was blocked. At least one change then has a reason. */
   private async attempt(
     changes: readonly KeyChange[],
   ): Promise<bigint | "too large" | readonly (Skipped | "conflict" | undefined)[]> {
@@ -163,7 +165,7 @@ class RevertWriter {
       if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
       // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
       then: changes.map(operationOf),
-      // A single key needs no read to be identified, which leaves the most space for its value.
+      // With a single key, no read is needed to identify the conflict, which leaves more of the request for the value.
       else: changes.length === 1 ? [] : changes.map(({ key }) => op.get(key, { keysOnly: true })),
     };
     try {
@@ -184,7 +186,7 @@ class RevertWriter {
   }
 }
 
-/** The leading changes that fit into a batch; at least one. */
+/** Returns the leading changes that fit in a batch, at least one. */
 function firstBatch(changes: readonly KeyChange[]): readonly KeyChange[] {
   let size = 0;
   return changes.filter((change, at) => {
@@ -196,16 +198,16 @@ function firstBatch(changes: readonly KeyChange[]): readonly KeyChange[] {
 function conflictFailure(conflicts: readonly KeyChange[]): Failure {
   const names = conflicts.slice(0, 3).map(({ key }) => goQuote(key));
   const others = conflicts.length > names.length ? ` and ${conflicts.length - names.length} more` : "";
-  const problem = `${names.join(", ")}${others} changed at this moment, so nothing was written: look again`;
+  const problem = `${names.join(", ")}${others} changed during the revert, so nothing was written: review the changes and retry`;
   return new Failure(ExitCode.Error, problem);
 }
 
-/** How far a revert got before it failed, after `done` keys were written or deleted. Undefined if it surely changed nothing. */
+/** Describes how far a failed revert got, given `done` written or deleted keys. Returns undefined if it certainly changed nothing. */
 export function progressBefore(error: unknown, done: number): string | undefined {
   const isUnknown = isEtcdError(error) && error.outcome === "unknown";
   if (done === 0 && !isUnknown) return undefined;
   const unknown = isUnknown ? ", and the outcome of the last request is unknown" : "";
-  return `The revert is not complete: ${counted(done, "key")} had been reverted when it failed${unknown}.`;
+  return `The revert is incomplete: ${counted(done, "key")} had been reverted when it failed${unknown}.`;
 }
 
 function outcomeOf({ after }: KeyChange): "written" | "deleted" {
@@ -217,7 +219,7 @@ function operationOf(change: KeyChange): Op {
   return after === undefined ? op.delete(key) : op.put(key, after, leaseOption(change));
 }
 
-/** More operations or bytes than the server takes in one request. */
+/** Whether the error means that a request had too many operations or bytes. */
 export function isTooMuch(error: unknown): boolean {
   if (isEtcdError(error, "TooManyOps") || isEtcdError(error, "RequestTooLarge")) return true;
   return (

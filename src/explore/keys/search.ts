@@ -1,4 +1,4 @@
-/** Searches the keys of a range, at one revision and a page at a time, by their names and by what their values say. */
+/** Searches keys by name and by value, page by page at a single revision. */
 import { createContext, Script } from "node:vm";
 import { bytesOf, byteText, goQuote } from "../../base/go.js";
 import { eventsHeard } from "../../base/timers.js";
@@ -8,32 +8,32 @@ import type { Glob } from "./glob.js";
 import { borrowed, type KeyReader, scanRange } from "./ranges.js";
 
 export interface FindPlan {
-  /** What the pattern does not speak of: all keys begin with it. Byte text. */
+  /** The prefix of all searched keys, as byte text. The pattern applies to the rest of the key. */
   readonly prefix: string;
   readonly pattern: Glob;
-  /** What a value has to contain; undefined if values do not count and are not read. */
+  /** The expression that values must match. If undefined, values are not read. */
   readonly value: RegExp | undefined;
-  /** How long a key may take: an expression that is not done by then tries more ways than anybody can wait for. */
+  /** Time limit for matching one key, which protects against catastrophic backtracking. */
   readonly matchMsMax: number;
 }
 
 export interface Found {
   readonly key: Uint8Array;
   readonly revision: bigint;
-  /** Where the value fits. */
+  /** The match in the value. */
   readonly match: Match | undefined;
 }
 
-/** The first place of a value that fits, with what stands around it in its line. */
+/** The first match in a value, with its context on the same line. */
 export interface Match {
   readonly before: string;
   readonly text: string;
   readonly after: string;
-  /** Counted from 1. */
+  /** 1-based. */
   readonly line: number;
 }
 
-/** A key as a page has it: its bytes are good until the next page is read. */
+/** A key from a scan page. Its bytes are valid only until the next page is read. */
 interface Candidate {
   readonly keyBytes: Uint8Array;
   readonly value: Uint8Array;
@@ -51,8 +51,8 @@ export class Search {
   }
 
   /**
-   * What a page has of them, in the order of keys. Rejects with what a call throws, and with Failure if a key takes too long or the user
-   * ends that.
+   * Yields the matches of each page, in key order. Propagates RPC errors. Rejects with Failure if matching a key times out or is
+   * interrupted.
    */
   async *run(options: ReadOptions): AsyncGenerator<readonly Found[]> {
     const { prefix, pattern, value } = this.plan;
@@ -68,7 +68,7 @@ export class Search {
     }
   }
 
-  /** Those of a page that fit. Rejects with Failure if a key takes too long, or the user ends that. */
+  /** Returns the matches in a page. Rejects with Failure if matching a key times out or is interrupted. */
   async fitting(kvs: readonly Candidate[]): Promise<readonly Found[]> {
     const found: (Found | undefined)[] = [];
     const doneBefore = this.state.done;
@@ -108,23 +108,23 @@ export class Search {
   private endless({ keyBytes }: Candidate): Failure {
     const { value, matchMsMax } = this.plan;
     const expression = value === undefined ? "the pattern" : `--value ${goQuote(value.source)}`;
-    const text = `${expression} takes more than ${matchMsMax / 1_000}s on the key ${goQuote(keyBytes)}`;
-    return new Failure(ExitCode.Error, `${text}: a simpler one may find the same`);
+    const text = `matching ${expression} against key ${goQuote(keyBytes)} timed out after ${matchMsMax / 1_000}s`;
+    return new Failure(ExitCode.Error, `${text}: try a simpler expression`);
   }
 }
 
-/** So long signals and the line that shows progress may wait for a page. */
+/** Maximum time that matching blocks the event loop, which delays signals and the progress line. */
 const turnMsMax = 500;
-/** Of a command that a shell has gone on without; a process of its own ends by the signal. */
+/** Exit code of an interrupted command in the shell. A standalone process is killed by the signal instead. */
 const interruptedCode = 130;
 
 const surroundings: { work?: () => void } = {};
 let script: Script | undefined;
 
 /**
- * Runs `work` up to a limit that ends it even in the middle of a regular expression, when no event reaches this process. With
- * `breakOnSigint` Ctrl-C does so, too; it is then heard by whoever listens to it. Node loses a signal that comes right when the work
- * is done, so that is only for work that takes long.
+ * Runs `work` with a timeout that interrupts it even inside a regular expression, while the event loop is blocked. With `breakOnSigint`,
+ * Ctrl-C also interrupts it, and the signal is then re-sent to its listeners. Node loses a signal that arrives just as the work finishes,
+ * so use `breakOnSigint` only for slow work.
  */
 function runFor(
   work: () => void,
@@ -144,10 +144,10 @@ function runFor(
   }
 }
 
-/** Characters that are shown on each side of a match. */
+/** Characters of context on each side of a match. */
 const aroundMax = 60;
 
-/** Bytes that are no text do not keep text beside them from being found. */
+/** Returns the first match in a value. Invalid UTF-8 does not prevent matches in the surrounding text. */
 export function matchIn(value: Uint8Array, expression: RegExp): Match | undefined {
   const whole = Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
   const found = expression.exec(whole);

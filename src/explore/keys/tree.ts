@@ -1,10 +1,10 @@
 /**
- * Keys as a tree: what lies below a prefix, summed up by the next parts of the keys' names, at one revision and in bounded memory.
+ * Summarizes the keys under a prefix as a tree, grouped by name segment, at one revision and in bounded memory.
  *
- * Without sizes the tree needs no values, and of a large branch not even the keys: once a page has shown that a branch goes on, its
- * rest is counted, which costs a server a walk through its index and no reading, and is skipped if that saves more than it costs.
- * Small branches are read on. Counting each of them would take a request each, and every new range that is read makes servers count
- * all keys up to its end. With sizes everything has to be read.
+ * Without sizes, the tree needs no values, and for a large branch not even the keys. Once a page shows that a branch is large, its
+ * remaining keys are counted, which costs the server only an index scan, and are skipped if that is cheaper than reading them. Small
+ * branches are read in full: counting them would take one request each, and every new range request makes the server count all keys up to
+ * the end of the range. With sizes, every key must be read.
  */
 import { type Part, partOf } from "../../base/key-parts.js";
 import { common, type Interval, intervalBelow, type KeyText, keyAfter, keyText } from "../../base/keys.js";
@@ -16,51 +16,51 @@ export type Order = "name" | "count" | "size" | "history";
 
 export interface TreePlan {
   readonly prefix: KeyText;
-  /** What ends a part of a name; not empty. */
+  /** The separator between name segments. Must not be empty. */
   readonly separator: KeyText;
-  /** How many levels are told; 1 or more. */
+  /** Number of levels to report, at least 1. */
   readonly depth: number;
-  /** Names ascend, the others descend. */
+  /** Ascending for "name", descending for the others. */
   readonly order: Order;
   readonly withSizes: boolean;
-  /** The revision that the store is compacted to, if it is told what keys take with their old values. */
+  /** The store's compact revision. If set, history sizes are estimated. */
   readonly compactRevision?: bigint | undefined;
-  /** Other keys are passed over; none is if absent. */
+  /** If set, keys outside this interval are ignored. */
   readonly within?: Interval;
 }
 
 interface Sized {
   readonly key: KeyText;
-  /** Of the key and its value. */
+  /** Size of the key and its value. */
   readonly bytes: number;
-  /** The same with its old values, as an estimate; 0 if it is not told. */
+  /** Estimated size including old values, or 0 if not requested. */
   readonly historyBytes: number;
 }
 
-/** A key, or all keys that begin with a name. */
+/** A single key, or all keys with a common prefix. */
 export interface Branch extends Part {
   readonly keys: number;
-  /** Of keys and values; 0 if they are not told. */
+  /** Size of the keys and values, or 0 if not requested. */
   readonly bytes: number;
-  /** The same with old values, as an estimate; 0 if it is not told. */
+  /** Estimated size including old values, or 0 if not requested. */
   readonly historyBytes: number;
   readonly largest: Sized | undefined;
 }
 
-/** What is told of the last ones in a long order: only how many they are, and their sums. */
+/** The count and totals of the branches that were cut from the end of a long sorted level. */
 export interface Rest extends Pick<Branch, "keys" | "bytes" | "historyBytes"> {
   readonly kind: "rest";
   readonly branches: number;
   readonly below: KeyText;
 }
 
-/** Branches below the one that is told which are kept for later; of larger ones, each level is read when it is told. */
+/** Maximum descendants buffered for a branch. For a larger branch, each level is read again when it is reported. */
 const keptBelowMax = 10_000;
-/** Branches of a level that can be put in order. */
+/** Maximum branches of a level that are sorted and reported individually. */
 const orderedMax = 10_000;
-/** Keys that are read of a branch before its rest is counted. */
+/** Number of keys to read from a branch before its remainder is counted. */
 const readBeforeCounting = 1_000;
-/** Reading a key takes about as long as counting so many. */
+/** Reading one key costs about as much as counting this many. */
 const countsPerRead = 16;
 
 class Node implements Branch {
@@ -70,9 +70,9 @@ class Node implements Branch {
   bytes = 0;
   historyBytes = 0;
   largest: Sized | undefined;
-  /** Whether it is known how many keys follow the one that was read last. */
+  /** Whether the remaining keys of this branch have been counted. */
   isCounted = false;
-  /** undefined if they were too many to keep. */
+  /** The children, or undefined if there were too many to buffer. */
   below: Node[] | undefined = [];
 
   constructor({ kind, name }: Part) {
@@ -88,18 +88,18 @@ class Node implements Branch {
   }
 }
 
-/** Where a level begins. */
+/** The key range of one level. */
 interface Place {
-  /** All keys of the level begin with it. */
+  /** The common prefix of the level's keys. */
   readonly prefix: KeyText;
-  /** Where the names of the level begin in the keys. */
+  /** The offset in a key at which the level's segment starts. */
   readonly from: number;
   readonly keys: number;
 }
 
-/** Adds up the keys of a level, in their order. */
+/** Aggregates the keys of a level, which must be added in key order. */
 class Sums {
-  /** The branches that the last key belongs to, from the level's own down. */
+  /** The branches that contain the last key, from the top of this level down. */
   path: readonly Node[] = [];
   last: KeyText = "";
   private readonly plan: TreePlan;
@@ -113,13 +113,13 @@ class Sums {
     this.depth = depth;
   }
 
-  /** Returns the branch of the level that is over with this key, if one is. */
+  /** Adds a key. If it starts a new top-level branch, returns the previous one, which is complete. */
   add(sized: Sized): Node | undefined {
     const [before] = this.path;
     const part = partOf(sized.key, this.from, this.plan.separator);
     const isSame = before?.name === part.name && before.kind === part.kind;
     const top = isSame ? before : new Node(part);
-    // In another order than that of names, the branches of the whole level are kept.
+    // For any order other than "name", the whole level is buffered, so the limit applies across its branches.
     if (!isSame && this.plan.order === "name") this.keptBelow = 0;
     this.path = this.pathOf(sized.key, top);
     this.last = sized.key;
@@ -145,20 +145,20 @@ class Sums {
 }
 
 export class Tree {
-  /** Keys that are read, and those that are read or counted; those of a level that is read again count twice. */
+  /** `read` counts keys read, and `done` keys read or counted. Keys of a level that is read again count twice. */
   readonly state = { read: 0, done: 0, total: 0, revision: 0n };
   private readonly client: KeyReader;
   private readonly plan: TreePlan;
   private readonly options: ReadOptions;
 
-  /** `options` are for each of many calls; without a revision, it is the newest. */
+  /** `options` apply to every request. The default revision is the latest. */
   constructor(client: KeyReader, plan: TreePlan, options: ReadOptions) {
     this.client = client;
     this.plan = plan;
     this.options = options;
   }
 
-  /** A branch comes before those below it. Rejects with what a call throws. */
+  /** Yields each branch before its children. Propagates RPC errors. */
   async *branches(): AsyncGenerator<Branch | Rest> {
     const { prefix, separator, depth } = this.plan;
     const all = this.clipped(prefix, prefix);
@@ -188,7 +188,7 @@ export class Tree {
     else for (const child of below.toSorted(orders[this.plan.order])) yield* this.told(child, depth - 1);
   }
 
-  /** The first branches of a level in an order that is not that of its keys, and the sums of the others. */
+  /** Returns the first branches of a level in the requested order, and the totals of the rest. */
   private async ordered(place: Place, depth: number): Promise<{ nodes: readonly Node[]; rest: Rest }> {
     const rest = { kind: "rest" as const, branches: 0, below: place.prefix, keys: 0, bytes: 0, historyBytes: 0 };
     const nodes: Node[] = [];
@@ -206,7 +206,7 @@ export class Tree {
     return { nodes, rest };
   }
 
-  /** The branches of a level in the order of keys, each when all of it is known. */
+  /** Yields the branches of a level in key order, each as soon as it is complete. */
   private async *read({ prefix, from, keys }: Place, depth: number): AsyncGenerator<Node> {
     const { compactRevision } = this.plan;
     const sums = new Sums(this.plan, { from, depth });
@@ -234,13 +234,16 @@ export class Tree {
     if (last !== undefined) yield last;
   }
 
-  /** The keys from `start` on that begin with the prefix. */
+  /** Scans the keys with the prefix, starting at `start`. */
   private pages(start: KeyText, prefix: KeyText): AsyncIterable<ScanPage<Uint8Array>> {
     const options = { ...this.options, revision: this.state.revision, keysOnly: !this.plan.withSizes };
     return this.client.as(borrowed).scan(this.clipped(start, prefix), options).pages();
   }
 
-  /** Adds the keys that follow in the smallest branch of the last key without reading them. 0 if reading on is cheaper. */
+  /**
+   * Counts the remaining keys in the innermost branch of the last key instead of reading them. Returns the number skipped, or 0 if reading
+   * them is cheaper.
+   */
   private async skip({ path, last }: Sums, left: number): Promise<number> {
     const branch = path.at(-1);
     const isLarge = branch?.kind === "prefix" && branch.keys >= readBeforeCounting;
@@ -253,7 +256,7 @@ export class Tree {
     return count;
   }
 
-  /** The keys from `start` on that begin with the prefix and that are looked at. */
+  /** Returns the range of keys with the prefix, starting at `start` and limited to `within`. */
   private clipped(start: KeyText, prefix: KeyText): KeyRange {
     const { within } = this.plan;
     const range = { start, end: intervalBelow(prefix).end };

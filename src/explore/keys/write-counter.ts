@@ -1,20 +1,20 @@
-/** Which parts of the keys are written most: counts what a watch on all of them reports. */
+/** Finds the most written key prefixes by counting the events of a watch on all keys. */
 import { bytesOf, byteText } from "../../base/go.js";
 import { isHistoryGone, type RawWatch } from "../../client/index.js";
 import { errorText } from "../error-text.js";
 import type { ReachedCluster } from "../reached-cluster.js";
 
-/** How many parts are told apart; writes elsewhere count as one. */
+/** Maximum number of prefixes tracked. Writes to further prefixes share one counter. */
 const partsMax = 10_000;
 
 export interface WrittenPart {
-  /** A prefix, or a key that is in no folder. undefined for all that are too many to be told apart. */
+  /** A prefix, or a key without a parent prefix. Undefined for the shared counter of all prefixes over the limit. */
   readonly prefix: Uint8Array | undefined;
   readonly writes: number;
 }
 
 export class WriteCounter implements AsyncDisposable {
-  /** Why nothing is counted; undefined if it is. */
+  /** The reason why writes cannot be counted, or undefined if counting works. */
   problem: string | undefined;
   private readonly cluster: ReachedCluster;
   private counts = new Map<string, number>();
@@ -28,7 +28,7 @@ export class WriteCounter implements AsyncDisposable {
     this.ended = this.run(started);
   }
 
-  /** Resolves when the watch counts, or cannot, but waits no longer than `timeoutMs`. The caller disposes of it. */
+  /** Resolves when the watch has started or failed, or after `timeoutMs`. The caller must dispose of the counter. */
   static async start(cluster: ReachedCluster, timeoutMs: number): Promise<WriteCounter> {
     let timer: NodeJS.Timeout | undefined;
     return new Promise((resolve) => {
@@ -41,7 +41,7 @@ export class WriteCounter implements AsyncDisposable {
     });
   }
 
-  /** What was written since the last time, most written first. */
+  /** Returns the counts since the previous call, highest first, and resets them. */
   take(): readonly WrittenPart[] {
     const parts = [...this.counts]
       .toSorted(([, left], [, right]) => right - left)
@@ -58,7 +58,7 @@ export class WriteCounter implements AsyncDisposable {
     await this.ended;
   }
 
-  /** A watch whose history is gone, by compaction or after a restore, begins again from now. */
+  /** If the watch loses its history to a compaction or a restore, it restarts at the current revision. */
   private async run(started: () => void): Promise<void> {
     while (!this.isClosed && this.problem === undefined) {
       try {
@@ -87,7 +87,9 @@ export class WriteCounter implements AsyncDisposable {
   }
 }
 
-/** The two upper folders of a key: `/registry/pods/` of `/registry/pods/default/web`. What is in no folder is itself. */
+/**
+ * Returns the first two levels of a key: `/registry/pods/` for `/registry/pods/default/web`. A key without a slash is returned unchanged.
+ */
 export function partOf(key: string): string {
   return /^\/?(?:[^/]*\/){1,2}/.exec(key)?.[0] ?? key;
 }

@@ -1,16 +1,19 @@
-/** The certificates that servers show, and the one of this client. */
+/** Reads the certificates that servers present, and this client's own certificate. */
 import { X509Certificate } from "node:crypto";
 import { connect, type DetailedPeerCertificate } from "node:tls";
 import { secureOptions, type Web } from "./web-pages.js";
 
-/** When a certificate counts, in milliseconds since 1970. */
+/** A certificate's subject and validity period, in ms since the Unix epoch. */
 export interface Certificate {
   readonly subject: string;
   readonly fromMs: number;
   readonly untilMs: number;
 }
 
-/** The certificates that a port shows, its own first. They are only looked at: those that have expired, or that nobody trusts, as well. */
+/**
+ * Returns the certificate chain that a port presents, leaf first. The chain is not verified, so expired and untrusted certificates are
+ * included.
+ */
 export async function certificatesAt({ url, tls }: Web, timeoutMs: number): Promise<readonly Certificate[]> {
   const { hostname, port } = new URL(url);
   const host = hostname.replace(/^\[(.*)\]$/, "$1");
@@ -23,7 +26,7 @@ export async function certificatesAt({ url, tls }: Web, timeoutMs: number): Prom
       port: port === "" ? 443 : Number(port),
       rejectUnauthorized: false,
     });
-    const timer = setTimeout(() => socket.destroy(new Error(`no answer within ${timeoutMs / 1_000} s`)), timeoutMs);
+    const timer = setTimeout(() => socket.destroy(new Error(`timed out after ${timeoutMs / 1_000} s`)), timeoutMs);
     socket.once("close", () => clearTimeout(timer));
     socket.once("error", reject);
     socket.once("secureConnect", () => {
@@ -48,7 +51,7 @@ function chainOf(leaf: DetailedPeerCertificate): readonly Certificate[] {
   return chain;
 }
 
-/** The client's own certificate; undefined if it has none. The files have been checked before. */
+/** Returns the client certificate, or undefined if there is none. The files have already been validated. */
 export function ownCertificate({ tls }: Web): Certificate | undefined {
   const { cert } = secureOptions(tls) as { readonly cert?: string | Buffer };
   if (cert === undefined) return undefined;

@@ -1,4 +1,4 @@
-/** Whether a member's disk is nearly full, from what the member reports. etcd and older members report nothing. */
+/** Detects a nearly full disk from a member's status and metrics. etcd and older litecd members do not report this. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type DiskShortage, describeShortage, findShortage } from "../../base/disk-shortage.js";
 import type { Answer } from "../health/facts.js";
@@ -10,7 +10,7 @@ export interface MemberReports {
   readonly metrics: Answer<Metrics>;
 }
 
-/** The metrics stand in for a status that is refused: a paused member cannot check a token that is newer than its state. */
+/** Falls back to the metrics if the status is unavailable, because a paused member cannot verify a token that is newer than its state. */
 export function shortageOf({ status, metrics }: MemberReports): DiskShortage | undefined {
   if (status.kind === "known") return findShortage(status.value.errors);
   return metrics.kind === "known" ? shortageIn(metrics.value) : undefined;
@@ -31,10 +31,10 @@ export function isPaused(member: MemberReports): boolean {
   return status.kind === "known" && status.value.leader === 0n;
 }
 
-/** A person waits for the result. */
+/** Short, because a user is waiting for the result. */
 const pageTimeoutMs = 1_000;
 
-/** Says that the member at an endpoint is paused, and why; undefined if it is not, or does not answer. Needs no login. */
+/** Returns a message if the member at an endpoint is paused, or undefined if it is not or does not respond. Needs no login. */
 export async function pauseAt(web: Web): Promise<string | undefined> {
   // An endpoint without metrics has another problem, which the caller's own request reports.
   const page = await readPage(web, "/metrics", pageTimeoutMs).catch(() => undefined);

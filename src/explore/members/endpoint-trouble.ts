@@ -1,12 +1,15 @@
-/** Why an endpoint does not answer, as far as a connection and a question in plain HTTP tell. */
+/** Diagnoses an unresponsive endpoint with a connection attempt and a plain HTTP request. */
 import { get as httpGet, type RequestOptions } from "node:http";
 import { connect, type Socket } from "node:net";
 import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-forms.js";
 
-/** For each attempt to find something out: a person waits for the result. */
+/** Timeout of each probe. Short, because a user is waiting for the result. */
 const timeoutMs = 1_000;
 
-/** What is wrong at an endpoint with its scheme; undefined if nothing is, or if it speaks TLS: the client tells what is wrong with that. */
+/**
+ * Returns the problem with an endpoint URL, or undefined if none is found. For a TLS endpoint, only the connection is probed, since the
+ * client reports TLS errors.
+ */
 export async function troubleAt(url: string): Promise<string | undefined> {
   const trouble = await connectTrouble(url);
   if (trouble !== undefined || /^(?:https|unixs):/.test(url)) return trouble;
@@ -14,7 +17,7 @@ export async function troubleAt(url: string): Promise<string | undefined> {
   return typeof place === "string" ? place : await troubleWithProtocol(place);
 }
 
-/** Why no connection can be made to an endpoint; undefined if one can. */
+/** Returns the reason why connecting to an endpoint fails, or undefined if it succeeds. */
 export async function connectTrouble(url: string): Promise<string | undefined> {
   const place = placeOf(url);
   if (typeof place === "string") return place;
@@ -30,11 +33,11 @@ export async function connectTrouble(url: string): Promise<string | undefined> {
 interface Place {
   readonly host: string;
   readonly port: number;
-  /** Instead of host and port. */
+  /** Overrides host and port. */
   readonly socketPath?: string;
 }
 
-/** Where an endpoint is, or why it is none. */
+/** Returns the endpoint's address, or an error message if the URL is invalid. */
 function placeOf(url: string): Place | string {
   const read = reading(url);
   if (typeof read === "string") return read;
@@ -44,7 +47,7 @@ function placeOf(url: string): Place | string {
   return socketPath === undefined ? { host, port } : { host, port, socketPath };
 }
 
-/** The parts of an endpoint, or why it is none. */
+/** Parses an endpoint URL, or returns an error message. */
 function reading(url: string): EndpointUrl | string {
   try {
     return parseEndpoint(url, false);
@@ -66,18 +69,18 @@ function connected(socket: Socket): Promise<void> {
 }
 
 const refusals: Readonly<Record<string, string>> = {
-  ECONNREFUSED: "the connection was refused, so nothing listens there",
-  ECONNRESET: "the connection was broken off",
-  EHOSTUNREACH: "there is no way to that host",
-  ENETUNREACH: "there is no way to that network",
-  ENOENT: "there is no such socket",
-  EACCES: "it may not be opened",
+  ECONNREFUSED: "connection refused (nothing is listening at that address)",
+  ECONNRESET: "connection reset",
+  EHOSTUNREACH: "no route to host",
+  ENETUNREACH: "network is unreachable",
+  ENOENT: "no such socket",
+  EACCES: "permission denied",
 };
 
 function refusal(error: unknown, host: string): string {
   const code = codeOf(error);
-  if (code === "ENOTFOUND" || code === "EAI_AGAIN") return `no address is known for the host ${host}`;
-  return refusals[code] ?? `nobody answered the attempt to connect within ${timeoutMs / 1_000} s`;
+  if (code === "ENOTFOUND" || code === "EAI_AGAIN") return `cannot resolve host ${host}`;
+  return refusals[code] ?? `connection timed out after ${timeoutMs / 1_000} s`;
 }
 
 function codeOf(error: unknown): string {
@@ -85,19 +88,21 @@ function codeOf(error: unknown): string {
 }
 
 const silent = "ETIMEDOUT";
-const notPlain = "it speaks no plain text; if it speaks TLS, write https:// before the endpoint (see also --cacert)";
+const notPlain =
+  "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
 
-/** What is wrong at an address that takes connections. etcd and litecd answer HTTP on the port of their gRPC. */
+/** Diagnoses an address that accepts connections. etcd and litecd serve HTTP on their gRPC port. */
 async function troubleWithProtocol(where: RequestOptions): Promise<string | undefined> {
   let body: string;
   try {
     body = await page({ ...where, path: "/version", timeout: timeoutMs, agent: false });
   } catch (error) {
-    // A TLS server takes the request for a handshake, and hangs up or sends an alert; Go's says so in plain HTTP.
-    return codeOf(error) === silent ? "it takes connections but does not answer" : notPlain;
+    // A TLS server treats the request as a handshake and closes the connection or sends an alert. A Go server responds with a plain HTTP
+    // error.
+    return codeOf(error) === silent ? "the server accepts connections but does not respond" : notPlain;
   }
   if (/https server|use https/i.test(body)) return notPlain;
-  return body.includes('"etcdserver"') ? undefined : "what answers there is no etcd";
+  return body.includes('"etcdserver"') ? undefined : "the server is not an etcd server";
 }
 
 function page(options: RequestOptions): Promise<string> {

@@ -1,11 +1,11 @@
-/** Whether members have a leader, from their metrics. Those need no login, which is impossible without a quorum. */
+/** Checks whether members have a leader, using their metrics. Metrics need no login, which is impossible without a quorum. */
 import type { Answer } from "../health/facts.js";
 import { Metrics } from "./metrics.js";
 import { answerOf } from "./survey.js";
 import { readPage, type Web } from "./web-pages.js";
 
 export interface EndpointMetrics {
-  /** As it was written. */
+  /** The endpoint as the user wrote it. */
   readonly endpoint: string;
   readonly metrics: Answer<Metrics>;
 }
@@ -15,7 +15,7 @@ export async function metricsAt(endpoint: string, web: Web, timeoutMs: number): 
   return { endpoint, metrics: await answerOf(metrics) };
 }
 
-/** Undefined if the endpoint did not respond, or is no member. */
+/** Returns undefined if the endpoint did not respond or is not a member. */
 export function hasLeader({ metrics }: EndpointMetrics): boolean | undefined {
   const value = metrics.kind === "known" ? metrics.value.sum("etcd_server_has_leader") : undefined;
   return value === undefined ? undefined : value > 0;

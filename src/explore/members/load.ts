@@ -1,4 +1,4 @@
-/** Measures a cluster again and again: what its members did since the last time, from their metrics and from the API. */
+/** Samples a cluster repeatedly and reports each member's load since the previous sample, from its metrics and the API. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { WriteCounter, WrittenPart } from "../keys/write-counter.js";
 import type { ReachedCluster } from "../reached-cluster.js";
@@ -6,10 +6,10 @@ import { Metrics } from "./metrics.js";
 import { answerOf, type Look, type Surveyed, surveyMembers, timeRead } from "./survey.js";
 import { readPage } from "./web-pages.js";
 
-/** Who says which keys were written. */
+/** The source of per-prefix write counts. */
 type Counter = Pick<WriteCounter, "problem" | "take">;
 
-/** What is undefined is not known. */
+/** The load and status of one member. Undefined fields are unknown. */
 export interface MemberLoad {
   readonly id: bigint;
   /** Empty for a member that has never started. */
@@ -18,17 +18,17 @@ export interface MemberLoad {
   /** As advertised in the member list. */
   readonly clientUrls: readonly string[];
   readonly peerUrls: readonly string[];
-  /** "unknown" for one that answers, but not to this user. */
+  /** "silent": the member does not respond. "unknown": it responds but refuses this user's status request. */
   readonly role: "leader" | "follower" | "learner" | "silent" | "unknown";
-  /** Why it is silent or unknown. */
+  /** The reason why the role is "silent" or "unknown". */
   readonly problem: string | undefined;
   readonly version: string | undefined;
-  /** Index of the last entry of the log that its store has. */
+  /** The index of the last applied Raft log entry. */
   readonly appliedIndex: bigint | undefined;
   readonly callsPerSecond: number | undefined;
-  /** How long a read took that needs a quorum. */
+  /** Latency of a linearizable read. */
   readonly readMs: number | undefined;
-  /** The mean of what the disk took to store a batch of the log. */
+  /** Mean WAL fsync latency. */
   readonly fsyncMs: number | undefined;
   readonly sizeBytes: bigint | undefined;
   readonly inUseBytes: bigint | undefined;
@@ -37,14 +37,14 @@ export interface MemberLoad {
 
 export interface Measurement {
   readonly time: Date;
-  /** The time that was measured. */
+  /** Length of the measured interval. */
   readonly seconds: number;
   readonly revision: bigint | undefined;
-  /** Transactions that wrote. */
+  /** The rate of write transactions. */
   readonly revisionsPerSecond: number | undefined;
   readonly members: readonly MemberLoad[];
   readonly parts: readonly WrittenPart[];
-  /** Why nobody counts the written keys; undefined if somebody does. */
+  /** The reason why writes per prefix cannot be counted, or undefined if they are counted. */
   readonly partsProblem: string | undefined;
 }
 
@@ -62,7 +62,7 @@ interface Sample {
   readonly parts: readonly WrittenPart[];
 }
 
-/** A member that takes longer to answer counts as silent, so that it does not hold up the others' numbers. */
+/** A slower member counts as unresponsive, so that it does not delay the results of the others. */
 const answerMsMax = 2_000;
 
 export class Measurer {
@@ -76,13 +76,13 @@ export class Measurer {
     this.before = before;
   }
 
-  /** Begins to measure. Throws Failure if no endpoint tells who the members are. */
+  /** Takes the first sample. Throws Failure if no endpoint returns the member list. */
   static async start(cluster: ReachedCluster, counter: Counter): Promise<Measurer> {
     const look = { cluster, timeoutMs: Math.min(answerMsMax, cluster.deadline().timeoutMs) };
     return new Measurer(look, counter, await sampleOf(look, counter));
   }
 
-  /** What happened since the last measurement, or since the start. */
+  /** Returns the activity since the previous measurement, or since the start. */
   async measure(): Promise<Measurement> {
     const { before } = this;
     const now = await sampleOf(this.look, this.counter);
@@ -159,13 +159,13 @@ function roleOf({ member, endpoint }: Surveyed, status: StatusResponse | undefin
   return status.leader === member.ID ? "leader" : "follower";
 }
 
-/** How much a counter has grown; undefined without both values, or if the member was started in between. */
+/** Returns the increase of a counter. Undefined if either value is missing or the member restarted in between. */
 function growth(now: MemberSample, before: MemberSample | undefined, of: (metrics: Metrics) => number | undefined) {
   const [late, early] = [now.metrics && of(now.metrics), before?.metrics && of(before.metrics)];
   return late === undefined || early === undefined || late < early ? undefined : late - early;
 }
 
-/** All calls but those with which the members are measured. */
+/** Matches all RPCs except those that the measurement itself makes. */
 const calls = /^(?!.*grpc_method="(?:Status|MemberList)")/;
 
 function callsPerSecond(now: MemberSample, before: MemberSample | undefined): number | undefined {

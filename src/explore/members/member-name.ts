@@ -1,7 +1,7 @@
-/** What a member is called. */
+/** The display name of a member. */
 import { hexId } from "../../base/shown-numbers.js";
 
-/** A member that has never started has no name, and goes by its id. */
+/** A member that has never started has no name, so its ID is used. */
 export function memberName({ name, id }: { readonly name: string; readonly id: bigint }): string {
   return name === "" ? hexId(id) : name;
 }

@@ -1,4 +1,4 @@
-/** The metrics of a member, from the text format of Prometheus: sums, and shares of a histogram. */
+/** Parses a member's metrics from the Prometheus text format, and queries sums and histograms. */
 
 /** A sample's labels, as they are written between the braces. */
 type Labels = string;
@@ -6,7 +6,7 @@ type Labels = string;
 export class Metrics {
   private readonly samples = new Map<string, Map<Labels, number>>();
 
-  /** Lines that make no sense are passed over. */
+  /** Malformed lines are skipped. */
   constructor(page: string) {
     for (const line of page.split("\n")) {
       const [, name, labels = "", value] = /^([a-zA-Z_:][\w:]*)(?:\{(.*)\})? +(\S+)/.exec(line) ?? [];
@@ -18,13 +18,13 @@ export class Metrics {
     }
   }
 
-  /** The sum of a metric over all of its labels that `matching` accepts; undefined if the member does not have it. */
+  /** Sums a metric over all label sets that `matching` accepts. Returns undefined if there are none. */
   sum(name: string, matching: RegExp = /^/): number | undefined {
     const chosen = [...(this.samples.get(name) ?? [])].filter(([labels]) => matching.test(labels));
     return chosen.length === 0 ? undefined : chosen.reduce((sum, [, value]) => sum + value, 0);
   }
 
-  /** The samples of a metric by the value of one label. */
+  /** Returns the samples of a metric, keyed by the value of one label. */
   byLabel(name: string, label: string): ReadonlyMap<string, number> {
     const pattern = new RegExp(String.raw`(?:^|,)${label}="((?:[^"\\]|\\.)*)"`);
     const values = new Map<string, number>();
@@ -36,8 +36,8 @@ export class Metrics {
   }
 
   /**
-   * Observations of a histogram that have been made since an earlier page, and how many of them were above `limit`, or above the next
-   * bound that the histogram has.
+   * Returns the number of histogram observations since an earlier scrape, and how many of them exceeded `limit`, rounded up to the next
+   * bucket bound.
    */
   since(earlier: Metrics, histogram: string, limit: number): Observations {
     const [before, now] = [earlier.upTo(histogram), this.upTo(histogram)];
@@ -47,7 +47,7 @@ export class Metrics {
     return { count, above: count - made(bound), bound };
   }
 
-  /** How many observations were at most so large, by the bounds of the histogram. */
+  /** Returns the cumulative count of each histogram bucket, keyed by its upper bound. */
   private upTo(histogram: string): ReadonlyMap<number, number> {
     const counts = new Map<number, number>();
     for (const [labels, count] of this.samples.get(`${histogram}_bucket`) ?? []) {
@@ -62,6 +62,6 @@ export class Metrics {
 export interface Observations {
   readonly count: number;
   readonly above: number;
-  /** In the histogram's unit. */
+  /** The bucket bound that `above` refers to, in the histogram's unit. */
   readonly bound: number;
 }

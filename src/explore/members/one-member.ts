@@ -1,10 +1,10 @@
-/** Where a member answers that is called by its name or its id. */
+/** Finds the endpoint of a member by its name or ID. */
 import { hexId } from "../../base/shown-numbers.js";
 import { createClient } from "../../client/index.js";
 import type { Connection } from "../connection/connection.js";
 import { ExitCode, Failure } from "../failure.js";
 
-/** The connection to this member alone. Throws Failure (2) if there is no such member, or if it does not answer. */
+/** Returns a connection to this member only. Throws Failure (2) if there is no such member or it does not respond. */
 export async function connectionTo(member: string, connection: Connection, timeoutMs: number): Promise<Connection> {
   const { endpoints, options, address } = connection;
   await using client = createClient({ ...options, endpoints: endpoints.map(address) });
@@ -13,21 +13,24 @@ export async function connectionTo(member: string, connection: Connection, timeo
   const [found, second] = named;
   if (found === undefined || second !== undefined) {
     const all = members.map(({ name, ID }) => (name === "" ? hexId(ID) : name)).toSorted();
-    const problem = found === undefined ? `there are ${all.join(", ")}` : "several have this name; give the id";
-    throw new Failure(ExitCode.BadConnection, `no member is meant by ${JSON.stringify(member)}: ${problem}`);
+    const problem =
+      found === undefined
+        ? `not found; the members are ${all.join(", ")}`
+        : "several members have this name; specify the ID";
+    throw new Failure(ExitCode.BadConnection, `member ${JSON.stringify(member)}: ${problem}`);
   }
-  // An endpoint of the command line goes before what the member advertises, which may be for others.
+  // Try the configured endpoints too, since the advertised URLs may be reachable only from elsewhere.
   const places = [...new Set([...endpoints, ...found.clientURLs])];
   const answers = places.map(async (endpoint) => {
     const call = { timeoutMs, target: { endpoint: address(endpoint) } };
     const { header } = await client.raw.maintenance.status({}, call);
-    if (header?.memberId !== found.ID) throw new Error("another member answers there");
+    if (header?.memberId !== found.ID) throw new Error("a different member responds at this address");
     return endpoint;
   });
   try {
     return { ...connection, endpoints: [await Promise.any(answers)] };
   } catch (error) {
-    const problem = `${member} does not answer at ${found.clientURLs.join(", ") || "any URL"}`;
+    const problem = `${member} is not responding at ${found.clientURLs.join(", ") || "any URL"}`;
     throw new Failure(ExitCode.BadConnection, problem, { cause: error });
   }
 }

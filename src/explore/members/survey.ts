@@ -1,6 +1,6 @@
 /**
- * Who is in the cluster, and who answers. Asked are the endpoints of the command line, for the member list, and then the members at the
- * URLs that the list advertises. A member that does not answer costs the time of one call.
+ * Finds the members of a cluster and checks which of them respond. Fetches the member list from the configured endpoints, then queries each
+ * member at its advertised URLs. An unresponsive member costs one call timeout.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Member, MemberListResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -14,22 +14,22 @@ import { connectTrouble, troubleAt } from "./endpoint-trouble.js";
 
 export interface Surveyed {
   readonly member: Member;
-  /** Each client URL that it advertises, with what is wrong with it; undefined if the member answers there. */
+  /** The advertised client URLs. `problem` is undefined if the member responds at that URL. */
   readonly urls: readonly { readonly url: string; readonly problem: string | undefined }[];
-  /** Where the member answers: an advertised URL, or else an endpoint of the command line. */
+  /** An endpoint at which the member responds: an advertised URL, or else a configured endpoint. */
   readonly endpoint: string | undefined;
   readonly status: Answer<StatusResponse>;
 }
 
 export interface Survey {
   readonly members: readonly Surveyed[];
-  /** Endpoints of the command line that answer, and which cluster does. The first one has told who the members are. */
+  /** The configured endpoints that respond, with their cluster IDs. The first one supplied the member list. */
   readonly clusters: readonly { readonly endpoint: string; readonly clusterId: bigint }[];
-  /** Endpoints of the command line that do not answer and that no member advertises, so that nothing else tells of them. */
+  /** The configured endpoints that do not respond and that no member advertises, so nothing else reports them. */
   readonly strangers: readonly { readonly endpoint: string; readonly why: string }[];
 }
 
-/** The answer to a call, or why there is none. */
+/** Returns the result of a call, or the reason why it failed. */
 export async function answerOf<T>(call: Promise<T>): Promise<Answer<T>> {
   try {
     return known(await call);
@@ -38,24 +38,24 @@ export async function answerOf<T>(call: Promise<T>): Promise<Answer<T>> {
   }
 }
 
-/** The client's own words for why nobody answered, or else the server's refusal. */
+/** Returns the cause of a timeout as the client reports it, or else the server's error text. */
 function whyNot(error: unknown): string {
   const cause = deadlineCause(error)?.replace(/^\S+: (?=\S)/, "");
   return cause ?? errorText(error);
 }
 
-/** A cluster that is looked at, and the time for one question to one member. */
+/** The cluster being probed, and the timeout of one request to one member. */
 export interface Look {
   readonly cluster: ReachedCluster;
   readonly timeoutMs: number;
 }
 
-/** An answer that comes this fast needs no second connection, which servers with TLS would complain about in their logs. */
+/** A response within this time makes the diagnostic connection unnecessary. TLS servers would log a warning about that connection. */
 const promptMs = 250;
 
 /**
- * Repeats a call as the client does, except after "no leader". A paused member says that at once to a read that needs the leader
- * and to a token that is newer than its state. Repeating the call until its deadline would make the member look dead.
+ * Retries a call as the client does, except after "no leader". A paused member returns that error immediately for a linearizable read and
+ * for a token that is newer than its state. Retrying until the deadline would make the member look dead.
  */
 async function unlessPaused<T>(
   options: CallOptions & { readonly timeoutMs: number },
@@ -72,7 +72,7 @@ async function unlessPaused<T>(
   }
 }
 
-/** A call at one endpoint. Where no connection can be made, that is found out in about a second, and in words of its own. */
+/** Calls one endpoint. A connection failure is detected in about a second and gets a specific error message. */
 async function askAt<T>(
   { cluster, timeoutMs }: Look,
   endpoint: string,
@@ -97,27 +97,27 @@ async function askAt<T>(
   return { ...unknown(whyNot(failure)), isRefusal: true };
 }
 
-/** What an endpoint of the command line says about who the members are. */
+/** The member list from one configured endpoint. */
 interface Listed {
   readonly endpoint: string;
   readonly list: Answer<MemberListResponse>;
 }
 
-/** Throws Failure (1) if no endpoint tells who the members are. */
+/** Throws Failure (1) if no endpoint returns the member list. */
 export async function surveyMembers(look: Look): Promise<Survey> {
   const { client, endpoints } = look.cluster;
   const asked = endpoints.map(async (endpoint): Promise<Listed> => {
-    // Any member tells the list that it knows, quorum or not.
+    // Any member returns its local member list, even without a quorum.
     const list = await askAt(look, endpoint, (options) =>
       client.raw.cluster.memberList({ linearizable: false }, options),
     );
     return { endpoint, list };
   });
   const { endpoint: first, members } = await firstList(asked);
-  // A proxy lists proxies, which have no ids. To judge them as members would find a cluster without a quorum.
+  // A proxy lists proxies, which have no IDs. Treating them as members would wrongly report a lost quorum.
   if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
-    const help = 'Name a member as the endpoint, or start litecd grpc-proxy with --advertise-client-url "".';
-    throw new Failure(ExitCode.Error, `${first} is a gRPC proxy, which does not tell who the members are\n${help}`);
+    const help = 'Use a member as the endpoint, or start litecd grpc-proxy with --advertise-client-url "".';
+    throw new Failure(ExitCode.Error, `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
   }
   const all = Promise.all(asked);
   const surveyed = await Promise.all(members.toSorted(byName).map((member) => surveyMember(look, member, all)));
@@ -133,7 +133,7 @@ export async function surveyMembers(look: Look): Promise<Survey> {
   return { strangers, members: surveyed, clusters: clusters.toSorted((left, right) => isFirst(left) - isFirst(right)) };
 }
 
-/** The list of the endpoint that answers first: nobody waits for the others. */
+/** Returns the member list of the first endpoint to respond, without waiting for the others. */
 async function firstList(
   asked: readonly Promise<Listed>[],
 ): Promise<Pick<MemberListResponse, "members"> & Pick<Listed, "endpoint">> {
@@ -148,11 +148,11 @@ async function firstList(
     const reasons = (await Promise.all(asked)).map(({ endpoint, list }) => {
       return `${endpoint}: ${list.kind === "unknown" ? list.why : ""}`;
     });
-    throw new Failure(ExitCode.Error, `no endpoint tells who the members are\n${reasons.join("\n")}`);
+    throw new Failure(ExitCode.Error, `failed to get the member list from any endpoint\n${reasons.join("\n")}`);
   }
 }
 
-/** m2 before m10; one that has never started has no name, and comes last. */
+/** Natural order, so m2 sorts before m10. Members that have never started have no name and sort last. */
 function byName(left: Member, right: Member): number {
   if (left.name === "" || right.name === "") return right.name.length - left.name.length;
   return left.name.localeCompare(right.name, "en", { numeric: true });
@@ -170,7 +170,7 @@ async function surveyMember(look: Look, member: Member, asked: Promise<readonly 
   return { member, urls, endpoint: undefined, status: answers[0] ?? unlisted };
 }
 
-const unlisted = unknown("it advertises no URL");
+const unlisted = unknown("the member advertises no client URL");
 
 function isThere(answer: Answer<unknown>): boolean {
   return answer.kind === "known" || answer.isRefusal === true;
@@ -180,17 +180,14 @@ function whyOf(answer: Answer<unknown>): string | undefined {
   return answer.kind === "unknown" ? answer.why : undefined;
 }
 
-/** The status of this very member: where all advertise `localhost`, another one answers. */
+/** Fetches the status and verifies the member ID. If all members advertise `localhost`, a different member may respond. */
 async function statusAt(look: Look, endpoint: string, memberId: bigint): Promise<Answer<StatusResponse>> {
   const answer = await askAt(look, endpoint, (options) => look.cluster.client.raw.maintenance.status({}, options));
   if (answer.kind === "unknown" || answer.value.header?.memberId === memberId) return answer;
-  return unknown("another member answers there");
+  return unknown("a different member responds at this address");
 }
 
-/**
- * Milliseconds of a read that needs a quorum, or of a serializable one, which does not. Being denied the key is as good an answer as
- * getting it.
- */
+/** Returns the latency of a linearizable or serializable read, in ms. A permission error counts as a successful read. */
 export async function timeRead(
   { cluster, timeoutMs }: Look,
   endpoint: string,

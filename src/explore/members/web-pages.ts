@@ -1,10 +1,10 @@
-/** What servers show beside their gRPC: pages over HTTP, such as `/metrics`. */
+/** Fetches the HTTP pages that servers provide alongside gRPC, such as `/metrics`. */
 import { readFileSync } from "node:fs";
 import { type ClientRequest, type IncomingMessage, request as plainRequest } from "node:http";
 import { request as secureRequest } from "node:https";
 import type { Pem, TlsOptions } from "../../client/index.js";
 
-/** Where pages are. */
+/** The base URL and TLS options of a server's HTTP pages. */
 export interface Web {
   readonly url: string;
   readonly tls: TlsOptions;
@@ -12,14 +12,14 @@ export interface Web {
 
 export interface Page {
   readonly text: string;
-  /** The server's clock when it answered, in milliseconds since 1970 and cut to whole seconds; undefined if it does not tell. */
+  /** The Date header, in ms since the Unix epoch with one-second resolution. Undefined if absent. */
   readonly dateMs: number | undefined;
 }
 
-/** The metrics of a busy member take a quarter of a mebibyte. */
+/** Maximum page size. The metrics of a busy member are about 256 KiB. */
 const pageBytesMax = 64 * 1024 * 1024;
 
-/** Reads one page, within `timeoutMs` for all of it. Rejects unless it is there: a redirect is not followed. */
+/** Fetches a page within a total of `timeoutMs`. Rejects unless the status is 200; redirects are not followed. */
 export async function readPage(web: Web, path: string, timeoutMs: number): Promise<Page> {
   const { url, tls } = web;
   const socketPath = /^unixs?:(.*)$/.exec(url)?.[1];
@@ -33,12 +33,12 @@ export async function readPage(web: Web, path: string, timeoutMs: number): Promi
       isSecure ? secureRequest(where, { ...options, ...secureOptions(tls) }) : plainRequest(where, options),
     );
   } catch (error) {
-    if (signal.aborted) throw new Error(`no answer within ${timeoutMs / 1_000} s`, { cause: error });
+    if (signal.aborted) throw new Error(`timed out after ${timeoutMs / 1_000} s`, { cause: error });
     throw error;
   }
 }
 
-/** The client's TLS options as Node's. */
+/** Converts the client's TLS options to Node's. */
 export function secureOptions({ ca, cert, key, insecureSkipVerify, serverName }: TlsOptions) {
   return {
     ...pemOption("ca", ca),
@@ -67,7 +67,7 @@ async function textOf(response: IncomingMessage): Promise<Page> {
   const { statusCode, headers } = response;
   if (statusCode !== 200) {
     response.destroy();
-    throw new Error(`the answer has the HTTP status ${statusCode}`);
+    throw new Error(`unexpected HTTP status ${statusCode}`);
   }
   const parts: Buffer[] = [];
   let bytes = 0;

@@ -1,7 +1,7 @@
 /**
- * The format of an export: a JSON object a line, known by a member that only its kind has. Bytes that are text stand as text, others
- * in base64 under a name that says so. An export also describes itself in its first and last lines, by which a reader finds out
- * whether it was cut off or edited.
+ * The export file format: one JSON object per line, whose kind is identified by a field unique to it. Bytes that are valid text are written
+ * as text, and others as base64 in a field whose name ends in `_base64`. The first and last lines describe the export, so that a reader can
+ * detect truncation and edits.
  */
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import { goQuote, InputError, parseInteger } from "../../base/go.js";
@@ -9,34 +9,35 @@ import { leaseId } from "../../base/shown-numbers.js";
 import { bytesMember } from "../values/report-json.js";
 
 /**
- * In the first line, for all lines after it. The hash in the last line is of lines exactly as `lineOf` writes them, so any change of
- * their text needs another version. Version 2 says when and by whom keys were last written; all else is version 1, which older ones read.
+ * The format name and version in the header. The hash in the last line covers the exact output of `lineOf`, so any change to that output
+ * needs a new version. Version 2 adds each key's modification time and user. Exports without them use version 1, which older litectl
+ * versions can read.
  */
 const formatName = "litectl-export";
 const formatVersions = { plain: 1, withTimes: 2 } as const;
 
-/** The first line: from which cluster the keys are, and of which revision. */
+/** The first line: the source cluster and revision. */
 interface HeaderRecord {
   readonly kind: "header";
   readonly clusterId: bigint;
   readonly revision: bigint;
   /** Empty if all keys were exported. */
   readonly prefix: Uint8Array;
-  /** When the export began, as ISO 8601. */
+  /** The start time of the export, in ISO 8601. */
   readonly time: string;
   /** Whether keys may have `modTime` and `modUser`. */
   readonly withTimes: boolean;
 }
-/** A lease. It stands before the first key that is attached to it. */
+/** A lease. It precedes the first key attached to it. */
 export interface LeaseRecord {
   readonly kind: "lease";
   readonly id: bigint;
-  /** Seconds. */
+  /** In seconds. */
   readonly grantedTtl: number;
-  /** Seconds that were left when the lease was exported; 0 if it had ended. */
+  /** Seconds remaining at the time of export, or 0 if the lease had ended. */
   readonly remainingTtl: number;
 }
-/** Keys stand in ascending order of their bytes. Revisions and version are information: an import cannot set them. */
+/** A key. Keys are sorted in ascending byte order. Revisions and version are informational, since an import cannot set them. */
 export interface KeyRecord {
   readonly kind: "key";
   readonly key: Uint8Array;
@@ -46,23 +47,23 @@ export interface KeyRecord {
   readonly createRevision: bigint;
   readonly modRevision: bigint;
   readonly version: number;
-  /** When the value was written, as RFC 3339; undefined if it is not known, or not exported. */
+  /** The modification time in RFC 3339, or undefined if unknown or not exported. */
   readonly modTime?: string | undefined;
   readonly modUser?: string | undefined;
 }
-/** In the order of their numbers on the wire. */
+/** Indexed by the protobuf enum value. */
 export const permissionKinds = ["read", "write", "readwrite"] as const;
 
 export interface PermissionRecord {
   readonly permission: (typeof permissionKinds)[number];
   readonly key: Uint8Array;
-  /** Empty for a single key, one zero byte for all keys from `key` on. */
+  /** Empty for a single key. A single zero byte means all keys from `key` onwards. */
   readonly rangeEnd: Uint8Array;
 }
-/** Throws if the server knows more kinds than litectl. */
+/** Throws if the server returns a permission type that litectl does not support. */
 export function permissionRecord({ permType, key, rangeEnd }: Permission): PermissionRecord {
   const permission = permissionKinds[permType];
-  if (permission === undefined) throw new Error(`the server names a permission of the unknown kind ${permType}`);
+  if (permission === undefined) throw new Error(`the server returned the unknown permission type ${permType}`);
   return { permission, key, rangeEnd };
 }
 
@@ -76,19 +77,19 @@ export interface UserRecord {
   readonly name: string;
   readonly roles: readonly string[];
 }
-/** The last line: without it, something is missing. */
+/** The last line. An export without it is truncated. */
 export interface EndRecord {
   readonly kind: "end";
   readonly keys: number;
   readonly leases: number;
-  /** Of all lines before this one as `lineOf` gives them, in hex. */
+  /** Hex hash of all preceding lines, as formatted by `lineOf`. */
   readonly sha256: string;
 }
-/** What stands between the first line and the last. */
+/** The records between the first and last lines. */
 export type ContentRecord = LeaseRecord | KeyRecord | RoleRecord | UserRecord;
 export type ExportRecord = HeaderRecord | ContentRecord | EndRecord;
 
-/** The line of a record, with its line feed. */
+/** Formats a record as a line, including the line feed. */
 export function lineOf(record: ExportRecord): string {
   switch (record.kind) {
     case "key":
@@ -125,7 +126,7 @@ function keyLine({ key, value, lease, createRevision, modRevision, version, modT
 
 export type Members = Readonly<Record<string, unknown>>;
 
-/** What a line says. Throws InputError for what is no line of an export; its text continues a sentence that begins with "line 7". */
+/** Parses a line. Throws InputError if it is invalid. The message completes a sentence that starts with "line 7". */
 export function recordOf(line: string): ExportRecord {
   return recordIn(membersOf(line));
 }
@@ -150,27 +151,27 @@ export function recordIn(members: Members): ExportRecord {
     const [keys, leases] = [countIn(members, "keys"), countIn(members, "leases")];
     return { kind: "end", keys, leases, sha256: textIn(members, "sha256") };
   }
-  throw new InputError(
-    "is no line of an export: it has neither a key nor a lease_id, a role, a user, a format or an end",
-  );
+  throw new InputError("is not an export record: it has none of the fields key, lease_id, role, user, format and end");
 }
 
 export function membersOf(
   line: string,
-  notJson = "is no JSON: each line is an object of its own, as jq -c writes them",
+  notJson = "is not valid JSON: each line must be one object, as written by jq -c",
 ): Members {
   let value: unknown;
   try {
     value = JSON.parse(line);
   } catch {
-    // JavaScript's own error quotes the text, which may be a secret.
+    // The error from JSON.parse quotes the input, which may contain a secret.
     throw new InputError(
-      /\}\r\s*\{/.test(line) ? "has several objects separated by CR: save it with LF or CRLF" : notJson,
+      /\}\r\s*\{/.test(line)
+        ? "has several objects separated by CR: save the file with LF or CRLF line endings"
+        : notJson,
     );
   }
-  if (typeof value !== "object" || value === null || Array.isArray(value)) throw new InputError("is no JSON object");
-  // A member that is null counts as missing: jq writes null for every member that it was asked for and did not find.
-  // Consul's flags stay, because they show that the value is base64.
+  if (typeof value !== "object" || value === null || Array.isArray(value)) throw new InputError("is not a JSON object");
+  // Null fields count as missing, because jq writes null for every requested field that it did not find. Consul's `flags` field is
+  // retained, because it shows that the value is base64.
   return Object.values(value).includes(null)
     ? Object.fromEntries(Object.entries(value).filter(([name, content]) => content !== null || name === "flags"))
     : (value as Members);
@@ -181,7 +182,9 @@ function headerRecord(members: Members): HeaderRecord {
   const { plain, withTimes } = formatVersions;
   if (format !== formatName || (version !== plain && version !== withTimes)) {
     const found = goQuote(Buffer.from(`${format} ${version}`));
-    throw new InputError(`says that it is ${found}, and this litectl reads "${formatName} ${plain}" and ${withTimes}`);
+    throw new InputError(
+      `declares the unsupported format ${found}: this litectl reads ${formatName} versions ${plain} and ${withTimes}`,
+    );
   }
   return {
     kind: "header",
@@ -196,7 +199,7 @@ function headerRecord(members: Members): HeaderRecord {
 function keyRecord(members: Members): KeyRecord {
   const [key, value] = [bytesIn(members, "key"), bytesIn(members, "value")];
   if (key === undefined || key.length === 0) throw new InputError("has an empty key");
-  if (value === undefined) throw new InputError("has a key and no value");
+  if (value === undefined) throw new InputError("has a key but no value");
   return {
     kind: "key",
     key,
@@ -220,12 +223,12 @@ function permissionOf(value: unknown): PermissionRecord {
   return { permission, key: key ?? new Uint8Array(), rangeEnd: rangeEnd ?? new Uint8Array() };
 }
 
-/** A surrogate without its other half is no character, and would turn into U+FFFD on its way to bytes. */
+/** A lone surrogate is not a character, and would become U+FFFD when encoded. */
 const halfCharacter = /\p{Surrogate}/u;
-/** A quick test before the slow one: seldom has a text any surrogates, paired or not. */
+/** A fast pre-check, since most text has no surrogates at all. */
 const anyHalf = /[\ud800-\udfff]/;
 
-/** undefined if the member is there under neither of its names. */
+/** Reads the field `name` or `name_base64`. Returns undefined if neither is present. */
 function bytesIn(members: Members, name: string): Uint8Array | undefined {
   const [plain, encoded] = [members[name], members[`${name}_base64`]];
   if (plain === undefined && encoded === undefined) return undefined;
@@ -233,7 +236,7 @@ function bytesIn(members: Members, name: string): Uint8Array | undefined {
   if (typeof plain === "string") return Buffer.from(textOf(plain, name));
   if (isBase64(encoded)) return Buffer.from(encoded, "base64");
   throw new InputError(
-    plain === undefined ? `has a ${name}_base64 that is no base64` : `has a ${name} that is no text`,
+    plain === undefined ? `has a ${name}_base64 that is not valid base64` : `has a ${name} that is not a string`,
   );
 }
 
@@ -242,18 +245,19 @@ function textIn(members: Members, name: string): string {
 }
 
 function textOf(value: unknown, name: string): string {
-  if (typeof value !== "string") throw new InputError(`has no text under ${name}`);
-  if (anyHalf.test(value) && halfCharacter.test(value)) throw new InputError(`has half a character in its ${name}`);
+  if (typeof value !== "string") throw new InputError(`needs a string in the field ${name}`);
+  if (anyHalf.test(value) && halfCharacter.test(value))
+    throw new InputError(`has a lone UTF-16 surrogate in the field ${name}`);
   return value;
 }
 
 function countIn(members: Members, name: string): number {
   const value = members[name];
-  // JSON.parse has rounded a number that is no safe integer.
+  // A number outside the safe integer range has been rounded by JSON.parse.
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
-    throw new InputError(`has no whole number under ${name}`);
+    throw new InputError(`needs a non-negative integer in the field ${name}`);
   }
-  return Math.abs(value); // "-0" is a zero like any other
+  return Math.abs(value); // normalizes -0
 }
 
 function optionalCountIn(members: Members, name: string): number {
@@ -262,11 +266,11 @@ function optionalCountIn(members: Members, name: string): number {
 
 function listIn(members: Members, name: string): readonly unknown[] {
   const value = members[name];
-  if (!Array.isArray(value)) throw new InputError(`has no list under ${name}`);
+  if (!Array.isArray(value)) throw new InputError(`needs an array in the field ${name}`);
   return value;
 }
 
-/** An id in hex, as litectl prints it. */
+/** Reads a hex ID, as printed by litectl. */
 function idIn(members: Members, name: string): bigint {
   const digits = textIn(members, name);
   try {
@@ -274,7 +278,7 @@ function idIn(members: Members, name: string): bigint {
       ? parseInteger(digits, { base: 16, sign: "unsigned" })
       : parseInteger(digits, { base: 16, sign: "signed" });
   } catch {
-    throw new InputError(`has no id in hex under ${name}`);
+    throw new InputError(`needs a hexadecimal ID in the field ${name}`);
   }
 }
 

@@ -1,7 +1,4 @@
-/**
- * Writes the keys of a cluster at one revision as the lines of an export. What is in memory at a time is a page of the scan, and the
- * ids of the leases that were met.
- */
+/** Exports the keys of a cluster at one revision. Holds only one scan page and the IDs of the exported leases in memory. */
 import { createHash } from "node:crypto";
 import { utcText } from "../../base/shown-numbers.js";
 import { isEtcdError, type KeyValue, type Moment } from "../../client/index.js";
@@ -14,23 +11,23 @@ import { readAuth } from "./users-and-roles.js";
 interface ExportPlan {
   /** Empty for all keys. */
   readonly prefix: Uint8Array;
-  /** 0n is the present revision. */
+  /** 0n means the current revision. */
   readonly revision: bigint;
   readonly withAuth: boolean;
-  /** Whether it says when and by whom each key was last written. */
+  /** Whether to include each key's modification time and user. */
   readonly withTimes: boolean;
 }
 
-/** How far an export has come, and in the end what it holds. */
+/** The progress of an export, and finally its totals. */
 export interface ExportState {
   keys: number;
   leases: number;
-  /** How many keys there are; undefined until the server has told. */
+  /** Total number of keys, or undefined until the server has reported it. */
   total: number | undefined;
   revision: bigint;
 }
 
-/** Takes some lines; resolves when it wants more. */
+/** Writes some lines, and resolves when ready for more. */
 export type Sink = (lines: string) => Promise<void>;
 
 export class Export {
@@ -42,7 +39,7 @@ export class Export {
   private readonly hash = createHash("sha256");
   private readonly leasesMet = new Set<bigint>();
 
-  /** `reader` gives the keys. */
+  /** Keys are read through `reader`. */
   constructor(cluster: ClusterCalls, reader: KeyReader, plan: ExportPlan, sink: Sink) {
     this.cluster = cluster;
     this.reader = reader;
@@ -50,12 +47,12 @@ export class Export {
     this.sink = sink;
   }
 
-  /** Rejects with what a call throws. The last line is missing then, by which a reader knows that the export is not whole. */
+  /** Runs the export. On an RPC error it rejects without writing the last line, which lets a reader detect the truncation. */
   async run(): Promise<void> {
     const idleLeases = await this.begin();
     if (this.plan.withAuth) for await (const record of readAuth(this.cluster)) await this.write([record]);
     await this.writeKeys();
-    // A lease without keys is exported, too: its holder may be about to put some.
+    // Leases without keys are exported too, since their holders may be about to attach keys.
     for (let at = 0; at < idleLeases.length; at += leasesAtOnce) {
       const alive = (await this.leasesOf(idleLeases.slice(at, at + leasesAtOnce))).filter(
         (one) => one.remainingTtl > 0,
@@ -66,7 +63,7 @@ export class Export {
     await this.sink(lineOf({ kind: "end", keys, leases, sha256: this.hash.digest("hex") }));
   }
 
-  /** Pins the revision. Returns all leases of the cluster if everything is exported as it is at present, and otherwise none. */
+  /** Pins the revision and writes the header. Returns all lease IDs for a full export at the current revision, and otherwise none. */
   private async begin(): Promise<readonly bigint[]> {
     const { prefix, revision, withTimes } = this.plan;
     const time = new Date().toISOString();
@@ -96,11 +93,11 @@ export class Export {
     }
   }
 
-  /** Throws Failure (1) if the server does not know. */
+  /** Fetches the revision timestamps of the keys. Throws Failure (1) if the server does not support them. */
   private async momentsOf(kvs: readonly KeyValue<Uint8Array>[]): Promise<ReadonlyMap<bigint, Moment>> {
     const { client } = this.cluster;
     const revisions = kvs.map(({ modRevision }) => modRevision);
-    // From the first key to the last one, between which this user may read everything.
+    // Limit the range to this page's first and last keys, between which the user can read everything.
     const [first, last] = [kvs[0]?.keyBytes ?? "", kvs.at(-1)?.keyBytes ?? new Uint8Array()];
     const range = { from: first, to: Buffer.concat([last, Uint8Array.of(0)]) };
     return await client.moments(range, revisions, this.cluster.longDeadline()).catch((error: unknown) => {
@@ -109,7 +106,7 @@ export class Export {
     });
   }
 
-  /** Records of those leases that were not met before. */
+  /** Returns the records of the leases that have not been seen before. */
   private async leasesOf(ids: readonly bigint[]): Promise<readonly LeaseRecord[]> {
     const unknown = [...new Set(ids)].filter((id) => !this.leasesMet.has(id));
     for (const id of unknown) this.leasesMet.add(id);
@@ -133,5 +130,5 @@ export class Export {
   }
 }
 
-/** Requests about leases that are under way at a time. */
+/** Maximum concurrent lease requests. */
 const leasesAtOnce = 512;

@@ -1,4 +1,4 @@
-/** Puts keys into a cluster, many in each transaction, which is guarded by what was there. */
+/** Writes keys in batches. Each batch is a transaction that compares every key with its last observed state. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go.js";
@@ -6,7 +6,7 @@ import { ExitCode, Failure } from "../failure.js";
 import { isTooMuch } from "../keys/revert.js";
 import type { ClusterCalls } from "../reached-cluster.js";
 
-/** A key as it is to be at the destination. */
+/** The desired state of a key at the destination. */
 export interface Entry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
@@ -14,25 +14,25 @@ export interface Entry {
   readonly lease: bigint;
 }
 
-/** What to do with a key that is there already, with another value or lease. */
+/** How to handle a key that already exists with a different value or lease. */
 export type Existing = "refuse" | "skip" | "overwrite";
 
-/** What became of a key. A "conflict" is a key that is there and differs, while nothing was said about such keys. */
+/** The result for one key. "conflict" means that the key exists and differs, and `Existing` is "refuse". */
 export type WriteOutcome = "written" | "unchanged" | "replaced" | "kept" | "conflict";
 
-/** What becomes of a key, role or user that is at the destination and differs. */
+/** The outcome for a key, role or user that exists at the destination and differs. */
 export const outcomeIfDifferent: Readonly<Record<Existing, WriteOutcome>> = {
   refuse: "conflict",
   skip: "kept",
   overwrite: "replaced",
 };
 
-/** Attempts at a batch whose keys another client keeps changing. */
+/** Maximum attempts at a batch whose keys another client keeps changing. */
 const roundsMax = 100;
 
 /**
- * Puts a batch of keys in a transaction that is guarded by what was seen of each key: what another client writes meanwhile is never
- * lost, and a batch that is sent again changes nothing.
+ * Writes a batch of keys in a transaction that compares each key with its observed state. Concurrent writes are therefore never lost, and
+ * resending a batch is idempotent.
  */
 export class BatchWriter {
   private readonly cluster: ClusterCalls;
@@ -43,15 +43,15 @@ export class BatchWriter {
     this.existing = existing;
   }
 
-  /** What would become of the entries. */
+  /** Returns the outcomes that `write` would have, without writing. */
   async look(entries: readonly Entry[]): Promise<readonly WriteOutcome[]> {
     const seen = await this.read(entries);
     return entries.map((entry, index) => outcomeOf(entry, seen[index], this.existing));
   }
 
   /**
-   * Writes those that are to be written, in one transaction unless they are more than the server takes. With a conflict among them
-   * nothing is written, and keys that would have been have no outcome. Rejects with what a call throws.
+   * Writes the entries that need writing, in one transaction unless the server rejects it as too large. If any entry conflicts, nothing is
+   * written and the entries that needed writing have no outcome. Propagates RPC errors.
    */
   async write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     try {
@@ -65,7 +65,7 @@ export class BatchWriter {
     }
   }
 
-  /** Most keys are new, so the first transaction requires that all are, and reads them if it fails. */
+  /** Most keys are new, so the first transaction assumes that all are, and reads them if that fails. */
   private async settle(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     let seen: readonly (KeyValue | undefined)[] = entries.map(() => undefined);
     for (let round = 0; round < roundsMax; round++) {
@@ -80,7 +80,7 @@ export class BatchWriter {
         success: writes.map(({ entry }) => put(entry)),
         failure: entries.map(get),
       };
-      // When an answer is lost, the client finds out from the first key's history whether the write took place.
+      // If the response is lost, the client checks the first key's history to find out whether the write committed.
       const options = { ...this.cluster.longDeadline(), retry: "idempotent" } as const;
       const response = await this.cluster.client.raw.kv.txn(request, options);
       if (response.succeeded) return outcomes;
@@ -88,13 +88,13 @@ export class BatchWriter {
     }
     throw new Failure(
       ExitCode.Error,
-      `somebody else keeps writing ${goQuote(entries[0]?.key ?? "")} and its neighbours`,
+      `another client keeps modifying keys in the batch that starts at ${goQuote(entries[0]?.key ?? "")}`,
     );
   }
 
   /**
-   * A value that is as large as the server takes leaves no room for a guard. So the key is read first and then put; a change in
-   * between is overwritten.
+   * A value of the maximum size leaves no space for a compare, so the key is read and then put. A concurrent change in between is
+   * overwritten.
    */
   private async writeAlone(entry: Entry): Promise<WriteOutcome> {
     const [seen] = await this.read([entry]);
@@ -109,7 +109,7 @@ export class BatchWriter {
   }
 }
 
-/** `seen` is the key at the destination, undefined if it is not there. */
+/** Returns the outcome for an entry. `seen` is the key at the destination, or undefined if it does not exist. */
 export function outcomeOf(
   entry: Entry,
   seen: Pick<KeyValue, "value" | "lease"> | undefined,
@@ -144,7 +144,7 @@ function keysIn({ responses }: rpc.TxnResponse): readonly (KeyValue | undefined)
   return responses.map(({ response }) => (response?.$case === "responseRange" ? response.value.kvs[0] : undefined));
 }
 
-/** Does the work in halves, and halves of them, if the server does not take all in one request. */
+/** Runs `work` on all items, and splits them in half recursively if the server rejects a request as too large. */
 export async function inParts<T, R>(
   items: readonly T[],
   work: (part: readonly T[]) => Promise<readonly R[]>,

@@ -1,4 +1,4 @@
-/** Reads the input of an import, and refuses it if it is incomplete or would be misread. */
+/** Reads the input of an import, and rejects it if it is incomplete or could be misinterpreted. */
 import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import { InputError } from "../../base/go.js";
@@ -25,38 +25,38 @@ import {
 } from "./foreign-keys.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
 
-/** The longest line that is read. A value of 1.5 MiB, the servers' default limit, takes at most 3 MiB. */
+/** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB. */
 const lineBytesMaxDefault = 64 * 1024 * 1024;
 const lineFeed = 0x0a;
-/** Unknown fields that a warning names. */
+/** Maximum number of unknown fields listed in the warning. */
 const ignoredMax = 5;
 
 export interface ReadOptions {
-  /** "skip" accepts an export that was filtered or edited; its last line still has to be there. */
+  /** "skip" accepts an export that was filtered or edited. The last line is still required. */
   readonly hash: "check" | "skip";
   readonly lineBytesMax?: number;
-  /** Called when everything was read and nothing was refused. */
+  /** Called after the whole input has been read without errors. */
   readonly onEnd?: (findings: Findings) => void;
 }
 
 export interface Findings {
-  /** What shows that an export was edited; undefined if nothing does, or if there is no last line to tell. */
+  /** The evidence that the export was edited. Undefined if there is none, or no last line to check against. */
   readonly edit: string | undefined;
-  /** Whether the keys stand in the order of their bytes, and so each only once. */
+  /** Whether the keys are in strictly ascending byte order, which rules out duplicates. */
   readonly isInOrder: boolean;
-  /** About fields that are not imported, and values that may be base64; undefined if there are none. */
+  /** A warning about ignored fields or values that may be base64, if any. */
   readonly warning?: string | undefined;
 }
 
-/** A record, and the number of its line, from 1. */
+/** A record with its 1-based line number. */
 export interface Numbered<T> {
   readonly record: T;
   readonly line: number;
 }
 
 /**
- * The records between the first and the last line of an export, of lines that were written by hand, or of what etcd has printed, in any
- * encoding that an editor saves. Throws Failure (3) for other lines, and at the end for an export that was cut off.
+ * Yields the content records of an export, of hand-written lines, or of etcd's JSON output, in any common text encoding. Throws Failure (3)
+ * for an invalid line, and at the end if the export is truncated.
  */
 export async function* contentOf(
   chunks: AsyncIterable<Uint8Array>,
@@ -75,7 +75,7 @@ export async function* contentOf(
   onEnd?.(findings);
 }
 
-/** Looks at the beginning. What is no document is taken for lines, and refused as such. */
+/** Peeks at the start of the input to distinguish a JSON document from JSON lines. Anything that is not a document is parsed as lines. */
 async function begun(
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<{ readonly isDocument: boolean; readonly chunks: AsyncIterable<Uint8Array> }> {
@@ -95,7 +95,7 @@ async function begun(
   return { isDocument: isOne === true, chunks: all() };
 }
 
-/** The keys in what `etcdctl get -w json` or the gateway has printed, or the lines of an export that were made a list. */
+/** Yields the records in the output of `etcdctl get -w json` or the gateway, or in an export that was converted to an array. */
 async function* documentRecords(
   chunks: AsyncIterable<Uint8Array>,
   reader: ExportReader,
@@ -114,7 +114,9 @@ async function* documentRecords(
   reader.documentEdit = document.edit;
 }
 
-/** The whole lines of each chunk, with their line feeds. Throws at a line that is too long, after it has given those before it. */
+/**
+ * Yields the complete lines of each chunk, with their line feeds. Throws at a line that is too long, after yielding the preceding lines.
+ */
 async function* linesOf(chunks: AsyncIterable<Uint8Array>, bytesMax: number): AsyncGenerator<readonly Buffer[]> {
   let held: Buffer[] = [];
   let heldBytes = 0;
@@ -135,26 +137,28 @@ async function* linesOf(chunks: AsyncIterable<Uint8Array>, bytesMax: number): As
   if (heldBytes > 0) yield [Buffer.concat(held)];
 }
 
-/** Reads an export line by line, and checks it against what it says of itself. */
+/** Reads an export line by line and verifies it against its first and last lines. */
 class ExportReader {
-  /** Set if an etcd response has another number of keys than its count. */
+  /** Set if the number of keys in an etcd response differs from its `count`. */
   documentEdit: string | undefined;
   private readonly ignored = new Set<string>();
-  /** Keys in etcd's form, and keys with revisions that are text. */
+  /** Numbers of keys in etcd's base64 format, and of text keys that have revisions. */
   private readonly forms = { etcd: 0, text: 0 };
-  /** Whether all values given as text so far look like base64; undefined before the first. */
+  /** Whether all text values so far look like base64. Undefined before the first value. */
   private isAllEncoded: boolean | undefined;
-  /** The current document: the line of its first key in etcd's form, and whether any such key has a value. */
+  /** The current document: the line of its first key in etcd's format, and whether any such key has a value. */
   private response: { readonly document: number; line?: number; hasValue?: true } = { document: 0 };
   private readonly checking: ReadOptions["hash"];
-  /** Of the lines as `lineOf` writes them, and not of the bytes that were read: an editor may have changed blanks and line ends. */
+  /**
+   * Hashes the lines as formatted by `lineOf` rather than the raw input, because an editor may have changed whitespace and line endings.
+   */
   private readonly hash = createHash("sha256");
   private readonly found = { keys: 0, leases: 0 };
   private line = 0;
-  /** Whether the first line of an export was seen. */
+  /** Whether the export's header line was seen. */
   private isExport = false;
   private end: EndRecord | undefined;
-  /** Whether there are records before the first line of the export, or after its last one. */
+  /** Whether there are records before the export's first line or after its last line. */
   private isExtended = false;
   private isEmpty = true;
   private isInOrder = true;
@@ -164,14 +168,14 @@ class ExportReader {
     this.checking = checking;
   }
 
-  /** The record of the next line; none for a blank line, and for the first and the last line of an export. */
+  /** Parses the next line. Returns no record for a blank line or for the export's first and last lines. */
   take(bytes: Buffer): readonly Numbered<ContentRecord>[] {
     this.line++;
     const record = this.read(bytes);
     return record === undefined ? [] : this.sorted(record);
   }
 
-  /** The same for an object of a document. */
+  /** Like `take`, for an object in a document. */
   takeItem({ bytes, line, container, document }: Item): readonly Numbered<ContentRecord>[] {
     if (document !== this.response.document) {
       this.checkValues();
@@ -179,7 +183,7 @@ class ExportReader {
     }
     this.line = line;
     try {
-      if (!isUtf8(bytes)) throw new InputError("is no UTF-8");
+      if (!isUtf8(bytes)) throw new InputError("is not valid UTF-8");
       return this.sorted(this.parse(bytes.toString(), container));
     } catch (error) {
       throw error instanceof InputError ? this.refusal(error.message) : error;
@@ -187,7 +191,7 @@ class ExportReader {
   }
 
   private parse(text: string, container: Container): ExportRecord {
-    const given = membersOf(text, container === "line" ? undefined : "has an object that is no JSON");
+    const given = membersOf(text, container === "line" ? undefined : "has an object that is not valid JSON");
     const members = isConsulKey(given, container) ? fromConsul(given) : given;
     const isEtcd = !this.isExport && isEtcdKey(members, container);
     const record = isEtcd ? etcdKey(members, text) : recordIn(members);
@@ -200,9 +204,7 @@ class ExportReader {
     if (isEtcd) this.response.line ??= this.line;
     if (isEtcd && "value" in members) this.response.hasValue = true;
     if (this.forms.etcd > 0 && this.forms.text > 0) {
-      throw new InputError(
-        "mixes keys in base64 with keys as text: remove mod_revision from all of them if they are text",
-      );
+      throw new InputError("mixes base64 keys with text keys: remove mod_revision from all of them if they are text");
     }
     return record;
   }
@@ -210,12 +212,12 @@ class ExportReader {
   private sorted(record: ExportRecord): readonly Numbered<ContentRecord>[] {
     this.isEmpty = false;
     if (record.kind === "end") {
-      if (this.end !== undefined) throw this.refusal("ends another export: two files in one?");
+      if (this.end !== undefined) throw this.refusal("ends a second export: were two files concatenated?");
       this.end = record;
       return [];
     }
     if (record.kind === "header") {
-      if (this.isExport) throw this.refusal("begins another export: two files in one?");
+      if (this.isExport) throw this.refusal("starts a second export: were two files concatenated?");
       this.isExport = true;
     }
     if (!this.isExport || this.end !== undefined) this.isExtended = true;
@@ -226,13 +228,13 @@ class ExportReader {
     return [{ record, line: this.line }];
   }
 
-  /** Throws if a part of an export is missing. */
+  /** Throws if the export is incomplete. */
   finish(): Findings {
     if (this.isEmpty) throw notAnExport("it is empty");
     if (this.isExport && this.end === undefined) {
-      throw notAnExport(`it is cut off after line ${this.line}: its last line is missing`);
+      throw notAnExport(`it is truncated after line ${this.line}: its last line is missing`);
     }
-    if (!this.isExport && this.end !== undefined) throw notAnExport("it is cut off: its first line is missing");
+    if (!this.isExport && this.end !== undefined) throw notAnExport("it is truncated: its first line is missing");
     this.checkValues();
     const documentEdit = this.checking === "skip" ? undefined : this.documentEdit;
     return {
@@ -246,12 +248,12 @@ class ExportReader {
     const warnings = [
       this.ignored.size > 0 && `unknown fields are not imported: ${[...this.ignored].map(fieldName).join(", ")}`,
       this.isAllEncoded === true &&
-        "every value looks like base64 but is imported as text: to decode fields, name them value_base64 and key_base64",
+        "every value looks like base64 but is imported as text: to decode the fields, rename them to value_base64 and key_base64",
     ];
     return warnings.filter(Boolean).join("; ") || undefined;
   }
 
-  /** etcd omits empty values, so only a whole response without values shows that they were left out. */
+  /** etcd omits empty values, so only a response with no values at all indicates a keys-only read. */
   private checkValues(): void {
     const { line, hasValue } = this.response;
     if (line === undefined || hasValue) return;
@@ -263,9 +265,9 @@ class ExportReader {
   private editOf({ keys, leases, sha256 }: EndRecord): string | undefined {
     if (this.checking === "skip") return undefined;
     const { found } = this;
-    if (keys !== found.keys) return `it has ${counted(found.keys, "key")}, and had ${keys}`;
-    if (leases !== found.leases) return `it has ${counted(found.leases, "lease")}, and had ${leases}`;
-    return this.isExtended || this.hash.digest("hex") !== sha256 ? "its hash is of other lines" : undefined;
+    if (keys !== found.keys) return `it has ${counted(found.keys, "key")} instead of ${keys}`;
+    if (leases !== found.leases) return `it has ${counted(found.leases, "lease")} instead of ${leases}`;
+    return this.isExtended || this.hash.digest("hex") !== sha256 ? "its content does not match its hash" : undefined;
   }
 
   private count(key: Uint8Array): void {
@@ -274,17 +276,17 @@ class ExportReader {
     this.lastKey = key;
   }
 
-  /** undefined for a blank line. */
+  /** Returns undefined for a blank line. */
   private read(bytes: Buffer): ExportRecord | undefined {
     const isCut = this.isExport && this.end === undefined && bytes.at(-1) !== lineFeed;
     try {
-      if (!isUtf8(bytes)) throw new InputError("is no UTF-8");
-      // A byte order mark counts as a blank, too: files that were joined have one in the middle.
+      if (!isUtf8(bytes)) throw new InputError("is not valid UTF-8");
+      // `trim` also removes a byte order mark, which concatenated files can have in the middle.
       const text = bytes.toString().trim();
       return text === "" ? undefined : this.parse(text, "line");
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      throw isCut ? notAnExport(`it is cut off in line ${this.line}`) : this.refusal(error.message);
+      throw isCut ? notAnExport(`it is truncated in line ${this.line}`) : this.refusal(error.message);
     }
   }
 
@@ -294,5 +296,5 @@ class ExportReader {
 }
 
 export function notAnExport(problem: string): Failure {
-  return new Failure(ExitCode.InvalidInput, `this export cannot be used: ${problem}`);
+  return new Failure(ExitCode.InvalidInput, `invalid export: ${problem}`);
 }

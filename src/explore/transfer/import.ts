@@ -1,4 +1,4 @@
-/** Writes the records of an export into a cluster, or finds out what would become of them. */
+/** Writes the records of an export to a cluster, or computes the outcome in a dry run. */
 import { createHash } from "node:crypto";
 import { goQuote } from "../../base/go.js";
 import { ExitCode, Failure } from "../failure.js";
@@ -15,34 +15,37 @@ export interface ImportPlan {
   readonly existing: Existing;
   readonly leaseTime: LeaseTime;
   readonly withAuth: boolean;
-  /** Operations in one transaction. */
+  /** Maximum operations per transaction. */
   readonly opsMax: number;
-  /** "look" writes nothing, and counts what would become of the keys. */
+  /** "look" is a dry run: it writes nothing and only counts the outcomes. */
   readonly mode: "look" | "write";
 }
 
-/** What became of the keys, or would become of them. */
+/** The number of keys with each outcome. */
 export interface ImportCounts extends Record<WriteOutcome, number> {
-  /** Keys that were left out because their leases had ended. */
+  /** Keys skipped because their leases had ended. */
   expired: number;
-  /** Users and roles that are as in the export. */
+  /** Users and roles that match the export after the import. */
   auth: number;
 }
 
-/** Half a MiB less than a server takes in one request by default. */
+/** 0.5 MiB below the default request size limit of servers. */
 const batchBytesMax = 1024 * 1024;
-/** A key stands three times in a transaction: in its guard, in its put, and in the read for when the guard fails. */
+/** A key appears three times in a transaction: in the compare, the put, and the read in the failure branch. */
 const keyTimes = 3;
-/** What an entry takes in a transaction beside its key and value. */
+/** Encoding overhead of an entry, in addition to its key and value. */
 const entryBytes = 64;
 const batchesAtOnce = 4;
 
-const emptyKey = "has a key of which nothing is left without its prefix";
-const unknownLease = "is attached to a lease that no line before it tells of (--no-leases leaves leases out)";
+const emptyKey = "has a key that is empty once its prefix is removed";
+const unknownLease = "refers to a lease that no earlier line defines (use --no-leases to import keys without leases)";
 
 type Records = AsyncIterable<readonly Numbered<ContentRecord>[]>;
 
-/** Reads all records without a call to the cluster, and throws Failure for one that an Import would refuse. Returns the number of keys. */
+/**
+ * Validates all records without contacting the cluster, and returns the number of keys. Throws Failure for a record that `Import` would
+ * reject.
+ */
 export async function checkRecords({ move, leaseTime }: ImportPlan, input: Records): Promise<number> {
   const leases = new Set([0n]);
   let keys = 0;
@@ -59,7 +62,7 @@ export async function checkRecords({ move, leaseTime }: ImportPlan, input: Recor
   return keys;
 }
 
-/** Throws Failure for a key with two values. Takes memory for each key; input whose keys are in order needs no such check. */
+/** Throws Failure if a key appears with two different values. Uses memory for every key. Sorted input does not need this check. */
 export async function refuseSecondValues({ move }: ImportPlan, input: Records, advice: string): Promise<void> {
   const seen = new Map<string, { readonly line: number; readonly content: string }>();
   for await (const records of input) {
@@ -70,16 +73,16 @@ export async function refuseSecondValues({ move }: ImportPlan, input: Records, a
       const first = seen.get(name);
       if (first === undefined) seen.set(name, { line, content });
       else if (first.content !== content) {
-        throw refusal(line, `gives ${goQuote(record.key)} another value than line ${first.line} (${advice})`);
+        throw refusal(line, `sets ${goQuote(record.key)} to a different value than line ${first.line} (${advice})`);
       }
     }
   }
 }
 
-/** An entry whose lease may not be granted yet. */
+/** An entry whose lease may not have been granted yet. */
 type Waiting = Omit<Entry, "lease"> & { readonly lease: bigint | Promise<bigint> };
 
-/** Writes records in batches, of which a few are under way at a time. */
+/** Writes records in batches, with a few batches in flight at a time. */
 export class Import implements Disposable {
   readonly counts: ImportCounts = {
     written: 0,
@@ -90,7 +93,7 @@ export class Import implements Disposable {
     expired: 0,
     auth: 0,
   };
-  /** The first key, role or user that is at the destination and differs. */
+  /** The first key, role or user that exists at the destination and differs. */
   firstConflict = "";
   private readonly plan: ImportPlan;
   private readonly writer: BatchWriter;
@@ -99,7 +102,7 @@ export class Import implements Disposable {
   private batch: Waiting[] = [];
   private batchBytes = 0;
   private readonly underWay = new Set<Promise<void>>();
-  /** The keys of the batch and of all that are under way. */
+  /** The keys of the current batch and of all batches in flight. */
   private readonly unsettled = new Set<string>();
   private failure: { readonly error: unknown } | undefined;
 
@@ -110,18 +113,18 @@ export class Import implements Disposable {
     this.auth = new AuthMoves(cluster, plan);
   }
 
-  /** Leases that were granted at the destination, or found there. */
+  /** Number of leases granted or found at the destination. */
   get leaseCount(): number {
     return this.leases.count;
   }
 
-  /** How many keys have an outcome. */
+  /** Number of keys that have an outcome. */
   get done(): number {
     const { written, unchanged, replaced, kept, conflict, expired } = this.counts;
     return written + unchanged + replaced + kept + conflict + expired;
   }
 
-  /** Resolves when there is room for more. Rejects with the first failure, after which no batch begins. */
+  /** Queues records, and resolves when ready for more. Rejects with the first error, after which no batch is started. */
   async take(records: readonly Numbered<ContentRecord>[]): Promise<void> {
     for (const { record, line } of records) {
       switch (record.kind) {
@@ -141,7 +144,7 @@ export class Import implements Disposable {
     }
   }
 
-  /** Writes what is left. Resolves when every request has its answer, rejects with the first failure. */
+  /** Writes the remaining records. Resolves when all requests have completed, or rejects with the first error. */
   async finish(): Promise<void> {
     await this.drain();
     const isWhole = this.plan.move.prefix.length === 0;
@@ -153,7 +156,7 @@ export class Import implements Disposable {
     await this.drained();
   }
 
-  /** Resolves when no batch is under way. Rejects with the first failure. */
+  /** Resolves when no batch is in flight. Rejects with the first error. */
   async drained(): Promise<void> {
     await Promise.all(this.underWay);
     this.throwFailure();
@@ -176,7 +179,7 @@ export class Import implements Disposable {
       return;
     }
     const name = Buffer.from(key).toString("latin1");
-    if (this.unsettled.has(name)) await this.drain(); // the second of two lines for one key meets the first one's value
+    if (this.unsettled.has(name)) await this.drain(); // a duplicate key must see the value of its earlier line
     this.unsettled.add(name);
     const { value } = record;
     const sizeBytes = key.length * keyTimes + value.length + entryBytes;
@@ -190,7 +193,7 @@ export class Import implements Disposable {
     else if (outcome !== "kept") this.counts.auth++;
   }
 
-  /** Sends the batch off, and waits while too many are under way. */
+  /** Sends the current batch, and waits if too many are in flight. */
   private async dispatch(): Promise<void> {
     const entries = this.batch;
     [this.batch, this.batchBytes] = [[], 0];
@@ -201,7 +204,7 @@ export class Import implements Disposable {
     if (this.underWay.size >= batchesAtOnce) await Promise.race(this.underWay);
   }
 
-  /** Never rejects: a failure is kept for the next `take` or `finish`. */
+  /** Never rejects. An error is stored and thrown by the next `take` or `finish`. */
   private async settle(waiting: readonly Waiting[]): Promise<void> {
     try {
       const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
@@ -227,10 +230,10 @@ export class Import implements Disposable {
   }
 }
 
-/** The failure of `--existing=refuse`. */
+/** The error for a conflict under `--existing=refuse`. */
 export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstConflict" | "counts">): Failure {
-  const others = counts.conflict > 1 ? `, and ${counts.conflict - 1} more do` : "";
-  return new Failure(ExitCode.Error, `${firstConflict} is at the destination already and differs${others}`);
+  const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";
+  return new Failure(ExitCode.Error, `${firstConflict} already exists at the destination and differs${others}`);
 }
 
 function refusal(line: number, problem: string): Failure {

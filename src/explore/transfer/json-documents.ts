@@ -1,22 +1,22 @@
 /**
- * Keys as other programs print them: the answer of `etcdctl get -w json` or of the gateway, in one line or in many, or a list of keys out of
- * it. Such a document can be as large as a store, so it is read key by key.
+ * A streaming parser for JSON documents that contain keys: the output of `etcdctl get -w json` or the gateway, compact or indented, or an
+ * array of its keys. A document can be as large as the store, so it is read key by key.
  */
 import { InputError } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
 import { fieldName } from "./export-file.js";
 import type { Container } from "./foreign-keys.js";
 
-/** An object of the document, and the line in which it ends. */
+/** An object in the document, and the line on which it ends. */
 export interface Item {
   readonly bytes: Buffer;
   readonly line: number;
   readonly container: Container;
-  /** Which of the input's documents it is in, from 0. */
+  /** The 0-based index of the object's document in the input. */
   readonly document: number;
 }
 
-/** How a text begins that is no line of an export. undefined as long as it is too short to tell. */
+/** Whether the input starts like a JSON document rather than an export line. Undefined if `start` is too short to decide. */
 export function isDocument(start: string): boolean | undefined {
   const text = start.trimStart();
   if (text.startsWith("[")) return true;
@@ -30,32 +30,32 @@ const [openBrace, closeBrace, openBracket, closeBracket] = [0x7b, 0x7d, 0x5b, 0x
 
 const comma = 0x2c;
 const spaces: ReadonlySet<number> = new Set([0x20, 0x09, 0x0d, lineFeed]);
-/** Limit for a response without its keys. */
+/** Maximum size of a response, excluding its keys. */
 const envelopeBytesMax = 64 * 1024;
 
 /**
- * Finds the objects in the list of each document: the outermost one, or that of the member "kvs". Checks everything around them.
- * Its methods throw InputError with a whole sentence.
+ * Extracts the objects from each document's list, which is either the top-level array or the "kvs" field, and validates the JSON around
+ * them. Its methods throw InputError with a complete sentence.
  */
 export class ItemReader {
-  /** Set if a response has another number of keys than its count. */
+  /** Set if the number of keys in a response differs from its `count`. */
   edit: string | undefined;
   private line = 1;
   private document = 0;
   private depth = 0;
   private isInText = false;
   private isEscaped = false;
-  /** The last text at the first level, up to the length of a name that matters. */
+  /** The last string at depth 1, truncated to the length needed to recognize "kvs". */
   private name = "";
-  /** The depth inside of the list; 0 outside of it. */
+  /** The nesting depth inside the list, or 0 outside it. */
   private listDepth = 0;
-  /** What there is of an object that goes on in the next chunk. */
+  /** The buffered start of an object that continues in the next chunk. */
   private held: Uint8Array[] = [];
   private heldBytes = 0;
   /** The current document without the content of its list, and the number of objects in that list. */
   private envelope: number[] = [];
   private items = 0;
-  /** Keys that the last response left out because of a limit. The next response may be the next page. */
+  /** Number of keys that the last response omitted because of a limit. The next response may be the next page. */
   private missing: number | undefined;
   private readonly bytesMax: number;
 
@@ -63,7 +63,7 @@ export class ItemReader {
     this.bytesMax = bytesMax;
   }
 
-  /** Yields each object before it reads on, so that the first error in the input is reported, however the input is chunked. */
+  /** Yields each object before reading further, so that the first error in the input is reported regardless of chunking. */
   *take(chunk: Uint8Array): Generator<Item> {
     let start = this.held.length > 0 ? 0 : -1;
     for (let at = 0; at < chunk.length; at++) {
@@ -89,18 +89,18 @@ export class ItemReader {
 
   /** Throws if the input is incomplete. */
   finish(): void {
-    if (this.depth !== 0 || this.isInText) throw new InputError(`it is cut off in line ${this.line}`);
+    if (this.depth !== 0 || this.isInText) throw new InputError(`it is truncated in line ${this.line}`);
     if (this.missing !== undefined) throw limited();
   }
 
-  /** For a byte outside of the list's objects. */
+  /** Handles a byte outside the list's objects, and returns whether it starts one. */
   private beginsItem(byte: number): boolean {
     if (spaces.has(byte) && !this.isInText) return false;
     if (this.listDepth > 0 && byte !== closeBracket) {
       if (byte !== openBrace && byte !== comma) throw this.refusal("has a list element that is not an object");
       return byte === openBrace;
     }
-    // Files that were joined may have a byte order mark between them.
+    // Concatenated files may have a byte order mark between them.
     if (this.depth === 0 && [0xef, 0xbb, 0xbf].includes(byte)) return false;
     if (this.depth === 0 && byte !== openBrace && byte !== openBracket) throw this.refusal("has text after the JSON");
     if (this.envelope.push(byte) > envelopeBytesMax) throw this.refusal("has too much data outside of kvs");
@@ -138,20 +138,20 @@ export class ItemReader {
     const [unknown] = Object.keys(others);
     if (unknown !== undefined)
       throw this.refusal(`has the field ${fieldName(unknown)}, which the output of get -w json does not have`);
-    if (!Array.isArray(kvs ?? [])) throw this.refusal("has no list under kvs");
+    if (!Array.isArray(kvs ?? [])) throw this.refusal("has a kvs field that is not an array");
     const count = Number(given ?? items);
     if (this.missing !== undefined && count !== this.missing) throw limited();
     if (items === 0 && count > 0)
       throw new InputError("it has a count but no keys, like the output of get --count-only");
     this.missing = more === true ? count - items : undefined;
-    if (more !== true && count !== items) this.edit ??= `it has ${counted(items, "key")}, and had ${count}`;
+    if (more !== true && count !== items) this.edit ??= `it has ${counted(items, "key")} instead of ${count}`;
   }
 
   private parseEnvelope(): Readonly<Record<string, unknown>> {
     try {
       return JSON.parse(Buffer.from(this.envelope).toString()) as Record<string, unknown>;
     } catch {
-      // JavaScript's own error quotes the text, which may be a secret.
+      // The error from JSON.parse quotes the input, which may contain a secret.
       throw this.refusal("ends a document that is not valid JSON");
     }
   }
@@ -163,6 +163,6 @@ export class ItemReader {
 
 function limited(): InputError {
   return new InputError(
-    'it has only a part of the keys ("more" is true): run get without --limit, or import just these with jq .kvs',
+    'it contains only some of the keys ("more" is true): run get without --limit, or import just these with jq .kvs',
   );
 }

@@ -1,21 +1,21 @@
-/** Brings leases to a cluster, under the ids that they had. */
+/** Grants imported leases at the destination, preserving their IDs where possible. */
 import { createHash } from "node:crypto";
 import { isEtcdError, type Lease } from "../../client/index.js";
 import type { ClusterCalls } from "../reached-cluster.js";
 import type { LeaseRecord } from "./export-file.js";
 
 /**
- * The time that a lease gets at the destination. "granted": all that it had at first, which its holder renews. "remaining": what was
- * left of it, so that its keys end when they would have ended. "none": keys are imported without their leases.
+ * The TTL that a lease gets at the destination. "granted": its original TTL, for a holder that keeps renewing it. "remaining": the time
+ * that was left at export. "none": keys are imported without leases.
  */
 export type LeaseTime = "granted" | "remaining" | "none";
 
-/** Leases of up to this time are renewed during the import, or their first keys could end before the last ones are written. */
+/** Leases with a TTL up to this are renewed during the import. Otherwise their first keys could expire before the last are written. */
 const renewedSecondsMax = 3_600;
 
 const grantsAtOnce = 128;
 
-/** A lease of the source, and its id at the destination once that is known. */
+/** A source lease, and its destination ID once that is known. */
 interface LeaseMove {
   readonly record: LeaseRecord;
   id: Promise<bigint> | undefined;
@@ -23,13 +23,13 @@ interface LeaseMove {
 
 interface LeaseMoveOptions {
   readonly time: LeaseTime;
-  /** "look" finds out which ids there would be, and grants nothing. */
+  /** "look" is a dry run: it computes the IDs but grants nothing. */
   readonly mode: "look" | "write";
 }
 
 /**
- * Which lease at the destination stands for which of the source. A lease keeps its id if that is free, or if a lease with the same
- * time has it, which an earlier import has left.
+ * Maps source leases to destination leases. A lease keeps its ID if that ID is free or belongs to a lease with the same TTL, which is
+ * assumed to come from an earlier import.
  */
 export class LeaseMoves implements Disposable {
   private readonly cluster: ClusterCalls;
@@ -42,7 +42,7 @@ export class LeaseMoves implements Disposable {
     this.options = options;
   }
 
-  /** How many leases have an id at the destination. */
+  /** Number of leases that have a destination ID. */
   get count(): number {
     return [...this.moves.values()].filter(({ id }) => id !== undefined).length;
   }
@@ -52,8 +52,8 @@ export class LeaseMoves implements Disposable {
   }
 
   /**
-   * The id at the destination, or 0n for a key that is to have no lease. "gone" means that the lease had ended when it was exported,
-   * "unknown" that it was not added. Grants the lease at its first use.
+   * Returns the destination ID, granting the lease on first use. Returns 0n for no lease, "gone" if the lease had ended when it was
+   * exported, and "unknown" if it was never added.
    */
   idOf(source: bigint): Promise<bigint> | 0n | "gone" | "unknown" {
     if (source === 0n || this.options.time === "none") return 0n;
@@ -62,12 +62,12 @@ export class LeaseMoves implements Disposable {
     if (move.record.remainingTtl === 0) return "gone";
     if (move.id === undefined) {
       move.id = this.resolve(move.record);
-      move.id.catch(() => {}); // the callers await it, but perhaps later
+      move.id.catch(() => {}); // callers await it, but possibly later
     }
     return move.id;
   }
 
-  /** Grants the leases that no key has used: their holders may be about to put some. */
+  /** Grants the leases that no key uses, since their holders may be about to attach keys. */
   async addIdle(): Promise<void> {
     if (this.options.time === "none") return;
     const idle = [...this.moves].filter(([, { id }]) => id === undefined).map(([source]) => source);
@@ -76,7 +76,7 @@ export class LeaseMoves implements Disposable {
     }
   }
 
-  /** Ends the renewals. The leases run out then, unless their holders renew them. */
+  /** Stops renewing. The leases then expire unless their holders renew them. */
   [Symbol.dispose](): void {
     for (const lease of this.held) lease.release();
   }
@@ -95,7 +95,7 @@ export class LeaseMoves implements Disposable {
     }
   }
 
-  /** False if another lease has the id. */
+  /** Returns false if the ID is already in use. */
   private async grant(id: bigint, ttl: number): Promise<boolean> {
     const { client } = this.cluster;
     const options = this.cluster.longDeadline();
@@ -115,7 +115,7 @@ export class LeaseMoves implements Disposable {
   }
 }
 
-/** The same each time for one lease and attempt, so that an import that is repeated finds the leases of the first one. */
+/** Returns a deterministic replacement ID, so that a repeated import finds the leases of the first. */
 function otherId(source: bigint, attempt: number): bigint {
   const digest = createHash("sha256").update(`${source}/${attempt}`).digest();
   return BigInt.asUintN(63, digest.readBigUInt64BE()) || 1n;

@@ -1,4 +1,4 @@
-/** Keys get another name in the cluster where they are, some in each transaction. A copy may go to another cluster. */
+/** Copies or moves keys to new names in batched transactions. A copy can also go to another cluster. */
 import { goQuote } from "../../base/go.js";
 import { counted } from "../../base/shown-numbers.js";
 import { bytes, cmp, type KeyValue, op } from "../../client/index.js";
@@ -12,40 +12,40 @@ import { type KeyMove, movedKey } from "./moved-keys.js";
 
 export interface Relocation {
   readonly kind: "copy" | "move";
-  /** "key" takes the one that `move.prefix` names. */
+  /** "key" selects only the key that equals `move.prefix`. */
   readonly range: "key" | "prefix";
   readonly move: KeyMove;
-  /** What becomes of keys that are at the destination and differ. */
+  /** How to handle keys that exist at the destination and differ. */
   readonly existing: "refuse" | "overwrite";
   readonly leases: "keep" | "drop";
-  /** "look" writes nothing. */
+  /** "look" is a dry run. */
   readonly mode: "look" | "write";
 }
 
-/** What is to arrive, and where it is now. */
+/** A destination entry, with its source key and that key's mod revision. */
 interface Traveller extends Entry {
   readonly from: Uint8Array;
   readonly modRevision: bigint;
 }
 
-/** "gone" is a key that somebody deleted before it had moved. */
+/** "gone" means that the key was deleted before it could be moved. */
 type Outcome = WriteOutcome | "gone";
 
-/** A transaction has room for so many operations by default, and so have its guards; a move takes two of each. */
+/** By default, a transaction allows 128 operations and 128 compares. A move needs two of each per key. */
 const keysInBatch = { copy: 128, move: 64 } as const;
-/** Half a MiB less than a server takes in one request by default: keys stand in it several times. */
+/** 0.5 MiB below the default request size limit of servers, since a request contains each key several times. */
 const batchBytesMax = 1024 * 1024;
 const entryBytes = 64;
-/** Attempts at a batch whose keys somebody else keeps changing. */
+/** Maximum attempts at a batch whose keys another client keeps changing. */
 const roundsMax = 100;
 
-/** Where the keys are, and where they go: another one for a copy into another cluster. */
+/** The source and destination. They differ only for a copy to another cluster. */
 export interface Ends {
   readonly cluster: ClusterCalls;
   readonly destination: ClusterCalls;
 }
 
-/** Whether a key could be refused when others have arrived already, so that all are looked at before anything is written. */
+/** Whether a key could be rejected after others have been written. If so, all keys must be checked before anything is written. */
 export async function mayFail({ cluster, destination }: Ends, { range, move, existing }: Relocation): Promise<boolean> {
   if (range === "key") return false;
   if (destination === cluster && Buffer.compare(move.prefix.subarray(0, move.destPrefix.length), move.destPrefix) === 0)
@@ -54,15 +54,15 @@ export async function mayFail({ cluster, destination }: Ends, { range, move, exi
   return (await destination.client.count(scanRange(move.destPrefix), destination.longDeadline())) > 0;
 }
 
-/** One way through all the keys, a batch at a time. */
+/** One pass over all keys, batch by batch. */
 export class RelocationRun implements Disposable {
   readonly counts: Record<Outcome, number> = { written: 0, unchanged: 0, replaced: 0, kept: 0, conflict: 0, gone: 0 };
-  /** The first key that is at the destination and differs. */
+  /** The first key that exists at the destination and differs. */
   firstConflict: Uint8Array | undefined;
   private readonly cluster: ClusterCalls;
   private readonly plan: Relocation;
   private readonly writer: BatchWriter;
-  /** Brings leases to another cluster; undefined if the keys stay in theirs. */
+  /** Grants leases in the other cluster. Undefined within a single cluster. */
   private readonly leases: LeaseMoves | undefined;
 
   constructor({ cluster, destination }: Ends, plan: Relocation) {
@@ -76,12 +76,12 @@ export class RelocationRun implements Disposable {
     this.leases?.[Symbol.dispose]();
   }
 
-  /** Keys that have arrived, or would. */
+  /** Number of keys transferred, or that would be in a dry run. */
   get done(): number {
     return this.counts.written + this.counts.replaced + this.counts.unchanged;
   }
 
-  /** A key that is at the destination and differs ends writing at once; looking goes on to the end. */
+  /** Processes all keys. A conflict stops a real run immediately, while a dry run continues to the end. */
   async finish(): Promise<void> {
     for await (const taken of batches(this.cluster, this.plan, this.leases !== undefined)) {
       const batch = this.leases === undefined ? taken : await this.withLeases(taken, this.leases);
@@ -94,7 +94,7 @@ export class RelocationRun implements Disposable {
     }
   }
 
-  /** With the leases that stand for theirs in the other cluster. A key whose lease has ended meanwhile is gone, and does not arrive. */
+  /** Replaces source lease IDs with destination lease IDs. A key whose lease has ended in the meantime is dropped and counted as gone. */
   private async withLeases(batch: readonly Traveller[], leases: LeaseMoves): Promise<readonly Traveller[]> {
     const arriving: Traveller[] = [];
     for (const traveller of batch) {
@@ -122,7 +122,7 @@ export class RelocationRun implements Disposable {
     }
   }
 
-  /** One transaction that is guarded by both places of each key. With a conflict nothing is moved. */
+  /** Moves keys in one transaction that compares both the source and the destination of each key. On a conflict, nothing is moved. */
   private async moved(travellers: readonly Traveller[]): Promise<readonly (Outcome | undefined)[]> {
     const store = this.cluster.client.as(bytes);
     let places: readonly Places[] = travellers.map((traveller) => ({ traveller, there: undefined }));
@@ -158,11 +158,11 @@ export class RelocationRun implements Disposable {
     }
     throw new Failure(
       ExitCode.Error,
-      `somebody else keeps writing ${goQuote(travellers[0]?.from ?? "")} or its neighbours`,
+      `another client keeps modifying keys in the batch that starts at ${goQuote(travellers[0]?.from ?? "")}`,
     );
   }
 
-  /** A value that is as large as the server takes leaves no room for guards and a deletion: it is put first. */
+  /** A value of the maximum size leaves no space for compares and a delete, so it is put first and deleted in a second request. */
   private async movedInSteps(traveller: Traveller): Promise<Outcome | undefined> {
     const { from, key, modRevision } = traveller;
     const [outcome] = await this.writer.write([traveller]);
@@ -174,14 +174,14 @@ export class RelocationRun implements Disposable {
       this.cluster.longDeadline(),
     );
     if (succeeded) return outcome;
-    const problem = `${goQuote(from)} was changed while it moved: ${goQuote(key)} has what it was before`;
+    const problem = `${goQuote(from)} was modified during the move: ${goQuote(key)} has its previous value`;
     throw new Failure(ExitCode.Error, problem);
   }
 }
 
 type Pair = KeyValue<Uint8Array>;
 
-/** A key that is to move, if it is still there, and what is where it goes. */
+/** A key to move, if it still exists, and the current key at its destination. */
 interface Places {
   readonly traveller: Traveller | undefined;
   readonly there: Pair | undefined;
@@ -192,7 +192,7 @@ function travellerOf({ leases }: Relocation, pair: Pair, key: Uint8Array): Trave
   return { from, key, value, modRevision, lease: leases === "keep" ? lease : 0n };
 }
 
-/** The keys as of one revision, as many at a time as go into one transaction. */
+/** Yields the keys at one revision, in batches that fit one transaction. */
 async function* batches(
   cluster: ClusterCalls,
   plan: Relocation,
@@ -222,16 +222,16 @@ async function* pairs(cluster: ClusterCalls, { range, move }: Relocation): Async
 
 async function missing(cluster: ClusterCalls, key: Uint8Array): Promise<Failure> {
   const below = await cluster.client.count({ prefix: key }, cluster.deadline());
-  const hint = below === 0 ? "" : `; --prefix takes what starts with it, which is ${counted(below, "key")}`;
-  return new Failure(ExitCode.Error, `there is no key ${goQuote(key)}${hint}`);
+  const hint = below === 0 ? "" : `; use --prefix to select the ${counted(below, "key")} with this prefix`;
+  return new Failure(ExitCode.Error, `key ${goQuote(key)} not found${hint}`);
 }
 
-/** Where a key goes. Throws Failure (1) for a place that is none, or that belongs to a key which is to travel itself. */
+/** Returns the destination key. Throws Failure (1) if it is empty or is itself under the source prefix. */
 function arrival({ range, move }: Relocation, key: Uint8Array, isElsewhere: boolean): Uint8Array {
   const place = movedKey(move, key) ?? key;
-  if (place.length === 0) throw new Failure(ExitCode.Error, `nothing would be left of the name of ${goQuote(key)}`);
+  if (place.length === 0) throw new Failure(ExitCode.Error, `the destination key for ${goQuote(key)} would be empty`);
   if (!isElsewhere && range === "prefix" && movedKey(move, place) !== undefined) {
-    const problem = `${goQuote(key)} would arrive at ${goQuote(place)}, which begins with ${goQuote(move.prefix)}, too`;
+    const problem = `${goQuote(key)} would become ${goQuote(place)}, which also starts with the source prefix ${goQuote(move.prefix)}`;
     throw new Failure(ExitCode.Error, problem);
   }
   return place;

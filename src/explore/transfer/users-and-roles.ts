@@ -12,12 +12,12 @@ import {
 } from "./export-file.js";
 import { type Existing, outcomeIfDifferent, type WriteOutcome } from "./guarded-batches.js";
 
-/** May do everything; servers refuse to change its permissions. */
+/** The root role has all permissions, and servers refuse to change them. */
 const rootRole = "root";
 
 const passwordBytes = 32;
 
-/** All roles, and then all users. Requires the role root if authentication is on. */
+/** Yields all roles, then all users. Requires the root role if authentication is enabled. */
 export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecord | UserRecord> {
   const { auth } = cluster.client.raw;
   for (const name of (await auth.roleList({}, cluster.longDeadline())).roles) {
@@ -72,7 +72,7 @@ export class AuthMirror {
   }
 }
 
-/** Creates roles and users, or makes those of the same name equal. No server tells passwords, so a new user gets a random one. */
+/** Creates roles and users, or updates existing ones to match. Passwords cannot be read from a server, so a new user gets a random one. */
 export class AuthMoves {
   private readonly cluster: ClusterCalls;
   private readonly existing: Existing;
@@ -106,7 +106,7 @@ export class AuthMoves {
     return outcome;
   }
 
-  /** A user keeps the password that it has at the destination. */
+  /** An existing user keeps its password at the destination. */
   async user({ name, roles }: UserRecord): Promise<WriteOutcome> {
     const { auth } = this.cluster.client.raw;
     const there = await found(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
@@ -135,7 +135,7 @@ function permissionText({ permission, key, rangeEnd }: PermissionRecord): string
   return [permission, Buffer.from(key).toString("hex"), Buffer.from(rangeEnd).toString("hex")].join(" ");
 }
 
-/** Those of `all` that `some` does not have. */
+/** Returns the items of `all` that are not in `some`. */
 function missingFrom<T>(some: readonly T[], all: readonly T[], textOf: (one: T) => string): readonly T[] {
   const known = new Set(some.map(textOf));
   return all.filter((one) => !known.has(textOf(one)));
@@ -145,7 +145,7 @@ function sameSet(left: readonly string[], right: readonly string[]): boolean {
   return new Set(left).size === new Set(right).size && missingFrom(left, right, String).length === 0;
 }
 
-/** The answer, or undefined if the server says that there is no such role or user. */
+/** Returns the response, or undefined if the role or user does not exist. */
 async function found<T>(answer: Promise<T>, absent: "RoleNotFound" | "UserNotFound"): Promise<T | undefined> {
   try {
     return await answer;

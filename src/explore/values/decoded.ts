@@ -1,4 +1,4 @@
-/** Values for people: JSON indented, other text as it is, and of what is no text its size and what it looks like. */
+/** Decodes values for display: JSON is indented, other text is unchanged, and binary data is described by its size and likely format. */
 import { isUtf8 } from "node:buffer";
 import { gunzipSync } from "node:zlib";
 import { goQuote } from "../../base/go.js";
@@ -8,7 +8,7 @@ import { fieldsOf, kubernetesObject, objectData } from "./kubernetes.js";
 import { indentedJson } from "./one-line-json.js";
 import { reportText } from "./report-json.js";
 
-/** How a value is unpacked before it is shown; "none" leaves it as it is. */
+/** How a value is decoded before display. "none" leaves it unchanged. */
 export type Decoding = "json" | "k8s" | "gzip" | "none";
 
 interface Pair {
@@ -16,7 +16,7 @@ interface Pair {
   readonly value: Uint8Array;
 }
 
-/** The value decoded and then, if a person reads it, readable. Throws Failure (1) if it cannot be unpacked. */
+/** Decodes a value and, if `isReadable`, formats it for a terminal. Throws Failure (1) if it cannot be decompressed. */
 export function shownValue(pair: Pair, decoding: Decoding | undefined, isReadable: boolean): Uint8Array {
   const value = decoded(pair, decoding);
   return isReadable ? readable(value) : value;
@@ -52,7 +52,7 @@ function textOf(value: Uint8Array): string {
   return Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
 }
 
-// Those below 7, and those between form feed and escape: no text has them, and no terminal's sequence either.
+// Control characters that occur neither in text nor in terminal escape sequences: all except 0x07 to 0x0d and ESC.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
 const binary = /[\u0000-\u0006\u000e-\u001a\u001c-\u001f]/;
 
@@ -60,7 +60,7 @@ export function isText(value: Uint8Array): boolean {
   return isUtf8(value) && !binary.test(textOf(value));
 }
 
-/** The size of a binary value and what it looks like. */
+/** Describes the size and likely format of a binary value. */
 export function kindOf(value: Uint8Array): string {
   const size = `binary, ${humanSize(BigInt(value.length))}`;
   const object = kubernetesObject(value);
@@ -78,7 +78,7 @@ function isGzip(value: Uint8Array): boolean {
   return value[0] === 0x1f && value[1] === 0x8b && value[2] === 0x08;
 }
 
-/** A value of 1.5 MiB, etcd's limit, could unpack to a thousand times that. */
+/** Maximum decompressed size. A value of 1.5 MiB, etcd's limit, could expand a thousandfold. */
 const unpackedBytesMax = 64 * 1024 * 1024;
 
 function unpacked({ key, value }: Pair): Uint8Array {
@@ -86,7 +86,7 @@ function unpacked({ key, value }: Pair): Uint8Array {
     return gunzipSync(value, { maxOutputLength: unpackedBytesMax });
   } catch (error) {
     const isLarge = error instanceof RangeError;
-    const reason = isLarge ? `it is more than ${humanSize(BigInt(unpackedBytesMax))}` : (error as Error).message;
-    throw new Failure(ExitCode.Error, `the value of ${goQuote(key)} cannot be unpacked: ${reason}`, { cause: error });
+    const reason = isLarge ? `the result exceeds ${humanSize(BigInt(unpackedBytesMax))}` : (error as Error).message;
+    throw new Failure(ExitCode.Error, `failed to decompress the value of ${goQuote(key)}: ${reason}`, { cause: error });
   }
 }

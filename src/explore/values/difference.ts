@@ -1,24 +1,24 @@
-/** The difference between two texts by lines, as diff -u shows it. Pure. */
+/** A line diff of two texts in the unified format of `diff -u`. No I/O. */
 
-/** A line that both texts have, or that only the first or the second has. */
+/** A line of a diff: unchanged, removed or added. */
 interface Line {
   readonly mark: " " | "-" | "+";
   readonly text: string;
 }
 
-/** How a line of a difference is coloured, by its mark. */
+/** The colour of each kind of diff line, by its marker. */
 export const differencePaints = { " ": undefined, "-": "red", "+": "green", "@": "cyan" } as const;
 
-/** Lines around a change. */
+/** Lines of context around a change. */
 const contextLines = 3;
-/** Longer lines are shown in part. */
+/** Longer lines are shortened to an excerpt. */
 const shownMax = 240;
-/** How much of a long line stands before the place where it differs. */
+/** Characters shown before the first difference in a long line. */
 const leadIn = 40;
 
 /**
- * Lines with their marks, and a line @@ -from,count +from,count @@ before each group; none if the texts are equal. A line end that
- * only one of them has at its end shows as an empty line.
+ * Returns the diff lines, with an `@@ -from,count +from,count @@` header before each hunk, or none if the texts are equal. A final line
+ * feed that only one text has appears as an empty line.
  */
 export function differenceLines(before: string, after: string): string[] {
   const areEnded = before.endsWith("\n") && after.endsWith("\n");
@@ -37,14 +37,14 @@ export function differenceLines(before: string, after: string): string[] {
   return shown;
 }
 
-/** Lines of the first text, from 0 and without the last one, and what the second text has in their place. */
+/** Lines `from` (0-based) to `to` (exclusive) of the first text, and the lines that replace them in the second. */
 export interface Replaced {
   readonly from: number;
   readonly to: number;
   readonly lines: readonly string[];
 }
 
-/** What has to be replaced in the first text to get the second one. */
+/** Returns the replacements that turn the first text into the second. */
 export function replacedLines(before: string, after: string): readonly Replaced[] {
   const found: Replaced[] = [];
   let [at, open]: [number, { from: number; to: number; lines: string[] } | undefined] = [0, undefined];
@@ -59,7 +59,7 @@ export function replacedLines(before: string, after: string): readonly Replaced[
   return found;
 }
 
-/** Where changes are, with what is around them; neighbours whose surroundings touch are one group. */
+/** Returns the hunks: ranges of changed lines with their context. Changes whose contexts touch share a hunk. */
 function groups(lines: readonly Line[]): readonly { from: number; to: number }[] {
   const found: { from: number; to: number }[] = [];
   for (const [index, { mark }] of lines.entries()) {
@@ -79,7 +79,7 @@ function advance(place: { before: number; after: number }, lines: readonly Line[
   }
 }
 
-/** The first line and how many there are, which is left out if it is one; the lines with the other text's mark do not count. */
+/** Formats `first,count` for a hunk header, omitting a count of 1. Lines with the other side's marker are not counted. */
 function span(first: number, group: readonly Line[], others: "-" | "+"): string {
   const count = group.filter(({ mark }) => mark !== others).length;
   return count === 1 ? `${first}` : `${count === 0 ? first - 1 : first},${count}`;
@@ -87,7 +87,7 @@ function span(first: number, group: readonly Line[], others: "-" | "+"): string 
 
 type Lines = readonly string[];
 
-/** What both texts begin and end with is found first: mostly little is left between. */
+/** Strips the common prefix and suffix first, which usually leaves little to compare. */
 function compared(before: Lines, after: Lines): readonly Line[] {
   const shorter = Math.min(before.length, after.length);
   let start = 0;
@@ -102,12 +102,12 @@ function marked(mark: Line["mark"], lines: Lines): readonly Line[] {
   return lines.map((text) => ({ mark, text }));
 }
 
-/** Texts that differ in more lines are told as replaced: the search takes time and memory that grow with the square of these. */
+/** Maximum edit distance. Beyond it, the whole region is shown as replaced, because time and memory are quadratic in the distance. */
 const changesMax = 400;
 
 /**
- * The shortest way from one list to the other, by Myers' algorithm: for each number of changes, how far one can come on each diagonal
- * of the grid that the lists span. `reached` remembers that, to go back from the end.
+ * Finds the shortest edit script with Myers' algorithm. For each edit distance, `reached` records the furthest point on each diagonal, for
+ * backtracking from the end.
  */
 function changes(before: Lines, after: Lines): readonly Line[] {
   const replaced = [...marked("-", before), ...marked("+", after)];
@@ -128,7 +128,7 @@ function changes(before: Lines, after: Lines): readonly Line[] {
   return replaced;
 }
 
-/** The better of two steps onto a diagonal: a line of `after` comes in from the one above, or a line of `before` goes from the one below. */
+/** Chooses the better move onto a diagonal: an insertion from the diagonal above, or a deletion from the diagonal below. */
 function stepFrom(
   furthest: ReadonlyMap<number, number>,
   diagonal: number,
@@ -154,7 +154,7 @@ function wayBack(reached: readonly ReadonlyMap<number, number>[], before: Lines,
   return lines.toReversed();
 }
 
-/** The lines with their marks. Of long ones the part is shown in which a line differs from the one that it replaces. */
+/** Formats lines with their markers. A long line is shortened to the part where it differs from its counterpart. */
 function excerpts(lines: readonly Line[]): readonly string[] {
   const partners = partnersIn(lines);
   return lines.map((line) => {
@@ -162,13 +162,13 @@ function excerpts(lines: readonly Line[]): readonly string[] {
     if (text.length <= shownMax) return mark + text;
     const from = Math.max(0, commonLength(text, partners.get(line)?.text ?? "") - leadIn);
     const to = from + shownMax;
-    // A character of two units may have been cut in half.
+    // The cut may have split a surrogate pair.
     const part = text.slice(from, to).replace(/^[\udc00-\udfff]|[\ud800-\udbff]$/g, "");
     return `${mark}${from > 0 ? "…" : ""}${part}${to < text.length ? "…" : ""}`;
   });
 }
 
-/** Lines that were replaced one by one, each with the line that took its place, or whose place it took. */
+/** Pairs each removed line with its replacement, in both directions, where lines were replaced one for one. */
 function partnersIn(lines: readonly Line[]): ReadonlyMap<Line, Line> {
   const partners = new Map<Line, Line>();
   let [removed, added]: [Line[], Line[]] = [[], []];

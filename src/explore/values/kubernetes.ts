@@ -1,16 +1,16 @@
 /**
- * Protobuf without its types, and what Kubernetes stores: the bytes `k8s\0` and a message `Unknown`, which names the object's type and
- * holds the object. Of that, the metadata are the same for every kind; all else is told by the numbers of its fields.
+ * Schemaless protobuf decoding, and Kubernetes' storage format: the bytes `k8s\0` followed by an `Unknown` message that holds the object's
+ * type and content. Metadata has the same schema for every kind. All other fields are shown by number.
  */
 import { type ReportData, textOf } from "./report-json.js";
 
 interface Field {
   readonly number: number;
-  /** A number of any kind, or the bytes of a text or a message. */
+  /** Any numeric value, or the bytes of a string or message. */
   readonly value: bigint | Uint8Array;
 }
 
-/** The fields of a message in their order; undefined if the bytes are none. */
+/** Parses the fields of a message in order. Returns undefined if the bytes are not a valid message. */
 export function fieldsOf(bytes: Uint8Array): readonly Field[] | undefined {
   const fields: Field[] = [];
   const reader = { bytes, at: 0 };
@@ -59,13 +59,13 @@ export interface KubernetesObject {
   /** Empty for objects without a namespace. */
   readonly namespace: string;
   readonly name: string;
-  /** The object's own bytes: a message as a rule, else JSON. */
+  /** The encoded object: usually protobuf, otherwise JSON. */
   readonly raw: Uint8Array;
 }
 
 const magic = Buffer.from("k8s\0");
 
-/** undefined if the value is none. */
+/** Returns undefined if the value is not a Kubernetes object. */
 export function kubernetesObject(value: Uint8Array): KubernetesObject | undefined {
   if (!magic.equals(value.subarray(0, magic.length))) return undefined;
   const unknown = fieldsOf(value.subarray(magic.length));
@@ -86,7 +86,7 @@ function textIn(fields: readonly Field[] | undefined, number: number): string {
   return Buffer.from(bytesIn(fields, number)).toString();
 }
 
-/** The object for `reportText`; without `managedFields`, which kubectl does not show either. */
+/** Converts the object for `reportText`. Omits `managedFields`, as kubectl does. */
 export function objectData({ apiVersion, kind, raw }: KubernetesObject): ReportData {
   const fields = fieldsOf(raw) ?? [];
   const metadata = fieldsOf(bytesIn(fields, 1)) ?? [];
@@ -96,7 +96,7 @@ export function objectData({ apiVersion, kind, raw }: KubernetesObject): ReportD
 
 type Datum = Exclude<ReportData[string], Uint8Array | undefined>;
 
-/** The fields of `ObjectMeta` with what their values are. */
+/** The fields of `ObjectMeta`: number, name and kind of value. */
 const metadataFields: readonly (readonly [number: number, name: string, kind: "plain" | "time" | "map" | "list"])[] = [
   [1, "name", "plain"],
   [2, "generateName", "plain"],
@@ -116,7 +116,7 @@ function metadataOf(fields: readonly Field[]): ReportData {
   const members = metadataFields.flatMap(([number, name, kind]) => {
     const values = fields.filter((field) => field.number === number).map(({ value }) => value);
     const [first] = values;
-    // Kubernetes writes empty texts and zeros, too.
+    // Kubernetes also encodes empty strings and zeros, so skip them.
     if (first === undefined || first === 0n || (first instanceof Uint8Array && first.length === 0)) return [];
     switch (kind) {
       case "plain":
@@ -137,17 +137,17 @@ function entryOf(value: Field["value"]): readonly [string, string] {
   return [textIn(entry, 1), textIn(entry, 2)];
 }
 
-/** `Time` has seconds since 1970 in its first field. */
+/** The first field of `Time` holds seconds since the Unix epoch. */
 function timeOf(value: Field["value"]): Datum {
   const seconds = value instanceof Uint8Array ? fieldsOf(value)?.find(({ number }) => number === 1)?.value : value;
   const date = new Date(Number(typeof seconds === "bigint" ? BigInt.asIntN(64, seconds) : 0n) * 1_000);
   return Number.isNaN(date.getTime()) ? datumOf(value, 0) : date.toISOString().replace(".000Z", "Z");
 }
 
-/** A value may hold messages in messages without end. */
+/** Maximum nesting depth, since messages can nest arbitrarily. */
 const depthMax = 50;
 
-/** A field that repeats is a list. */
+/** A repeated field becomes a list. */
 function messageData(fields: readonly Field[], depth: number): ReportData {
   const members = new Map<string, Datum[]>();
   for (const { number, value } of fields) {
@@ -160,7 +160,10 @@ function messageData(fields: readonly Field[], depth: number): ReportData {
   );
 }
 
-/** Bytes are a text, a message, or else base64; the bytes themselves do not tell. A message of one text begins with a line feed. */
+/**
+ * Guesses whether bytes are a string or a message, since the wire format does not distinguish them, and falls back to base64. A message
+ * whose first field is a string starts with 0x0a, a line feed.
+ */
 function datumOf(value: Field["value"], depth: number): Datum {
   if (typeof value === "bigint") return BigInt.asIntN(64, value);
   const text = textOf(value);

@@ -1,7 +1,7 @@
-/** Two changes of one text together, by lines. Pure. */
+/** A three-way line merge of two edits of one text. No I/O. */
 import { type Replaced, replacedLines } from "./difference.js";
 
-/** Names of the two sides, for where they contradict each other. */
+/** The labels of the two sides in conflict markers. */
 interface Sides {
   readonly ours: string;
   readonly theirs: string;
@@ -9,13 +9,13 @@ interface Sides {
 
 export interface Merged {
   readonly text: string;
-  /** How often both have changed the same lines: the text has both versions there, between marks. */
+  /** Number of conflicts. At each, the text contains both versions between conflict markers. */
   readonly conflicts: number;
-  /** The lines that stand before and behind two versions. */
+  /** The opening and closing conflict markers. */
   readonly marks: readonly string[];
 }
 
-/** What `ours` and `theirs` have made of `base`. */
+/** Merges the changes that `ours` and `theirs` made to `base`. */
 export function merged(base: string, ours: string, theirs: string, names: Sides): Merged {
   const marks = [`<<<<<<< ${names.ours}`, `>>>>>>> ${names.theirs}`] as const;
   const lines = base.split("\n");
@@ -56,12 +56,12 @@ export function merged(base: string, ours: string, theirs: string, names: Sides)
 
 type Span = Pick<Replaced, "from" | "to">;
 
-/** Whether two changes are about the same lines, or both put something at the same place. The first one begins before, or there. */
+/** Whether two changes overlap or insert at the same position. `before` must not start after `next`. */
 function touches(next: Span, before: Span): boolean {
   return next.from < before.to || (next.from === before.from && next.to === next.from && before.to === before.from);
 }
 
-/** A part of the lines with some of its changes made. */
+/** Returns a range of lines with the given changes applied. */
 function replaced(lines: readonly string[], { from, to }: Span, changes: readonly Replaced[]): readonly string[] {
   const parts: string[] = [];
   let at = from;

@@ -1,6 +1,6 @@
-/** JSON that is stored in one line, and that people see and edit in many. Pure. */
+/** Indents single-line JSON for display and editing, and restores its original style afterwards. No I/O. */
 
-/** The blanks of a JSON text that has no line ends. */
+/** The whitespace style of single-line JSON. */
 interface Style {
   readonly colon: string;
   readonly comma: string;
@@ -8,21 +8,21 @@ interface Style {
   readonly bracket: string;
 }
 
-/** As programs write it, the usual ones first. */
+/** The styles that programs produce, most common first. */
 const styles: readonly Style[] = [":", ": ", " : "].flatMap((colon) =>
   ["", " "].flatMap((brace) =>
     [",", ", "].flatMap((comma) => ["", " "].map((bracket) => ({ colon, comma, brace, bracket }))),
   ),
 );
 
-/** A text as it is edited, and the way back to how it is stored. */
+/** The text to edit, and a function that converts the result back to the stored form. */
 export interface EditedForm {
   readonly text: string;
-  /** What was typed, in the old form. What is no JSON stays as it is. */
+  /** Converts edited text to the original style. Invalid JSON is returned unchanged. */
   readonly stored: (typed: string) => string;
 }
 
-/** JSON in one line is indented if it can go back to exactly what it was; all else is edited as it is stored. */
+/** Indents single-line JSON if the conversion is exactly reversible. Any other value is edited as stored. */
 export function editedForm(stored: string): EditedForm {
   const asItIs: EditedForm = { text: stored, stored: (typed) => typed };
   const [, body = "", end = ""] = /^([^\n]*)(\n?)$/.exec(stored) ?? [];
@@ -35,7 +35,7 @@ export function editedForm(stored: string): EditedForm {
   };
 }
 
-/** A string, a mark, or a number or word. */
+/** Matches a string, a punctuation character, or a number or keyword. */
 const tokens = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
 function inOneLine(json: string, { colon, comma, brace, bracket }: Style): string {
@@ -54,10 +54,10 @@ function inOneLine(json: string, { colon, comma, brace, bracket }: Style): strin
     .join("");
 }
 
-/** Deeper JSON, and such that would grow more than this, is left as it is: a few kilobytes of `[` would make gigabytes. */
+/** JSON that nests deeper or would grow by a larger factor is not indented, since a few kilobytes of `[` would expand to gigabytes. */
 const limits = { depth: 100, growth: 20 } as const;
 
-/** The text of a JSON object or array with a line for each member; undefined if it is none. */
+/** Indents a JSON object or array with one member per line. Returns undefined for any other text. */
 export function indentedJson(text: string): string | undefined {
   if (!/^\s*[[{]/.test(text) || !isJson(text)) return undefined;
   const parts: string[] = [];
@@ -103,11 +103,11 @@ function isJson(text: string): boolean {
     JSON.parse(text);
     return true;
   } catch {
-    return false; // another text, which is shown as it is
+    return false; // not JSON, so the text is shown unchanged
   }
 }
 
-/** Where the string that begins at a quote is over. */
+/** Returns the index after the closing quote of the string that starts at `start`. */
 function endOfString(text: string, start: number): number {
   let at = start + 1;
   while (text[at] !== '"') at += text[at] === "\\" ? 2 : 1;

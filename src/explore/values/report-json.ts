@@ -1,10 +1,10 @@
 /**
- * What only litectl tells, in JSON: its own commands have no response of etcd to print. 64-bit numbers are whole, and a member that
- * holds bytes is text if they are text, or else has `_base64` at the end of its name.
+ * JSON output of litectl's own commands, which have no etcd response to print. 64-bit numbers are exact. A field that holds bytes is
+ * written as text if possible, and otherwise as base64 with `_base64` appended to its name.
  */
 import { isUtf8 } from "node:buffer";
 
-/** Members that are undefined are left out. */
+/** Undefined fields are omitted. */
 export interface ReportData {
   readonly [name: string]: Datum | Uint8Array | undefined;
 }
@@ -28,11 +28,11 @@ function isList(datum: readonly Datum[] | ReportData): datum is readonly Datum[]
   return Array.isArray(datum);
 }
 
-// Control characters that a terminal cannot show or an editor does not keep; tabs and line ends are text.
+// Control characters that terminals cannot show or editors do not preserve. Tabs and line endings count as text.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
 const unreadable = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f]/;
 
-/** Bytes as a member of an object. */
+/** Formats bytes as a JSON field, in text or base64. */
 export function bytesMember(name: string, bytes: Uint8Array): string {
   const text = textOf(bytes);
   if (text !== undefined) return `${JSON.stringify(name)}:${JSON.stringify(text)}`;
@@ -40,7 +40,7 @@ export function bytesMember(name: string, bytes: Uint8Array): string {
   return `${JSON.stringify(`${name}_base64`)}:"${buffer.toString("base64")}"`;
 }
 
-/** The text that bytes are; undefined if a person could not read it. */
+/** Decodes bytes as UTF-8. Returns undefined if they are invalid or contain unreadable control characters. */
 export function textOf(bytes: Uint8Array): string | undefined {
   if (!isUtf8(bytes)) return undefined;
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString();

@@ -1,13 +1,13 @@
-/** What has changed in a value, in a few words: `replicas 7 → 9`. */
+/** A short summary of a value change, such as `replicas 7 → 9`. */
 import { differenceLines } from "./difference.js";
 
 const changesMax = 3;
 const partMax = 40;
 
-/** A member of an object, or a setting: a name, and what it is set to. */
+/** Matches a line with a name and a value, such as a JSON field or a configuration setting. */
 const setting = /^\s*(?:- )?"?(?<name>[\w./@-]+)"?\s*[:=]\s*(?<value>.*?),?$/;
 
-/** Undefined if a few words do not tell it: the lines then have to be seen. The texts are as they are shown, so JSON is indented. */
+/** Returns undefined if the change has no short summary, so a diff is needed. Expects the texts as displayed, with JSON indented. */
 export function changeSummary(before: string, after: string): string | undefined {
   const lines = differenceLines(before, after);
   const [removed, added] = ["-", "+"].map((mark) =>
@@ -19,7 +19,7 @@ export function changeSummary(before: string, after: string): string | undefined
   return parts.includes(undefined) ? undefined : parts.join(", ");
 }
 
-/** `isWhole`: the line is all there is. */
+/** `isWhole` is true if the line is the entire value. */
 function partOf(before: string, after: string, isWhole: boolean): string | undefined {
   const [old, next] = [setting.exec(before)?.groups, setting.exec(after)?.groups];
   const isSetting = old !== undefined && next !== undefined && old["name"] === next["name"];

@@ -1,8 +1,8 @@
-/** Whether a text is JSON or YAML, and what is wrong with one that was. */
+/** Detects whether a value is JSON or YAML, and checks the syntax of an edited value. */
 
 export type Syntax = "JSON" | "YAML";
 
-/** The syntax of a text that holds members or items; a single word or number is only text. */
+/** Returns the syntax of a text that contains an object or a list. A bare scalar counts as plain text. */
 export async function syntaxOf(text: string): Promise<Syntax | undefined> {
   if (!/[:[{]|^- /m.test(text)) return undefined;
   if (jsonProblem(text) === undefined) return /^\s*[[{]/.test(text) ? "JSON" : undefined;
@@ -12,7 +12,7 @@ export async function syntaxOf(text: string): Promise<Syntax | undefined> {
   return documents.length > 0 && areWhole ? "YAML" : undefined;
 }
 
-/** What stands against the text, with its line; undefined if nothing does. */
+/** Returns the first syntax error with its line number, or undefined if the text is valid. */
 export async function syntaxProblem(syntax: Syntax, text: string): Promise<string | undefined> {
   if (syntax === "JSON") return jsonProblem(text);
   const { parseAllDocuments } = await yamlPackage();
@@ -20,13 +20,13 @@ export async function syntaxProblem(syntax: Syntax, text: string): Promise<strin
   return error?.message.split("\n")[0]?.replace(/:$/, "");
 }
 
-/** Of a package that is CommonJS, the bundled program finds the default export alone. */
+/** yaml is a CommonJS package, so the bundle exposes only its default export. */
 async function yamlPackage(): Promise<typeof import("yaml")> {
   const loaded = (await import("yaml")) as typeof import("yaml") & { readonly default?: typeof import("yaml") };
   return loaded.default ?? loaded;
 }
 
-/** Warnings would go to stderr by themselves. */
+/** By default, yaml prints warnings to stderr. */
 const options = { logLevel: "error" } as const;
 
 function jsonProblem(text: string): string | undefined {
