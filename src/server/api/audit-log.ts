@@ -1,6 +1,7 @@
 /**
- * Logs changes of users, roles and members, and failed logins, with the caller and its address. Only the member that receives a
- * request knows the address, so that member logs it. Fields are picked one by one: no password, hash or token can reach the log.
+ * Audit log: records changes to users, roles and members, and failed logins, with the caller and its address. Only the member that receives
+ * a request has the address, so that member writes the log line. Fields are copied individually, so that no password, hash or token can
+ * reach the log.
  */
 import { isUtf8 } from "node:buffer";
 import { Permission_Type } from "../../../proto/gen/etcd/auth.js";
@@ -12,7 +13,7 @@ import type { Caller } from "../state/auth-types.js";
 import type { ApiDependencies } from "./dependencies.js";
 import type { CallContext } from "./types.js";
 
-/** An administrative change, as the log describes it once it is applied. */
+/** Log message and fields for an administrative change. */
 export interface Change {
   readonly message: string;
   readonly fields: LogFields;
@@ -20,7 +21,7 @@ export interface Change {
   readonly level?: "warn";
 }
 
-/** A command that changes users or roles, or switches authentication. */
+/** A command that changes users or roles, or enables or disables authentication. */
 export type AuthChange = Exclude<AuthCommand["op"], { $case: "tokenAssign" } | undefined>;
 
 interface Requester {
@@ -39,7 +40,7 @@ const refusalCodes: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,
 ]);
 
-/** Refusals to which etcd gives other codes. */
+/** Errors that also prove that a change was not applied, although their etcd status codes are not in `refusalCodes`. */
 const refusalMessages: ReadonlySet<string> = new Set(
   [status.MemberNotEnoughStarted, status.TooManyRequests, status.Unhealthy].map(({ message }) => message),
 );
@@ -64,8 +65,8 @@ export class AuditLog {
   }
 
   /**
-   * Runs `apply` and logs the change, unless it is refused. A request that times out or is cancelled may still be applied, so it is
-   * logged too; otherwise a caller could hide a change by disconnecting. `resultFields` adds what only the result has.
+   * Runs `apply` and logs the change, unless the change is rejected. A request that times out or is cancelled may still be applied, so it
+   * is logged too; otherwise a caller could hide a change by disconnecting. `resultFields` adds log fields from the result.
    */
   async record<T>(
     { message, fields: changed, level }: Change,
@@ -75,7 +76,7 @@ export class AuditLog {
   ): Promise<T> {
     const user = caller.kind === "user" ? caller.name : undefined;
     const fields = { ...changed, "by-user": shortened(user), ...sourceFields(context) };
-    // Checked first, since the change may take the caller's role away.
+    // Check before applying, since the change may revoke the caller's role.
     const isAdmin = this.isAdmin(caller);
     try {
       const result = await apply();
@@ -84,20 +85,20 @@ export class AuditLog {
     } catch (error) {
       if (isRefusal(error)) throw error;
       const line = { change: message, ...fields, error };
-      // Anybody can send and cancel such requests, so only those of administrators bypass the rate limit.
+      // Any client can send and cancel such requests, so only administrators bypass the rate limit.
       if (isAdmin) this.logger.warn(unknownOutcome, line);
       else this.unknownOutcomes.warn(`${hostOf(context)} ${user}`, line);
       throw error;
     }
   }
 
-  /** `user` is undefined if no user has the given name, which may then be a password typed into the wrong field. */
+  /** Logs a failed login. Pass undefined as `user` for an unknown name, which may be a password typed into the wrong field. */
   loginFailed(user: string | undefined, reason: string, context: CallContext): void {
     const name = shortened(user);
     this.failedLogins.warn(`${hostOf(context)} ${name}`, { "user-name": name, reason, ...sourceFields(context) });
   }
 
-  /** Logs the counts of suppressed lines now, before the member stops. */
+  /** Logs the pending counts of suppressed lines. Called before the member stops. */
   flush(): void {
     this.failedLogins.endWindow();
     this.unknownOutcomes.endWindow();
@@ -122,7 +123,7 @@ function hostOf({ remote }: CallContext): string {
   return remote.replace(/:\d+$/, "");
 }
 
-/** The messages are etcd's where it has a fitting one, so that existing alerts match. */
+/** Returns the log message and fields for a change. Uses etcd's message where there is one, so that existing alerts match. */
 export function describeAuthChange(op: AuthChange): Change {
   switch (op.$case) {
     case "enable":
@@ -170,7 +171,7 @@ function keyField(key: Uint8Array): string | undefined {
   return shortened(isUtf8(key) ? Buffer.from(key).toString() : `0x${Buffer.from(key).toString("hex")}`);
 }
 
-/** Log collectors split long lines, and the rest of a split line would be text of the caller's choice. */
+/** Maximum length of a logged value. Log collectors split long lines, which would let a caller forge the start of a line. */
 const textLengthMax = 256;
 
 export function shortened(text: string | undefined): string | undefined {
@@ -180,7 +181,7 @@ export function shortened(text: string | undefined): string | undefined {
 const windowMs = 10_000;
 const linesPerWindowMax = 20;
 
-/** Logs one line per source and window, up to a limit for all sources. At the end of a window, one line counts the rest. */
+/** Logs one line per source in each time window, up to a total limit. Logs the number of suppressed lines when the window ends. */
 class RateLimitedLog {
   private readonly message: string;
   private readonly logger: Logger;

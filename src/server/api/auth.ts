@@ -1,7 +1,7 @@
 /**
- * The Auth service: users, roles, permissions, and tokens for passwords; and the guard that identifies the callers of all
- * services. Changes go through the log, where the caller's rights are checked when they are applied. Passwords are hashed before
- * that: neither they nor the secrets of tokens reach the log.
+ * The Auth service (users, roles, permissions and login), and `Guard`, which identifies the caller for every service. Changes go through
+ * the Raft log, and the caller's permissions are checked when the entry is applied. Passwords are hashed before they are proposed, so
+ * neither passwords nor token secrets reach the log.
  */
 import { createHash } from "node:crypto";
 import { Permission_Type, type Permission as WirePermission } from "../../../proto/gen/etcd/auth.js";
@@ -103,7 +103,7 @@ async function change(
   return { header: headerAt(replica, revision) };
 }
 
-/** Users and roles, once this member has everything that was acknowledged before the call. */
+/** Waits for a linearizable read, then returns the users and roles, the caller and a response header. */
 async function read(
   { replica, guard }: GuardedDependencies,
   context: CallContext,
@@ -113,7 +113,7 @@ async function read(
   return { auth: replica.state.auth(), caller, header: headerNow(replica) };
 }
 
-/** An empty password is valid. For a user without password it is ignored. */
+/** Adds a user. An empty password is valid. With the `noPassword` option, the password is ignored. */
 async function userAdd(deps: GuardedDependencies, request: AuthUserAddRequest, context: CallContext): Promise<Changed> {
   const { name, password, options } = request;
   const noPassword = options?.noPassword === true;
@@ -121,7 +121,7 @@ async function userAdd(deps: GuardedDependencies, request: AuthUserAddRequest, c
   return change(deps, { $case: "userAdd", value: { name, passwordHash, noPassword } }, context);
 }
 
-/** Without a password the given hash is stored, in base64. Without either, the user cannot log in. */
+/** If `password` is empty, stores `hashedPassword` (sent in base64) instead. If both are empty, the user cannot log in. */
 async function userChangePassword(
   deps: GuardedDependencies,
   { name, password, hashedPassword }: AuthUserChangePasswordRequest,
@@ -132,14 +132,14 @@ async function userChangePassword(
   return change(deps, { $case: "userChangePassword", value: { name, passwordHash } }, context);
 }
 
-/** Only administrators may cause the work of hashing. */
+/** Hashes a password. Hashing is expensive, so the caller must be an administrator. */
 async function hashed(deps: GuardedDependencies, password: string, context: CallContext): Promise<string> {
   if (Buffer.byteLength(password) > passwordBytesMax) throw new WireError(status.PasswordTooLong);
   await assertAdmin(deps, context);
   return deps.passwords.hash(password, context);
 }
 
-/** This member may not have applied yet what made the caller an administrator, so it catches up before it refuses. */
+/** Before rejecting, catches up and checks again: this member may not yet have applied the caller's grant of the root role. */
 async function assertAdmin({ replica, guard }: GuardedDependencies, context: CallContext): Promise<void> {
   const caller = await guard.caller(context);
   try {
@@ -159,7 +159,7 @@ function holdsRole(auth: AuthView, caller: Caller, role: string): boolean {
   return caller.kind === "user" && auth.user(caller.name)?.roles.includes(role) === true;
 }
 
-/** The role root has no stored permissions: it may do everything. */
+/** The permission reported for the root role, which has full access and no stored permissions. */
 const rootPermission: WirePermission = {
   permType: Permission_Type.READWRITE,
   key: new Uint8Array(),
@@ -177,8 +177,8 @@ function wirePermission({ key, rangeEnd, rights }: Permission): WirePermission {
 }
 
 /**
- * Assigns a token for a name and a password. If users or roles change while the password is checked, it is checked again: it
- * may be the former one. Neither the error nor the time it takes tells whether name or password was wrong.
+ * Issues a token for a user name and password. If users or roles change during the check, the check is repeated, since the password may
+ * have changed. Neither the error nor the response time reveals whether the name or the password was wrong.
  */
 async function authenticate(
   deps: GuardedDependencies,
@@ -222,8 +222,8 @@ async function checkPassword(
 }
 
 /**
- * The hash to check against for an unknown name: that of some user, always the same one for a name. So it costs as much as for a
- * real user, whose hash may have been made with another `--bcrypt-cost` than today's.
+ * Returns a hash to check an unknown user name against: the hash of an existing user, always the same for a given name. The check then
+ * takes as long as for a real user, whose hash may have been created with a different `--bcrypt-cost`.
  */
 function decoyHash(auth: AuthView, name: string): string | undefined {
   const hashes = auth
@@ -241,10 +241,13 @@ export interface GuardOptions {
 const bearer = "Bearer ";
 
 /**
- * Identifies callers by the token or certificate that comes with a call. What a caller may do is checked against what it asks
- * for: reads and writes by the state, at the very revision they work on, so that no member serves data newer than the rights it
- * knows. Membership changes and what a member does for itself (defragment, snapshot, hash, move leader) are checked here, by the
- * member that is asked. A watch is checked when it is created, and outlives the caller's rights, as in etcd.
+ * Identifies the caller of an RPC by its token or client certificate. Permissions are checked in three ways:
+ *
+ * - Reads and writes are checked by the state machine at the revision that they operate on, so a member never serves data that is newer
+ *   than its permissions.
+ * - Membership changes and member-local operations (defragment, snapshot, hash, move leader) are checked here, by the member that receives
+ *   the request.
+ * - A watch is checked only when it is created, and continues after a permission is revoked, as in etcd.
  */
 export class Guard {
   private readonly options: GuardOptions;
@@ -253,29 +256,26 @@ export class Guard {
     this.options = options;
   }
 
-  /**
-   * The calling user; `nobody` without credentials, and for every call while authentication is off. Rejects with
-   * InvalidAuthToken.
-   */
+  /** Returns the calling user, or `nobody` if the call has no credentials or authentication is disabled. Rejects with InvalidAuthToken. */
   async caller(context: CallContext): Promise<Caller> {
     const auth = this.options.replica.state.auth();
     if (!auth.enabled) return nobody;
     const { metadata, certificateName } = context;
     const token = metadata.get("token")?.[0] ?? metadata.get("authorization")?.[0];
     if (token !== undefined) return this.ofToken(token, context);
-    // The gateway calls with the server's own certificate, which says nothing about its caller.
+    // A gRPC gateway connects with the server's own certificate, which does not identify the original caller.
     const named = certificateName !== undefined && certificateName !== "" && !metadata.has("grpcgateway-accept");
     return named ? { kind: "user", name: certificateName, authRevision: auth.revision } : nobody;
   }
 
-  /** Rejects unless the caller has the role root, as far as this member knows. */
+  /** Rejects unless the caller has the root role in this member's local state. */
   async admin(context: CallContext): Promise<Caller> {
     const caller = await this.caller(context);
     this.options.replica.state.auth().assertAdmin(caller);
     return caller;
   }
 
-  /** Rejects unless the caller is an existing user; how old its credentials are does not matter, as in etcd. */
+  /** Rejects unless the caller is an existing user. As in etcd, the auth revision of the credentials is not checked. */
   async user(context: CallContext): Promise<Caller> {
     const caller = await this.caller(context);
     this.options.replica.state.auth().assertUser(caller);

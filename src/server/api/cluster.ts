@@ -1,7 +1,4 @@
-/**
- * The Cluster service. It checks the input, which comes first in etcd, too; whether a change is allowed is decided by the
- * leader.
- */
+/** The Cluster service. As in etcd, the input is validated first. The leader decides whether a membership change is allowed. */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { LogFields } from "../runtime/logger.js";
@@ -70,7 +67,7 @@ interface MembersAnswer {
   readonly members: rpc.Member[];
 }
 
-/** The members as this member knows them, sorted by id. */
+/** Returns a response with the members in the local state, sorted by id. */
 function withMembers({ replica }: GuardedDependencies): MembersAnswer {
   const members = replica.state.members().map(wireMember);
   return { header: headerWithoutRevision(replica), members: members.toSorted((a, b) => (a.ID < b.ID ? -1 : 1)) };
@@ -83,8 +80,8 @@ function wireMember({ id, name, peerUrls, clientUrls, learner }: Member): rpc.Me
 const hostAndPort = /^(?:\[[0-9a-fA-F:.%]+\]|[^\s\p{Cc}/:@?#[\]%]*):(\d{1,5})$/u;
 
 /**
- * Trims the URLs. Throws MemberBadURLs unless there is at least one and members can connect to each: a bad URL in the log would
- * keep the members from starting.
+ * Returns the URLs, trimmed. Throws MemberBadURLs if the list is empty or a URL is malformed: a bad URL in the Raft log would prevent
+ * members from starting.
  */
 function validPeerUrls(urls: readonly string[]): readonly string[] {
   const trimmed = urls.map((url) => url.trim());

@@ -1,4 +1,4 @@
-/** What the services are built from, and how they read the local state, so that each read can be measured. */
+/** Dependencies of the API services, and wrappers that time each read of the local state for metrics and tracing. */
 import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -12,7 +12,7 @@ import type { Passwords } from "./passwords.js";
 import type { TokenProvider } from "./tokens.js";
 import type { ApiLimits } from "./types.js";
 
-/** Calls that reached the store, for metrics. */
+/** The kinds of successful calls that are counted in metrics. */
 export type CountedCall = "range" | "put" | "deleteRange" | "txn" | "leaseGrant" | "leaseRevoke" | "leaseRenew";
 
 export interface ApiDependencies {
@@ -25,17 +25,17 @@ export interface ApiDependencies {
   readonly logger: Logger;
   /** Called once for each successful call. */
   readonly onCall?: (call: CountedCall) => void;
-  /** Called after each read of the local state, with the time that it took. */
+  /** Called after each read of the local state, with its duration. */
   readonly onRead?: (read: ObservedRead, durationMs: number) => void;
 }
 
-/** What the handlers are built from: one guard identifies the callers of all of them. */
+/** Dependencies of the handlers, including the guard and the audit log that all of them share. */
 export interface GuardedDependencies extends ApiDependencies {
   readonly guard: Guard;
   readonly audit: AuditLog;
 }
 
-/** One read of the local state. The result is undefined if it failed, and "known" if an earlier answer served again. */
+/** One read of the local state. The result is undefined if the read failed, and "known" for a hit in the response cache. */
 export type ObservedRead =
   | {
       readonly kind: "range";
@@ -52,7 +52,7 @@ export function readRange(deps: ReadDependencies, request: RangeRequest, caller:
   return observed(deps, work, (result) => ({ kind: "range", request, result }));
 }
 
-/** Looks for an answer that is known already. Finding one counts as a read, and so does a refusal for this caller. */
+/** Looks up a cached response. A cache hit is reported as a read, and so is a permission error. */
 export function readKnown<T>(
   { clock, onRead }: ReadDependencies,
   request: RangeRequest,
@@ -72,7 +72,7 @@ export function readKnown<T>(
   }
 }
 
-/** The first piece of a range. */
+/** Reads one chunk of a range on the main thread. */
 export function readPiece(deps: ReadDependencies, request: RangeRequest, caller: Caller): RangePiece {
   const work = (): RangePiece => deps.replica.state.rangePiece(request, caller);
   return observed(deps, work, (result) => ({ kind: "range", request, result }));

@@ -1,4 +1,4 @@
-/** The Election service: the oldest key under a name leads; its value is what the leader proclaims. */
+/** The Election service. The oldest key under an election's name is the leader, and its value is the proclaimed value. */
 import type * as election from "../../../proto/gen/etcd/election.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RequestOp } from "../../../proto/gen/etcd/rpc.js";
@@ -50,7 +50,7 @@ async function campaign(
   }
 }
 
-/** Puts the value again if the candidate's key existed already with another one. Returns the header of the last write. */
+/** Updates the candidate's key if it already existed with a different value. Returns the header of the last write. */
 async function withValue(
   deps: LayerDependencies,
   entry: QueueEntry,
@@ -63,7 +63,7 @@ async function withValue(
   return header;
 }
 
-/** Checks that the candidate's key is still there: its lease may have ended while it waited. */
+/** Checks that the candidate's key still exists: its lease may have expired during the wait. */
 async function verify(deps: LayerDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
   const { kvs } = await deps.kv.range(RangeRequest.create({ key: entry.key }), context);
   if (kvs[0]?.createRevision !== entry.createRevision) throw new WireError(status.ElectionNotLeader);
@@ -91,7 +91,7 @@ async function leader(
   return { header, kv };
 }
 
-/** Succeeds also if the leader's key is gone already. */
+/** Succeeds even if the leader's key has already been deleted. */
 async function resign(
   deps: LayerDependencies,
   { leader: key }: election.ResignRequest,
@@ -105,7 +105,7 @@ async function resign(
   return { header };
 }
 
-/** Yields the current leader, each of its proclamations, and every later leader in the same way. */
+/** Yields the leader's key-value pair whenever a leader is elected or proclaims a value, starting with the current leader. */
 async function* observe(
   deps: LayerDependencies,
   { name }: election.LeaderRequest,

@@ -1,6 +1,6 @@
 /**
- * JSON web tokens: each names a user and an auth revision, signed with the operator's key. Only the configured method is
- * accepted, whatever a token's header says. With a public key alone a member can check tokens but not issue them.
+ * JWT authentication. Each token holds a user name and an auth revision, and is signed with the operator's key. Only the configured signing
+ * method is accepted, regardless of the token's header. A member with only a public key can verify tokens but not issue them.
  */
 import { createHash, createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from "node:crypto";
 import { readFile } from "node:fs/promises";
@@ -11,25 +11,25 @@ import type { Clock } from "../runtime/clock.js";
 import type { Identity, TokenProvider } from "./tokens.js";
 
 export interface JwtTokensOptions {
-  /** RS256 and so on, as JWT names them. */
+  /** JWT algorithm name, such as RS256. */
   readonly method: string;
-  /** Paths of PEM files; for HS methods the private key's file is the secret, byte for byte. */
+  /** Paths of PEM files. For HS methods, the raw contents of the private key file are the secret. */
   readonly publicKeyFile: string | undefined;
   readonly privateKeyFile: string | undefined;
   readonly ttlMs: number;
   readonly clock: Pick<Clock, "wallMs">;
 }
 
-/** A token whose signature was valid. */
+/** A token whose signature has been verified. */
 interface Known {
   readonly identity: Identity;
   readonly validUntilMs: number;
 }
 
-/** How many tokens are remembered, so that their signatures need no second check. */
+/** Maximum number of verified tokens that are cached to avoid repeating the signature check. */
 const knownMax = 1024;
 
-/** The keys of the flag `--auth-token` cannot be used. */
+/** The keys given in `--auth-token` cannot be used. */
 export class JwtKeyError extends Error {
   override readonly name = "JwtKeyError";
 }
@@ -43,7 +43,7 @@ export class JwtTokens implements TokenProvider {
   private readonly options: JwtTokensOptions;
   private readonly jose: typeof Jose;
   private readonly keys: Keys;
-  /** By digest, the least recently used first. */
+  /** LRU cache keyed by the token's digest, least recently used first. */
   private readonly known = new Map<string, Known>();
 
   private constructor(options: JwtTokensOptions, jose: typeof Jose, keys: Keys) {
@@ -84,7 +84,7 @@ export class JwtTokens implements TokenProvider {
     return known.identity;
   }
 
-  /** Undefined unless the signature is right, the token has not expired, and all claims are there and well-formed. */
+  /** Returns undefined if the signature is invalid, the token has expired, or a claim is missing or malformed. */
   private async verify(token: string): Promise<Known | undefined> {
     const { username, revision, exp } = (await this.payloadOf(token)) ?? {};
     const named = typeof username === "string" && username !== "";
@@ -99,30 +99,32 @@ export class JwtTokens implements TokenProvider {
     try {
       return (await this.jose.jwtVerify(token, this.keys.verify, options)).payload;
     } catch (error) {
-      // The bearer learns that the token is invalid, not why.
+      // The client is not given the reason why the token is invalid.
       if (error instanceof this.jose.errors.JOSEError) return undefined;
       throw error;
     }
   }
 
-  /** Finds keys that are too short or do not match at the start, instead of at the first login. */
+  /** Signs and verifies a sample token, so that short or mismatched keys fail at startup instead of at the first login. */
   private async tryKeys(): Promise<void> {
     if (this.keys.sign === undefined) return;
     const token = await this.sample();
     if ((await this.payloadOf(token)) !== undefined) return;
-    throw new JwtKeyError("auth-token: the public key and the private key are no pair");
+    throw new JwtKeyError("auth-token: the public key does not match the private key");
   }
 
   private async sample(): Promise<string> {
     try {
       return await this.assign({ user: "sample", authRevision: 1 });
     } catch (cause) {
-      throw new JwtKeyError(`auth-token: the private key does not fit sign-method=${this.options.method}`, { cause });
+      throw new JwtKeyError(`auth-token: the private key cannot be used with sign-method=${this.options.method}`, {
+        cause,
+      });
     }
   }
 }
 
-/** The kind of key that a method needs, in Node's words, with its curve. Methods that are not listed need RSA keys. */
+/** Key type and curve that each signing method requires, as Node names them. All other methods require RSA keys. */
 const kinds = new Map([
   ["ES256", "ec prime256v1"],
   ["ES384", "ec secp384r1"],
@@ -137,7 +139,7 @@ function assertFits(method: string, { asymmetricKeyType, asymmetricKeyDetails }:
   const kind = [asymmetricKeyType, asymmetricKeyDetails?.namedCurve].filter((part) => part !== undefined).join(" ");
   const needed = kinds.get(method) ?? "rsa";
   if (kind !== needed)
-    throw new JwtKeyError(`auth-token: the key (${kind}) does not fit sign-method=${method} (${needed})`);
+    throw new JwtKeyError(`auth-token: the key type is ${kind}, but sign-method=${method} requires ${needed}`);
   const bits = asymmetricKeyDetails?.modulusLength;
   if (bits !== undefined && bits < rsaBitsMin) {
     throw new JwtKeyError(`auth-token: the RSA key has ${bits} bits: use a key with at least ${rsaBitsMin} bits`);
@@ -152,7 +154,7 @@ async function loadJose(): Promise<typeof Jose> {
   }
 }
 
-/** A private key contains the public one, so one file is enough. */
+/** Reads the signing and verification keys. The public key can be derived from the private key, so one file is enough. */
 async function readKeys({ method, publicKeyFile, privateKeyFile }: JwtTokensOptions): Promise<Keys> {
   const privatePem = privateKeyFile === undefined ? undefined : await readKey("priv-key", privateKeyFile);
   const publicPem = publicKeyFile === undefined ? undefined : await readKey("pub-key", publicKeyFile);
@@ -175,7 +177,7 @@ async function readKey(option: string, path: string): Promise<Buffer> {
   try {
     return await readFile(path);
   } catch (cause) {
-    throw new JwtKeyError(`auth-token: ${option} cannot be read: ${reasonOf(cause)}`, { cause });
+    throw new JwtKeyError(`auth-token: failed to read ${option}: ${reasonOf(cause)}`, { cause });
   }
 }
 
@@ -183,7 +185,7 @@ function parsed(option: string, parse: () => KeyObject): KeyObject {
   try {
     return parse();
   } catch (cause) {
-    throw new JwtKeyError(`auth-token: ${option} holds no key in PEM: ${reasonOf(cause)}`, { cause });
+    throw new JwtKeyError(`auth-token: ${option} does not contain a PEM key: ${reasonOf(cause)}`, { cause });
   }
 }
 

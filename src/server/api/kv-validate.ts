@@ -1,6 +1,6 @@
 /**
- * Checks KV requests before anything is read or proposed, in etcd's order and with its errors. Enum values that the API does not
- * define are refused here, because every entry of the log must be applicable.
+ * Validates KV requests before anything is read or proposed, in etcd's order and with etcd's errors. Undefined enum values are rejected
+ * here, because applying a Raft log entry must not fail on them.
  */
 import type {
   CompactionRequest,
@@ -15,7 +15,7 @@ import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { type Interval, intervalOf, isEmpty, type KeyText, keyText } from "../../base/keys.js";
 import { IntervalTree } from "../watch/hub.js";
 
-/** Highest numbers of the API's enums; each starts at 0 and has no gaps. */
+/** Highest value of each API enum. All of them start at 0 and have no gaps. */
 const enumMax = { sortOrder: 2, sortTarget: 4, compareResult: 3, compareTarget: 4 } as const;
 
 export function validateRange(request: RangeRequest): void {
@@ -39,19 +39,21 @@ export function validateCompaction(request: CompactionRequest): void {
   require(request.revision > 0n, status.Compacted);
 }
 
-/** `opsMax` bounds the longest list of a transaction plus that of each transaction nested in it. */
+/**
+ * `opsMax` limits the length of a transaction's longest list (compare, success or failure), summed along each chain of nested transactions.
+ */
 export function validateTxn(request: TxnRequest, opsMax: number): void {
   for (const steps = txnChecks(request, opsMax); steps.next().done !== true; );
 }
 
-/** {@link validateTxn} in steps. Yields the number of writes that each step has checked. */
+/** Incremental version of {@link validateTxn}. Yields the number of writes checked in each step. */
 export function* txnChecks(request: TxnRequest, opsMax: number): Generator<number, void> {
   validateTxnOps(request, opsMax);
   yield* collectWrites(request.success);
   yield* collectWrites(request.failure);
 }
 
-/** Compares and operations of both branches, including nested ones. */
+/** Counts the compares and the operations of both branches, including nested ones. */
 export function operationCount({ compare, success, failure }: TxnRequest): number {
   let count = compare.length;
   for (const branch of [success, failure]) {
@@ -60,12 +62,12 @@ export function operationCount({ compare, success, failure }: TxnRequest): numbe
   return count;
 }
 
-/** Whether a transaction writes nothing, whatever branch it takes. A nested transaction counts as a write. */
+/** Whether both branches of a transaction only read. A nested transaction counts as a write. */
 export function isReadOnly({ success, failure }: TxnRequest): boolean {
   return [...success, ...failure].every(({ request }) => request?.$case === "requestRange");
 }
 
-/** Whether a transaction may be answered from local state: it reads something, and all its reads are serializable. */
+/** Whether a transaction can be served from local state: it has at least one operation, and all are serializable reads. */
 export function isSerializable({ success, failure }: TxnRequest): boolean {
   const ops = [...success, ...failure];
   return ops.length > 0 && ops.every(({ request }) => request?.$case === "requestRange" && request.value.serializable);
@@ -99,16 +101,16 @@ function validateOp({ request }: RequestOp, opsMaxBelow: number): void {
   }
 }
 
-/** What a list of operations may write, nested ones included. */
+/** The keys and ranges that a list of operations may write, including nested transactions. */
 interface Writes {
   readonly puts: Set<KeyText>;
   readonly deletes: Interval[];
 }
 
 /**
- * Refuses lists in which the order of two writes to one key would matter: two puts, or a put under a delete.
- * Only the two branches of one nested transaction may put the same key, since at most one of them runs. As in etcd, a
- * nested put is checked against the deletes of its list and of earlier siblings, not of later ones.
+ * Collects the writes of a list of operations. Throws DuplicateKey if the order of two writes would matter: two puts of the same key, or a
+ * put within a deleted range. The two branches of a nested transaction may put the same key, since only one of them runs. As in etcd, a
+ * nested put is checked against the deletes of the enclosing list and of earlier sibling transactions, but not of later siblings.
  */
 function* collectWrites(ops: readonly RequestOp[]): Generator<number, Writes> {
   const puts = new Set<KeyText>();

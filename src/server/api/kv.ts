@@ -1,4 +1,4 @@
-/** The KV service: validate, read behind a barrier or propose, add the header. */
+/** The KV service. Each handler validates the request, reads the state (after ReadIndex) or proposes a write, and adds the header. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { CallOptions, nextTurn } from "../replica/waiting.js";
 import { type GuardedDependencies, readTxn } from "./dependencies.js";
@@ -19,8 +19,13 @@ import { NewestAnswers } from "./range-answers.js";
 import { type CallContext, decoded, type Encoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
-  const newestAnswers = new NewestAnswers(dependencies.replica);
-  const deps = { ...dependencies, quota, longReads: new Turns(), wholeReads: new Turns(), newestAnswers };
+  const deps = {
+    ...dependencies,
+    quota,
+    longReads: new Turns(),
+    wholeReads: new Turns(),
+    newestAnswers: new NewestAnswers(dependencies.replica),
+  };
   return {
     range: (request, context) => range(deps, request, context),
     rangeEncoded: (request, context) => rangeEncoded(deps, request, context),
@@ -75,10 +80,13 @@ async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallC
   return response;
 }
 
-/** Operations that are checked in about 10 ms. Nesting allows tens of thousands within the default limits. */
+/** Number of operations that can be validated in about 10 ms. With nesting, the default limits allow tens of thousands. */
 const turnOperationsMax = 2000;
 
-/** Also pauses before and after: decoding the request and encoding its command each take as long as several turns. */
+/**
+ * Validates a large transaction in time slices. Also yields to the event loop before and after, because decoding the request and encoding
+ * the command each take as long as several slices.
+ */
 async function validateInTurns({ clock, limits }: KvDependencies, request: rpc.TxnRequest): Promise<void> {
   await nextTurn(clock);
   let checked = 0;
@@ -91,7 +99,7 @@ async function validateInTurns({ clock, limits }: KvDependencies, request: rpc.T
   await nextTurn(clock);
 }
 
-/** A transaction that only compares is linearizable too, while etcd answers it from local state. */
+/** A transaction with only compares is linearizable too, whereas etcd serves it from local state. */
 async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   if (!isSerializable(request)) await replica.linearizableRead(context);

@@ -1,4 +1,4 @@
-/** The Lease service: grants and revocations go through the log, renewals and times come from the lease clock. */
+/** The Lease service. Grants and revocations go through the Raft log. Renewals and TTL queries use the leader's lease timers. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { CallOptions } from "../replica/waiting.js";
 import { orderLeases } from "../state/long-reads.js";
@@ -33,8 +33,8 @@ export function createLease(dependencies: GuardedDependencies, quota: Quota): Le
 }
 
 /**
- * The id and the effective time to live are chosen here, so that every member agrees on them. A time that is too long and
- * an id in use are found when the entry is applied, after the alarms, as in etcd.
+ * Chooses the id and the effective TTL before proposing, so that all members agree on them. As in etcd, a TTL that is too large or a
+ * duplicate id is detected when the entry is applied, after the alarm check.
  */
 async function grant(
   deps: GuardedDependencies,
@@ -65,8 +65,8 @@ async function revoke(
 }
 
 /**
- * One answer a request, in order; an unknown lease answers TTL 0 and the stream goes on. A caller that may
- * not write the keys of a lease may not keep them alive either: its stream ends.
+ * Sends one response per request, in order. An unknown lease gets TTL 0 and the stream stays open. The stream fails if the caller lacks
+ * write permission on the lease's keys.
  */
 async function* keepAlive(
   { replica, guard, onCall }: GuardedDependencies,
@@ -74,7 +74,7 @@ async function* keepAlive(
   context: CallContext,
 ): AsyncGenerator<rpc.LeaseKeepAliveResponse> {
   for await (const { ID } of requests) {
-    // Sampled before the renewal: by the time the lease lives on, the store may have moved.
+    // Take the header first: the revision may advance while the renewal is in flight.
     const header = headerNow(replica);
     const caller = await guard.caller(context);
     if (replica.state.auth().guards(caller)) replica.state.assertLeaseAllowed({ caller, right: "write" }, ID);
@@ -85,8 +85,8 @@ async function* keepAlive(
 }
 
 /**
- * The remaining time comes from the leader, which alone knows it. The keys come from this member, once it has applied all that
- * was acknowledged before the call; the caller needs the right to read them.
+ * Gets the remaining TTL from the leader, the only member that tracks it. The keys come from this member after a linearizable read, and the
+ * caller needs read permission on them.
  */
 async function timeToLive(
   deps: LongReadDependencies,
@@ -114,13 +114,13 @@ async function timeToLive(
 }
 
 /**
- * Lists the stored leases. The leader orders them by remaining time; its expiry heap can lag behind the state, so the
- * heap decides the order only.
+ * Lists the stored leases. The leader sorts them by remaining TTL. Its expiry heap can lag behind the state, so the heap is used only for
+ * the order.
  */
 async function leases(deps: LongReadDependencies, context: CallContext): Promise<rpc.LeaseLeasesResponse | Encoded> {
   const { replica, guard } = deps;
   const caller = await guard.caller(context);
-  // Before the leases are sorted, which takes time that an unauthenticated client must not cause.
+  // Reject unauthenticated clients before the expensive sort.
   if (caller.kind === "nobody") replica.state.auth().assertUser(caller);
   const order = new BigInt64Array(replica.leases.ordered());
   const long = await readIfLong({ deps, context, caller }, { kind: "leases", order });

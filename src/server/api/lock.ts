@@ -1,6 +1,6 @@
 /**
- * The Lock service, and the queue of keys that both locks and elections are made of: the oldest key under a name holds the lock.
- * It runs in the server on the handlers of KV and Lease, with the rights and the limits of the caller.
+ * The Lock service, and the wait queue of keys that locks and elections share: the oldest key under a name holds the lock. The service
+ * calls the KV and Lease handlers in-process, with the caller's permissions and limits.
  */
 import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { LockRequest, LockResponse } from "../../../proto/gen/etcd/lock.js";
@@ -46,25 +46,22 @@ async function lock(deps: LayerDependencies, request: LockRequest, context: Call
   return verified(deps, entry, context);
 }
 
-/** The lease may have ended while its holder waited, and the key with it: then the lock is not held. */
+/** Checks that the caller's key still exists. If the lease expired during the wait, the key is gone and the lock is not held. */
 async function verified(deps: LayerDependencies, entry: QueueEntry, context: CallContext): Promise<LockResponse> {
   const { header, kvs } = await deps.kv.range(RangeRequest.create({ key: entry.key }), context);
   if (kvs[0]?.createRevision !== entry.createRevision) throw new WireError(status.MutexSessionExpired);
   return { header, key: entry.key };
 }
 
-/** Deletes the key of a caller that gave up. Not aborted by the caller's signal, since the caller is gone already. */
+/** Deletes the key of a caller that stopped waiting. Ignores the caller's signal, which may already be aborted. */
 export async function leaveQueue(deps: LayerDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
   const request = { key: entry.key, rangeEnd: new Uint8Array(), prevKv: false };
-  // Field by field, because a spread would lose the getters of the context's class, credentials among them.
+  // Copy each field: a spread would drop the getters of the context's class, including the credentials.
   const { metadata, certificateName, remote } = context;
   await deps.kv.deleteRange(request, { metadata, certificateName, remote, signal: new AbortController().signal });
 }
 
-/**
- * Runs a call of the lock or election service. As in etcd, errors of the inner calls reach the client as UNKNOWN with their own
- * text.
- */
+/** Runs a Lock or Election call. As in etcd, errors of the inner calls reach the client with code UNKNOWN and their original message. */
 export async function layered<T>(context: CallContext, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
@@ -80,27 +77,27 @@ export function layeredError(error: unknown, { signal }: CallContext): unknown {
     : error;
 }
 
-/** What the lock and election services are built on. */
+/** Dependencies of the Lock and Election services. */
 export interface LayerDependencies extends Pick<GuardedDependencies, "hub" | "clock" | "guard" | "replica"> {
   readonly kv: KvHandlers;
   readonly lease: LeaseHandlers;
 }
 
-/** Time to live of the lease that is granted to a caller without one. It is not renewed. */
+/** TTL of the lease that is granted when the caller supplies none. That lease is not renewed. */
 const ownLeaseSeconds = 60n;
 
-/** The caller's lease, or a new one. */
+/** Returns the caller's lease, or grants a new one if the id is 0. */
 export async function leaseFor(deps: LayerDependencies, lease: bigint, context: CallContext): Promise<bigint> {
   if (lease !== 0n) return lease;
   return (await deps.lease.leaseGrant({ ID: 0n, TTL: ownLeaseSeconds }, context)).ID;
 }
 
-/** The prefix of a queue: its name and a slash. */
+/** Returns the key prefix of a queue: its name followed by a slash. */
 export function queuePrefix(name: Uint8Array): Uint8Array {
   return Buffer.concat([name, Buffer.from("/")]);
 }
 
-/** The key of a lease in a queue: one each, named by the lease in lowercase hex. */
+/** Returns the key of a queue entry: the queue's prefix followed by the lease id in lowercase hex. */
 function entryKey(name: Uint8Array, lease: bigint): Uint8Array {
   return Buffer.concat([queuePrefix(name), Buffer.from(lease.toString(16))]);
 }
@@ -109,9 +106,9 @@ export interface QueueEntry {
   readonly key: Uint8Array;
   readonly createRevision: bigint;
   readonly header: ResponseHeader;
-  /** The pair if it existed before this call, else undefined. */
+  /** The key-value pair, if the key existed before this call. */
   readonly found: KeyValue | undefined;
-  /** Create revision of the oldest pair of the queue at that moment. */
+  /** Create revision of the oldest key in the queue when this entry was added. */
   readonly oldestCreateRevision: bigint | undefined;
 }
 
@@ -122,8 +119,8 @@ export interface Candidate {
 }
 
 /**
- * Puts the caller's key, with its lease, unless it exists. The same transaction reads the queue, so a caller that may not read
- * it does not enter it: it could neither wait for its turn nor leave.
+ * Creates the caller's key with its lease, unless the key exists. The same transaction reads the queue, so a caller without read permission
+ * is never enqueued: such a caller could neither wait for the lock nor leave the queue.
  */
 export async function enqueue(
   { kv }: LayerDependencies,
@@ -150,7 +147,7 @@ export async function enqueue(
 
 export const plainPut = { prevKv: false, ignoreValue: false, ignoreLease: false };
 
-/** True while the key is still the one that was created at this revision. */
+/** Returns a compare that succeeds if the key has this create revision. */
 function createRevisionIs(key: Uint8Array, createRevision: bigint): Compare {
   return Compare.create({
     key,
@@ -159,7 +156,7 @@ function createRevisionIs(key: Uint8Array, createRevision: bigint): Compare {
   });
 }
 
-/** Runs an operation if the caller's key is still the one that it put. */
+/** Runs an operation only if the caller's key still has its original create revision. */
 export async function whileHeld(
   { kv }: LayerDependencies,
   entry: { readonly key: Uint8Array; readonly createRevision: bigint },
@@ -171,7 +168,7 @@ export async function whileHeld(
   return { held: response.succeeded, header: headerOf(response) };
 }
 
-/** The oldest pair under a prefix, or undefined. */
+/** Returns the oldest key-value pair under a prefix, if any. */
 export async function oldest(
   { kv }: LayerDependencies,
   prefix: Uint8Array,
@@ -181,7 +178,7 @@ export async function oldest(
   return { kv: response.kvs[0], header: headerOf(response) };
 }
 
-/** Resolves when all older keys of the queue are gone. */
+/** Resolves when all older keys in the queue have been deleted. */
 export async function waitForTurn(
   deps: LayerDependencies,
   prefix: Uint8Array,
@@ -190,7 +187,7 @@ export async function waitForTurn(
 ): Promise<void> {
   for (;;) {
     const maxCreateRevision = entry.createRevision - 1n;
-    // Nothing was created before revision 2, and a bound of 0 would mean none.
+    // No key is created before revision 2, and a `maxCreateRevision` of 0 would mean no limit.
     if (maxCreateRevision < 1n) return;
     const request = { ...byCreation(prefix, RangeRequest_SortOrder.DESCEND), maxCreateRevision };
     const response = await deps.kv.range(request, context);
@@ -206,7 +203,7 @@ interface WatchedRange {
   readonly startRevision: bigint;
 }
 
-/** Events from a revision on. Ends if they are compacted before they were read: the caller then has to read the keys again. */
+/** Yields events from a start revision. Ends if unread events are compacted; the caller must then read the keys again. */
 export async function* follow(
   { hub, clock, guard, replica }: LayerDependencies,
   watched: WatchedRange,
@@ -250,7 +247,7 @@ function byCreation(prefix: Uint8Array, sortOrder: RangeRequest_SortOrder): Rang
   return { ...RangeRequest.create({ key: prefix, rangeEnd: prefixEnd(prefix) }), ...order };
 }
 
-/** The first pair that the operation at this index of a transaction read; undefined if there is none. */
+/** Returns the first key-value pair read by the transaction's operation at this index, if any. */
 function firstOf({ responses }: TxnResponse, at: number): KeyValue | undefined {
   const response = responses[at]?.response;
   return response?.$case === "responseRange" ? response.value.kvs[0] : undefined;

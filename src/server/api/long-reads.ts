@@ -1,4 +1,4 @@
-/** Reads that cannot be split into pieces. The range thread performs the long ones, which would block the event loop. */
+/** Runs long reads that cannot be split into chunks on the range worker thread, so that they do not block the event loop. */
 import { status, WireError } from "../../../proto/status.js";
 import { abortErrorOr } from "../replica/waiting.js";
 import type { Caller } from "../state/auth-types.js";
@@ -16,7 +16,7 @@ export interface ReadCall<Dependencies extends LongReadDependencies = LongReadDe
   readonly caller: Caller;
 }
 
-/** Undefined if the caller has to perform the read itself: it is short, or there is no range thread. */
+/** Runs the read on the worker thread. Returns undefined if the read is short or there is no worker; the caller then reads inline. */
 export async function readIfLong(
   { deps, context, caller }: ReadCall,
   read: WholeRead,
@@ -38,14 +38,14 @@ export async function readIfLong(
   });
 }
 
-/** Runs long reads one after the other: many unfinished responses at once would fill the memory. */
+/** Runs long reads one at a time, because many partial responses at once could exhaust memory. */
 export class Turns {
   private last: Promise<unknown> = Promise.resolve();
 
-  /** Does the work when all earlier work is done. */
+  /** Runs `work` after all earlier work has finished. */
   async take<T>(work: () => Promise<T>): Promise<T> {
     const mine = this.last.then(work);
-    // Holds no result: a response of hundreds of megabytes would stay in memory until the next long read.
+    // Drop the result, or a response of hundreds of megabytes could stay in memory until the next long read.
     this.last = mine.then(ignore, ignore);
     return mine;
   }

@@ -1,4 +1,4 @@
-/** The Maintenance service, and the standard health service, whose answer a defragmentation may change. */
+/** The Maintenance service, and the standard gRPC health service, whose status can change during defragmentation. */
 import { createHash } from "node:crypto";
 import {
   type HealthCheckResponse,
@@ -60,7 +60,7 @@ export function createMaintenance(deps: GuardedDependencies, serving: ServingSta
   };
 }
 
-/** Values that the API does not define are refused: every entry of the log must be applicable. */
+/** Rejects undefined enum values, because applying a Raft log entry must not fail on them. */
 async function alarm(
   { replica, guard }: GuardedDependencies,
   request: rpc.AlarmRequest,
@@ -78,7 +78,7 @@ function isOneOf(names: Readonly<Record<string, number>>, value: number): boolea
   return Object.values(names).includes(value);
 }
 
-/** Answered from this member alone, also while there is no leader. A paused member names none, since it follows none. */
+/** Returns the status from local state, even without a leader. A paused member reports no leader, since it is not replicating. */
 function statusNow({ replica, limits }: GuardedDependencies): rpc.StatusResponse {
   const { committedIndex, appliedIndex, term, learner, paused, diskShortage, leader: known } = replica.status();
   const leader = paused === true ? undefined : known;
@@ -103,12 +103,12 @@ function statusNow({ replica, limits }: GuardedDependencies): rpc.StatusResponse
   };
 }
 
-/** An alarm in protobuf's text form, which etcd shows among the errors: zero fields are left out. */
+/** Formats an alarm as etcd does in the status errors: protobuf text format, with zero fields omitted. */
 function alarmText({ memberId, type }: Alarm): string {
   return memberId === 0n ? `alarm:${type}` : `memberID:${memberId} alarm:${type}`;
 }
 
-/** Revision 0 means the current one. A negative one never existed, so it counts as compacted. */
+/** Revision 0 means the current revision. A negative revision never existed, so it counts as compacted. */
 async function hashKv({ replica }: GuardedDependencies, request: rpc.HashKVRequest): Promise<rpc.HashKVResponse> {
   if (request.revision < 0n) throw new WireError(status.Compacted);
   if (request.revision > BigInt(replica.state.revision())) throw new WireError(status.FutureRev);
@@ -121,15 +121,15 @@ async function hashKv({ replica }: GuardedDependencies, request: rpc.HashKVReque
   };
 }
 
-/** As in etcd. */
+/** Size of the blob in each snapshot message, as in etcd. */
 const blobBytes = 32_768;
-/** So much is read at once. */
+/** Bytes read from the snapshot at a time. */
 const pieceBytes = 8 * blobBytes;
 
-/** Snapshots that clients may read or wait for at the same time. */
+/** Maximum number of concurrent snapshot downloads, including those that are still waiting. */
 const transfersMax = 16;
 
-/** Streams the state in blobs, followed by the SHA-256 of them all. `transfers` counts those of all calls. */
+/** Streams a snapshot in blobs, followed by its SHA-256. `transfers` holds the downloads in flight across all calls. */
 async function* snapshot(
   { replica, guard }: GuardedDependencies,
   context: CallContext,
@@ -142,7 +142,7 @@ async function* snapshot(
   let stream: SnapshotStream | undefined;
   try {
     stream = await replica.maintenance.openSnapshot(context);
-    // A stalled client never resumes this generator.
+    // Free the slot on abort: a stalled client never resumes this generator, so `finally` would not run.
     onAbort(stream.signal, () => transfers.delete(slot));
     yield* blobsOf(stream, storageVersionIn(replica.state.clusterVersion()), context);
   } finally {
@@ -160,7 +160,7 @@ async function* blobsOf(
   for (let remaining = stream.sizeBytes; remaining > 0; ) {
     const piece = new Uint8Array(Math.min(pieceBytes, remaining));
     const bytes = await stream.read(piece);
-    invariant(bytes === piece.length, "a snapshot is shorter than announced", { bytes, remaining });
+    invariant(bytes === piece.length, "a snapshot is shorter than its declared size", { bytes, remaining });
     digest.update(piece);
     for (let at = 0; at < piece.length; at += blobBytes) {
       if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
@@ -176,7 +176,7 @@ function message(remainingBytes: number, blob: Uint8Array, version: string): rpc
   return { header: undefined, remainingBytes: BigInt(remainingBytes), blob, version };
 }
 
-/** Checks whether the cluster can go back one minor version, prepares that, or cancels it. */
+/** Validates, enables or cancels a downgrade of the cluster by one minor version. */
 async function downgrade(
   deps: GuardedDependencies,
   request: rpc.DowngradeRequest,
@@ -195,7 +195,7 @@ async function downgrade(
     case rpc.DowngradeRequest_DowngradeAction.CANCEL:
       return propose(deps, request, context);
   }
-  // The wire can carry values that the enum does not have.
+  // A request can contain a value that the enum does not define.
   throw new WireError(status.UnknownMethod);
 }
 
@@ -210,13 +210,13 @@ async function propose(
 }
 
 /**
- * The members' version that a client means, as it goes into the log. It must be exactly one minor version below the cluster's, and no
- * lower than this member can still take part in.
+ * Converts the client's target version to the member version that is written to the Raft log. The target must be exactly one minor version
+ * below the cluster version, and compatible with this member.
  */
 async function validate(deps: GuardedDependencies, text: string, { signal }: CallContext): Promise<string> {
   const target = versionFromClient(text);
   if (target === undefined) throw new WireError(status.WrongDowngradeVersionFormat);
-  // This member may lag behind.
+  // This member's state may be stale.
   await deps.replica.linearizableRead({ signal });
   const current = parseMinor(deps.replica.state.clusterVersion() ?? "");
   if (current === undefined) throw new WireError(status.ClusterVersionUnavailable);
@@ -226,13 +226,13 @@ async function validate(deps: GuardedDependencies, text: string, { signal }: Cal
   return target;
 }
 
-/** The cluster's version as clients hear it, as `major.minor`, the form that 3.6 and later answer with. */
+/** Returns the cluster version as reported to clients, in the `major.minor` form of etcd 3.6 and later. */
 function clusterVersion({ replica }: GuardedDependencies): string {
   const current = parseMinor(versionForClients(replica.state.clusterVersion()) ?? "");
   return current === undefined ? "" : `${current.major}.${current.minor}`;
 }
 
-/** What the health service says of this member: it may have to say "not serving" during a defragmentation or a pause. */
+/** This member's status in the gRPC health service. It can be NOT_SERVING during defragmentation or while the member is paused. */
 export class ServingStatus {
   private pauses = 0;
   private readonly listeners = new Set<() => void>();
@@ -241,7 +241,7 @@ export class ServingStatus {
     return this.pauses === 0 ? Serving.SERVING : Serving.NOT_SERVING;
   }
 
-  /** Not serving until `work` has settled. */
+  /** Reports NOT_SERVING until `work` settles. */
   async suspendedFor<T>(work: Promise<T>): Promise<T> {
     this.change(1);
     try {
@@ -251,20 +251,20 @@ export class ServingStatus {
     }
   }
 
-  /** Returns what removes the listener. */
+  /** Adds a listener and returns a function that removes it. */
   onChange(listener: () => void): () => void {
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
   }
 
-  /** Counts a reason not to serve, or its end. */
+  /** Adds (1) or removes (-1) a reason to report NOT_SERVING. */
   change(by: 1 | -1): void {
     this.pauses += by;
     for (const listener of this.listeners) listener();
   }
 }
 
-/** The standard gRPC health service. The server knows one service, with an empty name: itself. */
+/** The standard gRPC health service. The only known service name is the empty string, which stands for the whole server. */
 export function createHealth(serving: ServingStatus): HealthHandlers {
   return {
     check: async ({ service }) => {
@@ -276,7 +276,7 @@ export function createHealth(serving: ServingStatus): HealthHandlers {
   };
 }
 
-/** The current status and each change of it, until the caller leaves. */
+/** Yields the current status and every change, until the call is cancelled. */
 async function* watch(
   current: () => Serving,
   serving: ServingStatus,

@@ -1,6 +1,6 @@
 /**
- * Hashes and checks passwords with bcrypt, which is slow on purpose and so runs in threads of its own. They start with the first
- * password.
+ * Hashes and verifies passwords with bcrypt, which is deliberately slow and therefore runs on worker threads. The threads start on first
+ * use.
  */
 import { createRequire } from "node:module";
 import { availableParallelism } from "node:os";
@@ -11,18 +11,18 @@ import { abortErrorOr } from "../replica/waiting.js";
 import { ensureWorkingDirectory } from "../runtime/process.js";
 
 export interface Passwords {
-  /** Rejects with TooManyRequests when too many wait already. */
+  /** Rejects with TooManyRequests if the queue is full. */
   hash(password: string, options: WaitOptions): Promise<string>;
-  /** Takes as long without a usable hash (`hash` undefined, or malformed) as for a wrong password. */
+  /** A missing or malformed `hash` takes as long to check as a wrong password. */
   matches(password: string, hash: string | undefined, options: WaitOptions): Promise<boolean>;
-  /** Ends the threads; what waits is rejected with Stopped. */
+  /** Stops the threads, and rejects pending requests with Stopped. */
   close(): Promise<void>;
 }
 
-/** bcrypt ignores what comes after these bytes, so longer passwords are refused, as in etcd. */
+/** bcrypt ignores any further bytes, so longer passwords are rejected, as in etcd. */
 export const passwordBytesMax = 72;
 
-/** Characters of every bcrypt hash. */
+/** Length of a bcrypt hash, in characters. */
 const hashLength = 60;
 
 export const bcryptCostDefault = 10;
@@ -32,11 +32,11 @@ export function isBcryptCost(cost: number): boolean {
 }
 
 export interface PasswordThreadsOptions {
-  /** Logarithm of the rounds, 4 to 31. */
+  /** bcrypt cost: the base-2 logarithm of the number of rounds, from 4 to 31. */
   readonly cost: number;
 }
 
-/** Passwords that may wait for a thread: 20 s of work for one thread at the default cost. */
+/** Maximum number of queued passwords: 20 s of work for one thread at the default cost. */
 const waitingMax = 256;
 const threadsMax = 4;
 
@@ -52,8 +52,8 @@ interface Job {
 }
 
 /**
- * What a thread runs. It is text because a thread needs a file that Node can run as it is, and there is none when the server
- * runs from its sources or is bundled. A string that is no bcrypt hash matches nothing.
+ * Source code of the worker threads. It is a string because there is no file that Node could run directly when the server runs from its
+ * TypeScript sources or from a bundle. An invalid bcrypt hash matches no password.
  */
 const threadSource = `
 const { parentPort, workerData } = require("node:worker_threads");
@@ -71,7 +71,7 @@ export class PasswordThreads implements Passwords {
   private readonly idle: Worker[] = [];
   private readonly busy = new Map<Worker, Job>();
   private readonly threadsMax = Math.max(1, Math.min(threadsMax, availableParallelism() - 1));
-  /** Path of the package, once it is needed. */
+  /** Path of the bcrypt package, resolved on first use. */
   private bcrypt: string | undefined;
   private closed = false;
 
@@ -97,7 +97,7 @@ export class PasswordThreads implements Passwords {
     await Promise.all(workers.map((worker) => worker.terminate()));
   }
 
-  /** Well-formed and of the configured cost, but the hash of no password. */
+  /** Returns a well-formed hash with the configured cost that matches no password. */
   private dummyHash(): string {
     return `$2b$${String(this.cost).padStart(2, "0")}$${".".repeat(53)}`;
   }
@@ -125,7 +125,7 @@ export class PasswordThreads implements Passwords {
     }
   }
 
-  /** Undefined if all threads that may run are busy. */
+  /** Starts a worker thread, or returns undefined if the thread limit is reached. */
   private newThread(): Worker | undefined {
     if (this.busy.size >= this.threadsMax) return undefined;
     ensureWorkingDirectory();
@@ -146,9 +146,9 @@ export class PasswordThreads implements Passwords {
   }
 }
 
-const threadFailed: WireStatus = { code: Code.INTERNAL, message: "etcdserver: a thread for passwords failed" };
+const threadFailed: WireStatus = { code: Code.INTERNAL, message: "etcdserver: the password hashing thread failed" };
 
-/** Path of bcrypt: an optional dependency, which only servers with users need. */
+/** Resolves the path of bcryptjs, an optional dependency that is needed only for password authentication. */
 function bcryptFile(): string {
   try {
     return createRequire(import.meta.url).resolve("bcryptjs");

@@ -1,6 +1,6 @@
 /**
- * The space quota as the API checks it, before it validates a request, as etcd does. The state itself refuses writes under an
- * alarm; this check spares the log a write that is bound to fail.
+ * Checks the space quota in the API layer, before a request is validated, as etcd does. The state machine also rejects writes during an
+ * alarm; this check keeps writes that would fail out of the Raft log.
  */
 import {
   AlarmRequest_AlarmAction,
@@ -20,19 +20,19 @@ type StateSize = ReturnType<StateReader["size"]>;
 
 /** The quota when none is configured: 2 GiB. */
 export const quotaBytesDefault = 2 * 1024 * 1024 * 1024;
-/** What a lease counts for. */
+/** Bytes that a lease grant counts against the quota. */
 export const leaseGrantCostBytes = 64;
 const putOverheadBytes = 256;
 
-/** The effective quota in bytes; negative when it is switched off. */
+/** Returns the effective quota in bytes; negative if the quota is disabled. */
 export function quotaBytes(configuredBytes: number): number {
   return configuredBytes === 0 ? quotaBytesDefault : configuredBytes;
 }
 
-/** How much larger an empty state is than an empty store of etcd, which has 20 KiB. */
+/** Size difference between an empty litecd database and an empty etcd database (20 KiB). */
 export const emptyTablesBytes = 32 * 1024;
 
-/** The size of the state as the quota counts it, so that a small quota holds about as much as with etcd. */
+/** Returns the database size that counts against the quota, adjusted so that a small quota holds about as much data as in etcd. */
 export function countedBytes({ allocatedBytes }: Pick<StateSize, "allocatedBytes">): number {
   return Math.max(0, allocatedBytes - emptyTablesBytes);
 }
@@ -41,7 +41,10 @@ export function putCostBytes(put: PutRequest): number {
   return putOverheadBytes + put.key.length + put.value.length;
 }
 
-/** The costlier branch, nested transactions included. Nesting deeper than `depthMax` is refused later anyway. */
+/**
+ * Returns the cost of the more expensive branch, including nested transactions. Nesting deeper than `depthMax` is not counted, because
+ * validation rejects it later.
+ */
 export function txnCostBytes(txn: TxnRequest, depthMax: number): number {
   return Math.max(opsCostBytes(txn.success, depthMax), opsCostBytes(txn.failure, depthMax));
 }
@@ -63,21 +66,21 @@ function opCostBytes({ request }: RequestOp, depthMax: number): number {
   }
 }
 
-/** How long a known size is used while it and the writes since then stay below the quota. */
+/** How long the cached database size is reused, provided that the estimate stays below the quota. */
 const sizeAgeMsMax = 1000;
 
-/** One for all services of a server. It remembers the size of the state, which costs time to read. */
+/** The quota check, shared by all services of a server. Caches the database size, which is slow to read. */
 export class Quota {
   private readonly deps: ApiDependencies;
   private readAtMs = Number.NEGATIVE_INFINITY;
-  /** The size last read, and the costs of all writes admitted since. */
+  /** The last size read, plus the cost of all writes admitted since. */
   private estimateBytes = 0;
 
   constructor(deps: ApiDependencies) {
     this.deps = deps;
   }
 
-  /** Rejects with NoSpace, and raises this member's alarm, if `costBytes` more would reach the quota. 0 always passes. */
+  /** Raises this member's NOSPACE alarm and rejects with NoSpace if adding `costBytes` would reach the quota. A cost of 0 always passes. */
   async check(costBytes: number, context: CallContext): Promise<void> {
     if (costBytes === 0 || this.passes(costBytes)) return;
     const { replica, logger } = this.deps;
@@ -86,7 +89,7 @@ export class Quota {
       try {
         await raiseSpaceAlarm(replica, context.signal);
       } catch (error) {
-        // The write is refused all the same, and the next one tries again.
+        // The write is rejected anyway, and the next write retries the alarm.
         logger.warn("failed to raise the NOSPACE alarm", { error });
       }
     }
@@ -115,7 +118,7 @@ export function isSpaceAlarmRaised(replica: AlarmingReplica): boolean {
   return replica.state.alarms().some((alarm) => alarm.memberId === memberId && alarm.type === "NOSPACE");
 }
 
-/** Raises this member's NOSPACE alarm. Rejects as any proposal may. */
+/** Raises this member's NOSPACE alarm. Can reject like any other proposal. */
 export async function raiseSpaceAlarm(replica: AlarmingReplica, signal: AbortSignal): Promise<void> {
   const { memberId: memberID } = replica.status();
   const value = { action: AlarmRequest_AlarmAction.ACTIVATE, memberID, alarm: AlarmType.NOSPACE };

@@ -1,6 +1,5 @@
 /**
- * Encoded answers to Range, and a cache of those at the newest revision: the same request gets the same answer until something is
- * written.
+ * Encodes Range responses, and caches those for the latest revision. An identical request gets the cached response until the next write.
  */
 import { encoded } from "../../../proto/encoded.js";
 import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -10,10 +9,10 @@ import type { Caller } from "../state/auth-types.js";
 import { encodePairs } from "../state/range-pieces.js";
 import type { Encoded } from "./types.js";
 
-/** Limits of all answers together, and of a single one. */
+/** Size limits of the whole cache and of a single response. */
 const bytesMax = 4 * 2 ** 20;
 const answerBytesMax = 2 ** 20;
-/** Estimated memory of an answer besides its bytes. */
+/** Estimated memory overhead of a cache entry. */
 const overheadBytes = 500;
 
 type Answers = Map<string, Encoded>;
@@ -21,12 +20,12 @@ type Answers = Map<string, Encoded>;
 export class NewestAnswers {
   private readonly replica: Replica;
   /**
-   * In two halves, of which the older one is dropped as a whole. To drop the oldest answer alone takes long: a Map first passes
-   * all those that were deleted before it.
+   * The cache has two generations, and the older one is evicted as a whole. Evicting single entries would be slow, because a Map iterator
+   * has to skip all previously deleted entries to find the oldest.
    */
   private newer: Answers = new Map();
   private older: Answers = new Map();
-  /** Of the newer half. */
+  /** Size of the newer generation. */
   private bytes = 0;
   private revision = 0;
   private term = 0;
@@ -35,7 +34,7 @@ export class NewestAnswers {
     this.replica = replica;
   }
 
-  /** Throws a WireError if the caller may not read these keys. */
+  /** Returns the cached response, if any. Throws a WireError if the caller has no read permission on the range. */
   find(request: RangeRequest, caller: Caller): Encoded | undefined {
     if (request.revision > 0n) return undefined;
     const { state } = this.replica;
@@ -46,7 +45,7 @@ export class NewestAnswers {
     return found;
   }
 
-  /** `revision` is the one that the answer was read at. */
+  /** Caches a response that was read at `revision`. */
   keep(request: RangeRequest, revision: number, answer: Encoded): void {
     const bytes = overheadBytes + answer.pieces.reduce((sum, { length }) => sum + length, 0);
     if (request.revision > 0n || bytes > answerBytesMax) return;
@@ -57,7 +56,7 @@ export class NewestAnswers {
     this.bytes += bytes;
   }
 
-  /** Drops all answers when revision or term has changed: their headers name both. */
+  /** Clears the cache if the revision or the term has changed, since response headers contain both. */
   private follow(revision: number): void {
     const { term } = this.replica.status();
     if (revision === this.revision && term === this.term) return;
@@ -73,24 +72,22 @@ export class NewestAnswers {
   }
 }
 
-/** A key that two requests share exactly when they have the same answer. */
+/** Returns the cache key: equal for two requests exactly when they have the same response. */
 function textOf({ key, rangeEnd, limit, keysOnly }: RangeRequest): string {
   return `${key.length} ${limit} ${keysOnly} ${keyText(key)}${keyText(rangeEnd)}`;
 }
 
-/** Bytes of pairs that are copied into one piece; larger buffers take long to allocate. */
+/** Maximum bytes of key-value pairs copied into one chunk. Larger buffers are slow to allocate. */
 const pieceBytesMax = 2 ** 20;
 
-/**
- * The answer in pieces, made of pairs as they are stored, so that each is copied once. `response` has everything but the pairs.
- */
+/** Encodes a response as chunks. The pairs are already in wire format, so each is copied only once. `response` holds all other fields. */
 export function encodeAnswer(response: RangeResponse, pairs: readonly Uint8Array[]): readonly Uint8Array[] {
   const head = encoded((writer) => RangeResponse.encode(response, writer));
   const [first = [], ...others] = inChunks(pairs);
   return [encodePairs(first, head), ...others.map((chunk) => encodePairs(chunk))];
 }
 
-/** Groups the pairs by {@link pieceBytesMax}; a larger pair is alone. */
+/** Groups the pairs into chunks of at most {@link pieceBytesMax}. A larger pair gets its own chunk. */
 function inChunks(pairs: readonly Uint8Array[]): readonly (readonly Uint8Array[])[] {
   const chunks: Uint8Array[][] = [];
   let bytes = pieceBytesMax;

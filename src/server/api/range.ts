@@ -1,6 +1,11 @@
 /**
- * Range, also of a million keys: it is read in pieces, all at one revision, with the event loop free in between. Reading them in
- * one go would block it for seconds, and cost a leader its leadership. For those that need all keys at once see whole-range.ts.
+ * Range and RangeStream. Reading a million keys at once would block the event loop for seconds and could trigger a leader election, so a
+ * Range uses one of these strategies:
+ *
+ * - Cached: the same request was already served at the current revision.
+ * - Chunked: chunks are read inline at one revision, yielding to the event loop between time slices.
+ * - Worker thread: after the first chunk, an idle worker continues an unlimited read of the latest revision.
+ * - Whole range: a count, sort or filter needs all keys at once (see whole-range.ts).
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import {
@@ -32,13 +37,19 @@ import { validateRange } from "./kv-validate.js";
 import type { LongReadDependencies, Turns } from "./long-reads.js";
 import { encodeAnswer, type NewestAnswers } from "./range-answers.js";
 import { type CallContext, decoded, Encoded, headerAt } from "./types.js";
-import { type Reading as AnyReading, readFirst, readPieceIfLong, readWhole, type WholeRange } from "./whole-range.js";
+import {
+  type Reading as BaseRangeCall,
+  readFirst,
+  readPieceIfLong,
+  readWhole,
+  type WholeRange,
+} from "./whole-range.js";
 
-/** Keys of the first piece: enough for many ranges, and few enough that each may be large. */
+/** Keys in the first chunk of a Range: enough for most ranges, and few enough that each value may be large. */
 const firstKeys = 32;
-/** How long pieces are read before other work of the event loop has a turn. */
+/** How long chunks are read before yielding to the event loop. */
 const turnMs = 5;
-/** How often a read starts again because its revision was compacted. */
+/** Maximum attempts at a chunked read whose revision is compacted before it finishes. */
 const attemptsMax = 3;
 
 export interface RangeDependencies extends LongReadDependencies {
@@ -46,9 +57,9 @@ export interface RangeDependencies extends LongReadDependencies {
   readonly newestAnswers: NewestAnswers;
 }
 
-type Reading = AnyReading<RangeDependencies>;
+type Reading = BaseRangeCall<RangeDependencies>;
 
-/** The answer as a message object, for callers inside the server. */
+/** Returns the response as a decoded message, for callers inside the server. */
 export async function range(
   deps: RangeDependencies,
   request: RangeRequest,
@@ -57,7 +68,7 @@ export async function range(
   return decoded(RangeResponse, await rangeEncoded(deps, request, context));
 }
 
-/** The answer to send: already encoded if it was read in pieces. */
+/** Returns the response for a transport: already encoded, unless the range was read inline in one call. */
 export async function rangeEncoded(
   deps: RangeDependencies,
   request: RangeRequest,
@@ -99,7 +110,7 @@ async function encodedAnswer(reading: Reading): Promise<RangeResponse | Encoded>
       deps.newestAnswers.keep(request, revision, answer);
       return answer;
     } catch (error) {
-      // A read of the newest state must not fail because a compaction overtook it.
+      // A read of the latest revision must not fail because of a concurrent compaction.
       const overtaken = error instanceof WireError && error.message === status.Compacted.message;
       if (!overtaken || request.revision > 0n) throw error;
     }
@@ -112,7 +123,7 @@ interface ReadAnswer {
   readonly pieces: readonly Uint8Array[];
 }
 
-/** Throws WireError Compacted if the revision is compacted between two pieces. */
+/** Throws WireError Compacted if the revision is compacted between two chunks. */
 async function readInPieces(reading: Reading): Promise<ReadAnswer> {
   const { deps, request } = reading;
   const { first, count } = await readFirst(reading, firstKeys);
@@ -121,7 +132,7 @@ async function readInPieces(reading: Reading): Promise<ReadAnswer> {
   if (!isDone(request, progress)) {
     const turn = await readAside(reading, first);
     if (turn !== undefined) return await goOnFrom(turn, first, reading);
-    // Most reads end within their first turn, and so need not wait for long ones.
+    // Most reads finish in their first time slice, and so never queue behind long reads.
     await readTurn(reading, progress);
     if (!isDone(request, progress)) await deps.longReads.take(() => readRest(reading, progress));
   }
@@ -130,12 +141,12 @@ async function readInPieces(reading: Reading): Promise<ReadAnswer> {
   return { revision, pieces: [...encodeAnswer(response, pairs), ...progress.rest] };
 }
 
-/** Whether the request is for all keys of a range as they are now. */
+/** Whether the request has no limit and reads the latest revision. */
 function isWhole({ limit, revision }: RangeRequest): boolean {
   return limit <= 0n && revision <= 0n;
 }
 
-/** Lets another thread go on, since the first piece shows that the range is long. Undefined if none is free. */
+/** Continues the read on a worker thread after the first chunk. Returns undefined if the request is not eligible or no worker is idle. */
 function readAside({ deps, request }: Reading, first: RangePiece): Promise<RangeTurn> | undefined {
   const { rangeAside } = deps.replica.state;
   if (rangeAside === undefined || !isWhole(request)) return undefined;
@@ -146,18 +157,18 @@ function readAside({ deps, request }: Reading, first: RangePiece): Promise<Range
   return isRead ? turn : undefined;
 }
 
-/** The piece after the first one. */
+/** Returns the position and size of the second chunk, where the worker starts. */
 function pieceAfter(first: RangePiece, { limits: { requestBytesMax: bytes } }: RangeDependencies): PieceAside {
   const keys = nextKeys(bytesOf(first), firstKeys, bytes);
   return { keys, bytes, lastKey: lastKeyOf(first), revision: first.revision };
 }
 
-/** The answer that another thread has a part of, at a revision of its own. */
+/** Builds the response from the worker's result, and reads any remaining chunks. The worker may have used a newer revision. */
 async function goOnFrom(turn: RangeTurn, first: RangePiece, reading: Reading): Promise<ReadAnswer> {
   const { deps, request, caller } = reading;
   const { state } = deps.replica;
   const { revision, more, last } = turn;
-  // Its rights may have changed up to that revision.
+  // The caller's permissions may have changed by that revision.
   state.assertAllowed({ caller, right: "read" }, request);
   const before = turn.isAnew ? [] : first.pairs;
   const piece = { pairs: last === undefined ? [] : [last], more, revision };
@@ -177,7 +188,7 @@ async function readRest(reading: Reading, progress: Progress): Promise<void> {
   }
 }
 
-/** Reads at least one piece, and more while the turn lasts. */
+/** Reads at least one chunk, and continues until the time slice ends. A slow chunk is read on the worker thread instead. */
 async function readTurn(reading: Reading, progress: Progress): Promise<void> {
   const { deps, request, caller } = reading;
   const pieceBytes = deps.limits.requestBytesMax;
@@ -193,12 +204,12 @@ async function readTurn(reading: Reading, progress: Progress): Promise<void> {
   });
 }
 
-/** Keys of the first chunk. */
+/** Keys in the first message of a RangeStream. */
 const firstChunkKeys = 10;
 
 /**
- * The range as a stream of messages, all read at one revision. Only the last one has header, count and more, so that all
- * messages merged give the answer of a unary call.
+ * Streams a range, all of it read at one revision. Only the last message has `header`, `count` and `more`, so merging the messages gives
+ * the unary response.
  */
 export async function* rangeStream(
   deps: LongReadDependencies,
@@ -230,7 +241,7 @@ export async function* rangeStream(
   yield { rangeResponse: { ...ending, kvs: chunk.pairs.map(decodePair) } };
 }
 
-/** Streams a result that had to be sorted, and so was read in one go. */
+/** Streams a result that was read in one call, because it had to be sorted or counted. */
 async function* inChunks(
   { replica, clock, limits }: LongReadDependencies,
   whole: RangeResult | WholeRange,
@@ -256,12 +267,12 @@ async function* inChunks(
   yield { rangeResponse: { header: headerAt(replica, revision), count: BigInt(count), more, kvs: chunk } };
 }
 
-/** Any message but the last. */
+/** Builds a stream message other than the last. */
 function part(kvs: readonly KeyValue[]): RangeStreamResponse {
   return { rangeResponse: { header: undefined, kvs: [...kvs], more: false, count: 0n } };
 }
 
-/** As in etcd, a sort target without an order is allowed. Clients fall back to a unary call when an order is refused. */
+/** As in etcd, a sort target without a sort order is allowed. Clients fall back to a unary call when an order is rejected. */
 function validateRangeStream(request: RangeRequest): void {
   validateRange(request);
   if (request.sortOrder !== RangeRequest_SortOrder.NONE && !isInKeyOrder(request))
@@ -269,7 +280,7 @@ function validateRangeStream(request: RangeRequest): void {
   if (hasFilter(request)) throw new WireError(status.RangeStreamFilterUnsupported);
 }
 
-/** Whether the answer is in the order of the keys, and so can be read piece by piece. */
+/** Whether the results are in ascending key order, and so can be read in chunks. */
 function isInKeyOrder({ sortOrder, sortTarget }: RangeRequest): boolean {
   return sortTarget === RangeRequest_SortTarget.KEY && sortOrder !== RangeRequest_SortOrder.DESCEND;
 }

@@ -1,4 +1,4 @@
-/** Builds all services of the server. */
+/** Creates all API services of the server. */
 import { AuditLog } from "./audit-log.js";
 import { createAuth, Guard } from "./auth.js";
 import { createCluster } from "./cluster.js";

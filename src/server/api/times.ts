@@ -1,4 +1,4 @@
-/** The Times service, which is ours: when revisions were written, and through whom. */
+/** The Times service, a litecd extension: looks up when a revision was written, and by which user. */
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { nextTurn } from "../replica/waiting.js";
@@ -8,7 +8,7 @@ import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, headerAt, headerNow, type TimesHandlers } from "./types.js";
 
 const revisionsMax = 1000;
-/** Revisions that are looked up before other work of the event loop has a turn. */
+/** Revisions looked up before yielding to the event loop. */
 const turnRevisions = 100;
 
 export function createTimes(deps: GuardedDependencies): TimesHandlers {
@@ -50,7 +50,7 @@ async function moments(
   const { replica, guard, clock } = deps;
   if (request.key.length === 0) throw new WireError(status.EmptyKey);
   if (request.revisions.length > revisionsMax) {
-    const message = `litecd: ${request.revisions.length} revisions asked for at once; ${revisionsMax} are allowed`;
+    const message = `litecd: too many revisions in one request: ${request.revisions.length}, the maximum is ${revisionsMax}`;
     throw new WireError({ code: Code.INVALID_ARGUMENT, message });
   }
   await replica.linearizableRead(context);

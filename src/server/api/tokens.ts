@@ -1,4 +1,4 @@
-/** Tokens, which prove a caller's identity: what every kind of them can do, and etcd's simple ones. */
+/** Auth tokens: the `TokenProvider` interface, and etcd's simple tokens. */
 import { createHash, randomInt, timingSafeEqual } from "node:crypto";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -7,14 +7,14 @@ import type { Applied } from "../state/types.js";
 /** A user whose credentials are valid. */
 export interface Identity {
   readonly user: string;
-  /** The auth revision that they are valid for. */
+  /** The auth revision at which the credentials were valid. */
   readonly authRevision: number;
 }
 
 export interface TokenProvider {
-  /** A token for a user whose password was right at `authRevision`. Rejects with AuthOldRevision if it has moved since. */
+  /** Issues a token for a user whose password was verified at `authRevision`. Rejects with AuthOldRevision if that revision is stale. */
   assign(identity: Identity, options: WaitOptions): Promise<string>;
-  /** The user of a token; undefined if the token is invalid or has expired. */
+  /** Returns the token's user, or undefined if the token is invalid or has expired. */
   identify(token: string, options: WaitOptions): Promise<Identity | undefined>;
 }
 
@@ -24,8 +24,8 @@ const secretLetters = 16;
 const pattern = /^([A-Za-z]{16})\.(\d{1,15})$/;
 
 /**
- * Tokens of 16 random letters and the index of the log entry that assigned them. The entry holds only a digest of the letters:
- * every member that has applied it can check the token, and a token cannot be read from the log.
+ * A simple token is 16 random letters plus the index of the Raft log entry that assigned it. The entry holds only a digest of the letters,
+ * so every member that has applied the entry can verify the token, but the token cannot be recovered from the log.
  */
 export class SimpleTokens implements TokenProvider {
   private readonly replica: Replica;
@@ -46,7 +46,7 @@ export class SimpleTokens implements TokenProvider {
     return `${secret}.${response.index}`;
   }
 
-  /** If the entry of the token is not applied here yet, another member has just assigned it, and this one catches up first. */
+  /** If the token's entry has not been applied yet, another member may have just issued the token, so this member catches up first. */
   async identify(token: string, options: WaitOptions): Promise<Identity | undefined> {
     const [, secret = "", digits = ""] = pattern.exec(token) ?? [];
     if (secret === "") return undefined;
@@ -54,7 +54,7 @@ export class SimpleTokens implements TokenProvider {
     const ahead = index > this.replica.status().appliedIndex;
     if (ahead) await this.replica.linearizableRead(options);
     const user = this.book.use(index, digestOf(secret));
-    // Never outdated: a simple token stands for the user with the present rights.
+    // A simple token always has the user's current permissions, so its auth revision is never stale.
     return user === undefined ? undefined : { user, authRevision: this.replica.state.auth().revision };
   }
 }
@@ -80,12 +80,12 @@ export interface TokenBookOptions {
 }
 
 /**
- * The valid simple tokens, which every member derives from what it applies. It holds no token, only digests of their secrets,
- * and keeps them in memory alone, as etcd does: a member that restarts knows none.
+ * The valid simple tokens, which each member derives from applied entries. Only digests of the secrets are stored, and only in memory, as
+ * in etcd: a restart invalidates all tokens on that member.
  */
 export class TokenBook {
   private readonly options: TokenBookOptions;
-  /** By index, in the order of expiry: all live equally long, and a used token moves to the end. */
+  /** Keyed by log index, in order of expiry: all tokens have the same TTL, and using a token moves it to the end. */
   private readonly tokens = new Map<number, Token>();
 
   constructor(options: TokenBookOptions) {
@@ -96,7 +96,7 @@ export class TokenBook {
     return this.tokens.size;
   }
 
-  /** Has to hear of everything that is applied, before the calls that wait for it are answered. */
+  /** Must be called for every applied batch, before the waiting calls get their responses. */
   applied(batch: readonly Applied[]): void {
     for (const { index, auth } of batch) {
       if (auth === undefined) continue;
@@ -116,12 +116,12 @@ export class TokenBook {
     }
   }
 
-  /** A snapshot has replaced the state. Which tokens became void in between is unknown, so all of them do. */
+  /** Called after a snapshot is installed. Invalidates all tokens, since the skipped entries may have revoked any of them. */
   restored(): void {
     this.tokens.clear();
   }
 
-  /** The user of a token, whose lifetime starts again; undefined if the token is unknown or has expired. */
+  /** Returns the token's user and resets its TTL. Returns undefined if the token is unknown or has expired. */
   use(index: number, secretDigest: Uint8Array): string | undefined {
     const token = this.tokens.get(index);
     if (token === undefined || !timingSafeEqual(token.secretDigest, secretDigest)) return undefined;

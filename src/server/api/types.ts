@@ -1,6 +1,6 @@
 /**
- * The types of all handlers: plain functions of a request and its context. They know nothing of gRPC, so that the gRPC server and
- * the HTTP gateway can both call them.
+ * Types of the API handlers, which are plain functions of a request and its context. They do not depend on gRPC, so both the gRPC server
+ * and the HTTP gateway can call them.
  */
 import type * as election from "../../../proto/gen/etcd/election.js";
 import type * as health from "../../../proto/gen/etcd/health.js";
@@ -11,25 +11,25 @@ import type * as times from "../../../proto/gen/litecd/times.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import type { Replica } from "../replica/types.js";
 
-/** What a handler knows of its caller. */
+/** Information about a call and its client. */
 export interface CallContext {
   /** Lower-case keys; values as sent. */
   readonly metadata: ReadonlyMap<string, readonly string[]>;
-  /** Aborts when the caller goes away or its deadline passes. */
+  /** Aborts when the client cancels or disconnects, or when the deadline passes. */
   readonly signal: AbortSignal;
-  /** Whether the signal has aborted; reading it does not create the signal. */
+  /** Whether the signal has aborted. Unlike reading `signal`, this does not allocate an AbortSignal. */
   readonly isAborted?: boolean;
   readonly remote: string;
-  /** Common name of the verified client certificate, if the listener asked for one. */
+  /** Common name of the verified client certificate, if the listener requested one. */
   readonly certificateName: string | undefined;
 }
 
-/** Rejects with a WireError (proto/status.ts); any other rejection is a bug and travels as UNKNOWN. */
+/** Rejects with a WireError (proto/status.ts). Any other rejection is a bug and is sent as UNKNOWN. */
 export type Unary<Req, Res> = (request: Req, context: CallContext) => Promise<Res>;
 export type ServerStream<Req, Res> = (request: Req, context: CallContext) => AsyncIterable<Res>;
 export type Duplex<Req, Res> = (requests: AsyncIterable<Req>, context: CallContext) => AsyncIterable<Res>;
 
-/** An answer that is already encoded: pieces of one message, each made of whole fields. */
+/** A response that is already encoded: chunks of one message, each consisting of complete fields. */
 export class Encoded {
   readonly pieces: readonly Uint8Array[];
 
@@ -38,12 +38,12 @@ export class Encoded {
   }
 }
 
-/** A response as a message object, for callers inside the server. */
+/** Returns a response as a decoded message, for callers inside the server. */
 export function decoded<Response>(type: rpc.MessageFns<Response>, response: Response | Encoded): Response {
   return response instanceof Encoded ? type.decode(Buffer.concat(response.pieces)) : response;
 }
 
-/** The response followed by fields that another thread has encoded, if there are any. The first piece has all but the list. */
+/** Appends fields that a worker thread has encoded, if any, to a response. The first chunk holds everything except the list. */
 export function withEncoded<Response>(
   type: rpc.MessageFns<Response>,
   response: Response,
@@ -54,7 +54,7 @@ export function withEncoded<Response>(
 
 export interface KvHandlers {
   range: Unary<rpc.RangeRequest, rpc.RangeResponse>;
-  /** Each `…Encoded` handler is the same call for a transport that sends bytes. */
+  /** Each `…Encoded` handler serves the same RPC as its namesake, but may return an already encoded response. */
   rangeEncoded: Unary<rpc.RangeRequest, rpc.RangeResponse | Encoded>;
   rangeStream: ServerStream<rpc.RangeRequest, rpc.RangeStreamResponse>;
   put: Unary<rpc.PutRequest, rpc.PutResponse>;
@@ -67,7 +67,7 @@ export interface KvHandlers {
 
 export interface WatchHandlers {
   watch: Duplex<rpc.WatchRequest, rpc.WatchResponse>;
-  /** The same for a transport that sends bytes. */
+  /** Same as `watch`, but may yield already encoded responses. */
   watchEncoded: Duplex<rpc.WatchRequest, rpc.WatchResponse | Encoded>;
 }
 
@@ -143,7 +143,7 @@ export interface TimesHandlers {
   moments: Unary<times.MomentsRequest, times.MomentsResponse>;
 }
 
-/** Every service of the server; the transports are built from this alone. */
+/** All services of the server. The transports depend only on this interface. */
 export interface Services {
   readonly kv: KvHandlers;
   readonly watch: WatchHandlers;
@@ -157,27 +157,27 @@ export interface Services {
   readonly times: TimesHandlers;
 }
 
-/** Limits that the services enforce; each has its flag. */
+/** Limits that the services enforce, all set by flags. */
 export interface ApiLimits {
   readonly requestBytesMax: number;
   readonly txnOpsMax: number;
   readonly quotaBackendBytes: number;
-  /** The health service says that this member does not serve while it defragments. */
+  /** Whether the gRPC health service reports NOT_SERVING during defragmentation. */
   readonly stopServingOnDefrag: boolean;
 }
 
-/** A response header with the revision of the call's own write or read. */
+/** Returns a response header with the revision that the call read or wrote. */
 export function headerAt(replica: Replica, revision: number): ResponseHeader {
   const { clusterId, memberId, term } = replica.status();
   return { clusterId, memberId, revision: BigInt(revision), raftTerm: BigInt(term) };
 }
 
-/** A response header with the current revision. */
+/** Returns a response header with the current revision. */
 export function headerNow(replica: Replica): ResponseHeader {
   return headerAt(replica, replica.state.revision());
 }
 
-/** A response header without a revision, as calls about members have it. */
+/** Returns a response header without a revision, as used by the Cluster service. */
 export function headerWithoutRevision(replica: Replica): ResponseHeader {
   return headerAt(replica, 0);
 }

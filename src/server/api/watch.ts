@@ -1,4 +1,4 @@
-/** The Watch service: requests in, messages of one hub stream out, in order. */
+/** The Watch service: passes client requests to a stream of the watch hub, and sends that stream's messages back in order. */
 import { encoded } from "../../../proto/encoded.js";
 import { Event } from "../../../proto/gen/etcd/kv.js";
 import {
@@ -20,7 +20,7 @@ import { type Budget, costs, type Work } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, Encoded, headerAt, type WatchHandlers } from "./types.js";
 
-/** A message may exceed the request limit by this before it is cut into fragments, as a request may on the way in. */
+/** A response may exceed the request size limit by this much before it is fragmented. Incoming requests get the same allowance. */
 const fragmentSlackBytes = 512 * 1024;
 
 export function createWatch(deps: GuardedDependencies): WatchHandlers {
@@ -30,7 +30,7 @@ export function createWatch(deps: GuardedDependencies): WatchHandlers {
   };
 }
 
-/** Many watchers get the same events, whose encoding is shared. */
+/** Encodes a response. The encoded events are shared by all watchers that receive them. */
 function encodeResponse(response: WatchResponse, chunks?: readonly Uint8Array[]): WatchResponse | Encoded {
   const { events } = response;
   if (events.length === 0) return response;
@@ -38,20 +38,20 @@ function encodeResponse(response: WatchResponse, chunks?: readonly Uint8Array[])
   return new Encoded([head, ...(chunks ?? [wireFormOf(events)])]);
 }
 
-interface Watching<Answer> {
+interface Watching<Output> {
   readonly deps: GuardedDependencies;
   readonly context: CallContext;
-  /** `chunks` are the encoded events of a long response. */
-  readonly finish: (response: WatchResponse, chunks?: readonly Uint8Array[]) => Answer;
+  /** Converts a response for the transport. `chunks` holds the encoded events of a large response. */
+  readonly finish: (response: WatchResponse, chunks?: readonly Uint8Array[]) => Output;
 }
 
-async function* watch<Answer>(
-  { deps, context, finish }: Watching<Answer>,
+async function* watch<Output>(
+  { deps, context, finish }: Watching<Output>,
   requests: AsyncIterable<WatchRequest>,
-): AsyncGenerator<Answer> {
+): AsyncGenerator<Output> {
   const { hub, clock, replica } = deps;
   const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled });
-  // Ends with the requests, which end with the call. Its failure is thrown by `feed.messages()`.
+  // Runs until the request stream or the call ends. `feed.messages()` rethrows any failure.
   void readRequests(requests, feed, (request) => assertReadable(deps, request, context));
   const fragmentBytes = deps.limits.requestBytesMax + fragmentSlackBytes;
   try {
@@ -70,7 +70,7 @@ async function* watch<Answer>(
   }
 }
 
-/** The watchers live on when the client closes its side of the stream. */
+/** Handles the client's requests. Watchers stay active after the client half-closes the stream. */
 async function readRequests(requests: AsyncIterable<WatchRequest>, feed: WatchFeed, assert: Assert): Promise<void> {
   try {
     for await (const { requestUnion } of requests) {
@@ -101,10 +101,10 @@ async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], as
   }
 }
 
-/** Rejects unless the caller may read what is to be watched. */
+/** Rejects unless the caller has read permission on the watched range. */
 type Assert = (request: WatchCreateRequest) => Promise<void>;
 
-/** Checks the range as it was requested: an interval does not tell a single key from a range of one. */
+/** Checks the range as requested, because an interval does not distinguish a single key from a range that contains one key. */
 async function assertReadable(
   { replica, guard }: GuardedDependencies,
   request: WatchCreateRequest,
@@ -114,14 +114,14 @@ async function assertReadable(
   replica.state.assertAllowed({ caller, right: "read" }, { key: keyOf(request), rangeEnd: request.rangeEnd });
 }
 
-/** Go's names of the codes that a denial may have. */
+/** Go's names for the status codes that can deny a watch. */
 const goCodeNames = new Map<Code, string>([
   [Code.PERMISSION_DENIED, "PermissionDenied"],
   [Code.UNAUTHENTICATED, "Unauthenticated"],
   [Code.INVALID_ARGUMENT, "InvalidArgument"],
 ]);
 
-/** Go's text of the error if the check denies the watch, undefined if it does not. Rejects with any other error. */
+/** Returns the error message in Go's format if the check denies the watch, otherwise undefined. Rethrows any other error. */
 async function denialOf(check: Promise<void>): Promise<string | undefined> {
   try {
     await check;
@@ -133,7 +133,7 @@ async function denialOf(check: Promise<void>): Promise<string | undefined> {
   }
 }
 
-/** An empty key means the smallest one. */
+/** An empty key means the smallest possible key. */
 function keyOf({ key }: WatchCreateRequest): Uint8Array {
   return key.length === 0 ? Uint8Array.of(0) : key;
 }
@@ -153,7 +153,7 @@ function optionsOf(request: WatchCreateRequest): WatchOptions {
   };
 }
 
-/** A revision too large for a number becomes one that no store can reach either. */
+/** Clamps a revision to the largest safe integer, which no store can reach. */
 function safeRevision(revision: bigint): number {
   return revision > BigInt(Number.MAX_SAFE_INTEGER) ? Number.MAX_SAFE_INTEGER : Number(revision);
 }
@@ -202,7 +202,7 @@ function blank(replica: Replica, head: { readonly watchId: bigint; readonly revi
   };
 }
 
-/** Cuts a message of `bytesMax` or more into smaller ones, between events; a single event is never cut. */
+/** Splits a response of `bytesMax` or more into fragments at event boundaries. A single event is never split. */
 function* fragments(response: WatchResponse, bytesMax: number, budget: Budget): Work<readonly WatchResponse[]> {
   const parts: WatchResponse[] = [];
   const emptyBytes = WatchResponse.encode({ ...response, events: [], fragment: true }).finish().length;
@@ -222,12 +222,12 @@ function* fragments(response: WatchResponse, bytesMax: number, budget: Budget): 
   return [...parts, { ...response, events: piece, fragment: false }];
 }
 
-/** With its field number and its length, which takes five bytes at most. */
+/** Returns the encoded size of an event, including its tag and a length prefix of up to five bytes. */
 function encodedBytes(event: Event): number {
   return encoded((writer) => Event.encode(event, writer)).length + 6;
 }
 
-/** Not "no leader", which ends a watch of etcd's client for good: after this, clients resume at another member. */
+/** Not "no leader", which permanently ends a watch in etcd's client. After this error, clients resume on another member. */
 const suspended: WireStatus = {
   code: Code.UNAVAILABLE,
   message: "litecd: this member is paused because its disk is nearly full",
@@ -237,11 +237,11 @@ export interface WatchFeedOptions {
   readonly hub: WatchHub;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** The status for an abort that brings no wire error of its own. */
+  /** The status to throw if the abort reason is not a WireError. */
   readonly abortStatus: WireStatus;
 }
 
-/** A watch stream of the hub as an async iterable, for the Watch service and for locks and elections. Its opener closes it. */
+/** Wraps a stream of the watch hub as an async iterable, for the Watch, Lock and Election services. The creator must close it. */
 export class WatchFeed {
   readonly stream: WatchStream;
   closed = false;
@@ -261,7 +261,7 @@ export class WatchFeed {
     this.stopListening = [onAbort(options.signal, wake), options.hub.onSuspension(wake)];
   }
 
-  /** Every message of the stream, in order, until the signal aborts or {@link fail} is called. */
+  /** Yields the stream's messages in order, until the signal aborts or {@link fail} is called. */
   async *messages(): AsyncGenerator<WatchMessage> {
     let stepped = false;
     for (;;) {
@@ -271,7 +271,7 @@ export class WatchFeed {
         this.taken.wake();
         yield message;
       } else if (this.stream.behind && !this.stream.catchingUp) {
-        // A long catch-up must not block the event loop: one step a turn.
+        // Run one catch-up step per event-loop iteration, so that a long catch-up does not block the loop.
         if (stepped) await nextTurn(this.options.clock);
         stepped = true;
         this.stream.catchUp((error) => this.fail(error));
@@ -283,13 +283,14 @@ export class WatchFeed {
   }
 
   /**
-   * Resolves when the queue has room. The next request is read only then, so that a client that does not read cannot flood it.
+   * Resolves when the response queue has capacity. Waiting for this before each request applies backpressure to a client that sends
+   * requests but does not read responses.
    */
   async room(): Promise<void> {
     while (this.stream.full && !this.options.signal.aborted) await this.taken.wait();
   }
 
-  /** Runs a long job in slices. Drops the job and rejects when the signal aborts. */
+  /** Runs a long job in time slices. Cancels the job and rejects when the signal aborts. */
   async perform<Result>(work: Work<Result>): Promise<Result> {
     const { hub, signal, abortStatus } = this.options;
     let job: Work | undefined;
@@ -306,7 +307,7 @@ export class WatchFeed {
     }
   }
 
-  /** Ends {@link messages} with this error. */
+  /** Makes {@link messages} throw this error. */
   fail(error: unknown): void {
     this.failure = { error };
     this.arrived.wake();

@@ -1,4 +1,7 @@
-/** Reads of ranges that the range thread performs if they are long: whole ranges to count, sort or filter, and pieces of old revisions. */
+/**
+ * Range reads that run inline if short and on the worker thread if long: whole ranges that are counted, sorted or filtered, and chunks at
+ * historical revisions.
+ */
 import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { firstPiece, splitPairs } from "../state/range-pieces.js";
 import type { EncodedList, RangePiece, RangeResult } from "../state/types.js";
@@ -10,7 +13,7 @@ export interface Reading<Dependencies extends LongReadDependencies = LongReadDep
   readonly request: RangeRequest;
 }
 
-/** A range that the range thread has read. */
+/** A range that was read on the worker thread. */
 export interface WholeRange extends Omit<RangeResult, "kvs"> {
   readonly pairs: EncodedList;
 }
@@ -23,7 +26,7 @@ export async function readWhole(reading: Reading): Promise<RangeResult | WholeRa
   return { pairs: long.list, count: Number(count), more, revision: long.revision };
 }
 
-/** Undefined if the caller has to read the piece itself. */
+/** Reads a chunk on the worker thread if that is expected to be slow. Returns undefined if the caller must read the chunk inline. */
 export async function readPieceIfLong(reading: Reading, request: RangeRequest): Promise<RangePiece | undefined> {
   const long = await readIfLong(reading, { kind: "piece", request });
   return (
@@ -31,7 +34,7 @@ export async function readPieceIfLong(reading: Reading, request: RangeRequest): 
   );
 }
 
-/** The first piece of a range, and how many keys the range has at the same revision, if that is asked for and others follow. */
+/** Reads the first chunk of a range. If the request has a limit and more keys follow, also counts all keys at the same revision. */
 export async function readFirst(
   reading: Reading,
   keys: number,
@@ -40,7 +43,7 @@ export async function readFirst(
   const piece = firstPiece(request, keys);
   const first =
     (request.revision > 0n ? await readPieceIfLong(reading, piece) : undefined) ?? readPiece(deps, piece, caller);
-  // Without a limit all keys are read, and need no separate count.
+  // Without a limit, all keys are read, so no separate count is needed.
   if (request.limit <= 0n || !first.more) return { first, count: undefined };
   const { count, revision } = await readWhole({ ...reading, request: { ...request, limit: 0n, countOnly: true } });
   if (request.revision > 0n || revision === first.revision) return { first, count };
