@@ -1,8 +1,8 @@
-/** Advice at startup: the commands to try next, and the flag that helps if the start fails. */
+/** Hints printed at startup: commands to try next, and how to fix a failed start. */
 import { join, resolve } from "node:path";
 import type { ServerConfig } from "./config.js";
 
-/** Where litectl looks by itself. */
+/** Matches litectl's default endpoint. */
 const endpointDefault = /^http:\/\/(?:127\.0\.0\.1|localhost|0\.0\.0\.0):2379$/;
 
 export function readyText(config: ServerConfig): string {
@@ -10,7 +10,7 @@ export function readyText(config: ServerConfig): string {
   const isDefault = listenClientUrls.some((url) => endpointDefault.test(url));
   const endpoints = isDefault ? [] : [`  export ETCDCTL_ENDPOINTS=${advertiseClientUrls.join(",")}`];
   return [
-    `litecd serves clients at ${listenClientUrls.join(", ")}. Stop it with Ctrl-C. In another terminal:`,
+    `litecd is serving clients at ${listenClientUrls.join(", ")}. Stop it with Ctrl-C. In another terminal:`,
     ...endpoints,
     ...tlsLines(config),
     "  litectl put greeting hello",
@@ -19,33 +19,33 @@ export function readyText(config: ServerConfig): string {
   ].join("\n");
 }
 
-/** What litectl has to be told to trust the server, and to be let in. */
+/** Returns the environment variables that litectl needs to verify the server and to present a client certificate. */
 function tlsLines({ advertiseClientUrls, clientTls, dataDir }: ServerConfig): readonly string[] {
   const { identity, requireCertificate, trustedCaFile } = clientTls;
   if (identity === undefined || !advertiseClientUrls.some((url) => url.startsWith("https:"))) return [];
   const authority = identity.kind === "selfSigned" ? join(dataDir, generatedCertificate) : trustedCaFile;
   return [
     ...(authority === undefined ? [] : [`  export ETCDCTL_CACERT=${resolve(authority)}`]),
-    ...(requireCertificate ? ["  export ETCDCTL_CERT=YOUR-CERTIFICATE ETCDCTL_KEY=ITS-KEY"] : []),
+    ...(requireCertificate ? ["  export ETCDCTL_CERT=YOUR-CERTIFICATE ETCDCTL_KEY=YOUR-KEY"] : []),
   ];
 }
 
-/** In the data directory, with --auto-tls. */
+/** Path of the --auto-tls certificate, relative to the data directory. */
 const generatedCertificate = "fixtures/client/cert.pem";
 
-/** What to do about an error that ended the start; empty if there is nothing to add. */
+/** Returns a hint for a startup error, or an empty string if there is none. */
 export function adviceOn(error: unknown, config: ServerConfig): string {
   const { code, port, reason, flag } = error as Readonly<Record<"code" | "port" | "reason" | "flag", unknown>>;
   if (reason === "inUse") {
-    return `Another litecd uses ${config.dataDir}: stop it, or choose another directory with --data-dir.\n`;
+    return `Another litecd is using ${config.dataDir}: stop it, or choose another directory with --data-dir.\n`;
   }
   if (reason === "unusable") {
-    return `Fix that, or choose another directory with ${flag === "--wal-dir" ? flag : "--data-dir"}.\n`;
+    return `Fix the directory, or choose another one with ${flag === "--wal-dir" ? flag : "--data-dir"}.\n`;
   }
   if (code !== "EADDRINUSE") return "";
   const on = flagsOfPorts(config).find(({ urls }) => urls.some((url) => url.endsWith(`:${String(port)}`)));
   const where = on === undefined ? "another port" : `another port with ${on.flags}`;
-  return `Another program listens there: stop it, or choose ${where}.\n`;
+  return `Another program is listening on that port: stop it, or choose ${where}.\n`;
 }
 
 function flagsOfPorts({ listenClientUrls, listenPeerUrls, listenMetricsUrls }: ServerConfig) {

@@ -1,20 +1,20 @@
 /**
- * Whether a member without data may found a cluster or join one, and which ids it gets. Only for an empty data directory:
- * afterwards the identity comes from the disk. The errors begin with etcd's words.
+ * Checks whether a member with an empty data directory may bootstrap or join a cluster, and computes its member and cluster ids. Later
+ * starts read the ids from disk. Error messages start with etcd's text.
  */
 import { createHash } from "node:crypto";
 import { fit } from "../../base/versions.js";
 import type { InitialMember, ServerConfig } from "./config.js";
 
-/** A running cluster as one of its members describes it. */
+/** A running cluster, as reported by one of its members. */
 export interface ClusterView {
   readonly clusterId: bigint;
   readonly members: readonly ViewedMember[];
-  /** Among members, x.y.z; empty until the cluster has one. */
+  /** The cluster's member version (x.y.z); empty until it has been decided. */
   readonly clusterVersion: string;
-  /** Ids of removed members, which must not come back. */
+  /** Ids of removed members, which must not rejoin. */
   readonly removed: readonly bigint[];
-  /** The history that the member's data belongs to; absent if unknown. */
+  /** Identifies the history that the member's data belongs to; absent if unknown. */
   readonly origin?: string | undefined;
 }
 
@@ -32,7 +32,7 @@ export interface JoiningIdentity {
   readonly memberId: bigint;
 }
 
-/** Why a member can neither found nor join a cluster with this config, in one line; undefined if it may try. */
+/** Returns a one-line reason why this config can neither bootstrap nor join a cluster, or undefined if the config is valid. */
 export function bootstrapProblem(config: ServerConfig): string | undefined {
   const { initialCluster, initialAdvertisePeerUrls, name } = config;
   const self = initialCluster.find((member) => member.name === name);
@@ -47,28 +47,28 @@ export function bootstrapProblem(config: ServerConfig): string | undefined {
   return shared === undefined ? undefined : `the initial cluster has a duplicate url: ${shared}`;
 }
 
-/** The peer URLs of all other members, where one without data can ask about the cluster. */
+/** Returns the peer URLs of all other members, which a new member queries for the cluster's state. */
 export function otherPeerUrls({ initialCluster, name }: ServerConfig): readonly string[] {
   return initialCluster.filter((member) => member.name !== name).flatMap(({ peerUrls }) => peerUrls);
 }
 
 /**
- * Why a founder may not found: the cluster that it would found knows it already, so it has been a member of it and has lost
- * its data. With an empty log it could help to elect a leader that misses what it once acknowledged.
+ * Returns the reason why an initial member must not bootstrap, if any: it already belonged to this cluster and has lost its data. With an
+ * empty log, it could vote for a leader that lacks entries which it once acknowledged.
  */
 export function foundingProblem(config: ServerConfig, view: ClusterView): string | undefined {
   return returningProblem(view, memberIdOf(config.initialAdvertisePeerUrls, config.initialClusterToken));
 }
 
-/** A member with client URLs has had data. If it comes back without, it must be added again, under another id. */
+/** A member with client URLs has started before. If it has lost its data, it must be added again under a new id. */
 function lostProblem({ id, clientUrls }: ViewedMember): string | undefined {
   return clientUrls.length > 0 ? `member ${id.toString(16)} has already been bootstrapped` : undefined;
 }
 
 /**
- * The identity of a member that joins, or a string that says why it cannot. One view that accepts it is enough, since other
- * members may not know it yet. But one view is also enough to refuse a member that lost its data or was removed, since others may
- * not know that yet. `ours` is this member's version.
+ * Returns the ids of a joining member, or the reason why it cannot join. One view that lists the member is enough to accept it, and one
+ * view in which it was removed or has started before is enough to reject it, since the other views may be stale. `ours` is this member's
+ * version.
  */
 export function joiningIdentity(
   config: ServerConfig,
@@ -90,7 +90,7 @@ export function joiningIdentity(
   return returning ?? problem;
 }
 
-/** Why a member with this id must not start without data. */
+/** Returns the reason why the member with this id must not start with an empty data directory, if any. */
 function returningProblem(view: ClusterView, memberId: bigint): string | undefined {
   if (view.removed.includes(memberId)) return removedText(memberId);
   const known = view.members.find(({ id }) => id === memberId);
@@ -114,7 +114,7 @@ function removedText(id: bigint): string {
   return `member ${id.toString(16)} has been permanently removed from the cluster`;
 }
 
-/** The initial cluster must match the running one, member by member. */
+/** Returns an error message unless --initial-cluster lists exactly the members of the running cluster. */
 function mismatch(initial: readonly InitialMember[], members: readonly ViewedMember[]): string | undefined {
   if (initial.length !== members.length) {
     return `error validating peerURLs: member count is unequal (${initial.length} in --initial-cluster, ${members.length} in the cluster)`;
@@ -126,7 +126,7 @@ function mismatch(initial: readonly InitialMember[], members: readonly ViewedMem
 
 function versionProblem(clusterVersion: string, ours: string): string | undefined {
   if (fit(ours, clusterVersion) === "fits") return undefined;
-  return `incompatible with current running cluster: its member version is ${clusterVersion}, this litecd's ${ours}`;
+  return `incompatible with current running cluster: the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
 }
 
 function sharedUrl(members: readonly InitialMember[]): string | undefined {
@@ -138,13 +138,13 @@ function sameUrls(some: readonly string[], others: readonly string[]): boolean {
   return some.toSorted().join(",") === others.toSorted().join(",");
 }
 
-/** The id of a founder, from its peer URLs and the cluster's token. All founders compute the same ids, and the same as etcd. */
+/** Computes the id of an initial member from its peer URLs and the cluster token, using etcd's algorithm. */
 export function memberIdOf(peerUrls: readonly string[], clusterToken: string): bigint {
   const hash = createHash("sha1").update(peerUrls.toSorted().join("")).update(clusterToken);
   return hash.digest().readBigUInt64BE(0);
 }
 
-/** The id of a cluster, from its founders in any order, computed as in etcd. */
+/** Computes the cluster id from the initial members, in any order, using etcd's algorithm. */
 export function clusterIdOf(founders: readonly InitialMember[], clusterToken: string): bigint {
   const ids = founders.map((founder) => memberIdOf(founder.peerUrls, clusterToken));
   const bytes = Buffer.alloc(8 * ids.length);
@@ -153,23 +153,23 @@ export function clusterIdOf(founders: readonly InitialMember[], clusterToken: st
 }
 
 const addAgain =
-  "'litectl member remove ID' and 'litectl member add' make a place for it; then start with what that prints";
+  "run 'litectl member remove ID' and 'litectl member add', then start with the settings that 'member add' prints";
 
-/** What a problem of this file begins or ends with, and what to do about it. Users find the first in etcd's documents, and the second here. */
+/** Hints for the errors in this file, matched by pattern. The error keeps etcd's wording so that users can search for it. */
 const remedies: readonly (readonly [problem: RegExp, remedy: string])[] = [
-  [/^couldn't find local name/, "--initial-cluster has to have this member, too, under the name that --name gives it"],
-  [/which differs from --initial-advertise-peer-urls/, "give the same URLs of this member in both flags"],
-  [/has a duplicate url/, "each member needs peer URLs of its own"],
+  [/^couldn't find local name/, "add this member to --initial-cluster, under the name given in --name"],
+  [/which differs from --initial-advertise-peer-urls/, "use the same peer URLs for this member in both flags"],
+  [/has a duplicate url/, "each member needs its own peer URLs"],
   [
     /permanently removed from the cluster$/,
-    "to take part again it has to be added as a new member: 'litectl member add', then start with an empty --data-dir and " +
-      "with what that prints",
+    "to rejoin, add it as a new member with 'litectl member add', then start with an empty --data-dir and " +
+      "the settings that the command prints",
   ],
-  [/has already been bootstrapped$/, `it has been a member, and its data is gone: ${addAgain}`],
+  [/has already been bootstrapped$/, `this member has started before, but its data is missing: ${addAgain}`],
   [
     /could not retrieve cluster information/,
-    "to join a cluster, its members have to run and to be reachable at the peer URLs in --initial-cluster; " +
-      "--initial-cluster-state new founds one",
+    "to join a cluster, its members must be running and reachable at the peer URLs in --initial-cluster; " +
+      "to bootstrap a new cluster, use --initial-cluster-state new",
   ],
   [
     /members cannot be in the same cluster$/,
@@ -177,17 +177,20 @@ const remedies: readonly (readonly [problem: RegExp, remedy: string])[] = [
   ],
   [
     /^error validating peerURLs/,
-    "--initial-cluster has to be as 'litectl member add' has printed it: see 'litectl member list'",
+    "--initial-cluster must match the value that 'litectl member add' printed: see 'litectl member list'",
   ],
-  [/^the cluster has no member at/, "announce it first: 'litectl member add NAME --peer-urls URL'"],
-  [/^the cluster has \d+ learners/, "'litectl member promote' or 'litectl member remove' makes room"],
+  [/^the cluster has no member at/, "add this member first: 'litectl member add NAME --peer-urls URL'"],
+  [
+    /^the cluster has \d+ learners/,
+    "promote or remove a learner with 'litectl member promote' or 'litectl member remove'",
+  ],
   [
     /^incompatible with current running cluster/,
-    "members may differ by one minor version: upgrade one version at a time",
+    "members may differ by at most one minor version: upgrade one version at a time",
   ],
 ];
 
-/** What to do about a problem that keeps a member from taking part; undefined if its text says all. */
+/** Returns the hint for a bootstrap or join error, or undefined if there is none. */
 export function remedyFor(problem: string): string | undefined {
   return remedies.find(([pattern]) => pattern.test(problem))?.[1];
 }

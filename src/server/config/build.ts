@@ -1,4 +1,4 @@
-/** Builds the config from the values of the flags, with the checks that concern several flags. */
+/** Builds the server config from the flag values, and validates combinations of flags. */
 import type {
   AuthTokenConfig,
   AutoCompaction,
@@ -17,7 +17,7 @@ import type { FlagName, FlagValues } from "./flags.js";
 import { ConfigError, naming, type Settings } from "./settings.js";
 import { tlsCautions, tlsConfig } from "./tls.js";
 
-/** The config of these settings. Throws ConfigError (exit 1). */
+/** Builds the config. Throws ConfigError (exit code 1). */
 export function buildConfig(settings: Settings): ServerConfig {
   const values = settings.values();
   checkTiming(values);
@@ -41,7 +41,7 @@ const mebibyte = 1 << 20;
 const quotaBytesUsualMax = 8 * 1024 * mebibyte;
 const requestBytesUsualMax = 10 * mebibyte;
 
-/** Warnings about values that are accepted but are rarely intended. */
+/** Returns warnings about values that are valid but rarely intended. */
 export function cautions(config: ServerConfig): readonly ConfigWarning[] {
   const { quotaBackendBytes, maxRequestBytes } = config;
   return [
@@ -53,7 +53,7 @@ export function cautions(config: ServerConfig): readonly ConfigWarning[] {
 }
 
 const unsharedPorts: ConfigWarning = {
-  message: "this Node cannot share ports, which takes 22.12 or later: --socket-reuse-port has no effect",
+  message: "--socket-reuse-port has no effect: it requires Node 22.12 or later",
   fields: { node: process.version },
 };
 
@@ -165,7 +165,7 @@ function authConfig(values: FlagValues) {
   };
 }
 
-/** A name alone founds a cluster of that name at the advertised URLs, as `litecd --name a` should. */
+/** With only `--name`, the initial cluster is a single member with that name and the advertised peer URLs. */
 function initialCluster(values: FlagValues, settings: Settings): readonly InitialMember[] {
   if (!settings.isSet("initial-cluster") && values.name !== "default") {
     return [{ name: values.name, peerUrls: values["initial-advertise-peer-urls"] }];
@@ -198,14 +198,14 @@ const electionTimeoutMsMax = 50_000;
 function checkTiming(values: FlagValues): void {
   const heartbeatMs = values["heartbeat-interval"];
   const electionMs = values["election-timeout"];
-  if (heartbeatMs === 0) throw new ConfigError("--heartbeat-interval must be more than 0 ms");
+  if (heartbeatMs === 0) throw new ConfigError("--heartbeat-interval must be greater than 0 ms");
   if (electionMs < 5 * heartbeatMs) {
     throw new ConfigError(
       `--election-timeout (${electionMs} ms) must be at least 5 times --heartbeat-interval (${heartbeatMs} ms)`,
     );
   }
   if (electionMs > electionTimeoutMsMax) {
-    throw new ConfigError(`--election-timeout (${electionMs} ms) must not be more than ${electionTimeoutMsMax} ms`);
+    throw new ConfigError(`--election-timeout (${electionMs} ms) must be at most ${electionTimeoutMsMax} ms`);
   }
 }
 
@@ -219,26 +219,26 @@ const listenFlags = [
 function checkUrls(values: FlagValues, settings: Settings): void {
   const isTold = settings.isSet("advertise-client-urls") || settings.source === "file";
   if (settings.isSet("listen-client-urls") && !isTold) {
-    throw new ConfigError("--advertise-client-urls must be set when --listen-client-urls is");
+    throw new ConfigError("--advertise-client-urls is required when --listen-client-urls is set");
   }
   for (const flag of ["listen-peer-urls", "listen-client-urls", "advertise-client-urls"] as const) {
-    if (values[flag].length === 0) throw new ConfigError(`--${flag} must name at least one URL`);
+    if (values[flag].length === 0) throw new ConfigError(`--${flag} must contain at least one URL`);
   }
   for (const flag of listenFlags) {
     for (const url of values[flag]) {
       const host = hostOf(url);
       if (host !== undefined && !isBindable(host)) {
-        throw new ConfigError(`--${flag} holds ${url}, but one can listen only on an IP address or localhost`);
+        throw new ConfigError(`--${flag} contains ${url}, but a listen URL must use an IP address or localhost`);
       }
     }
   }
   for (const flag of ["initial-advertise-peer-urls", "advertise-client-urls"] as const) {
     const hostless = values[flag].find((url) => hostOf(url) === "");
-    if (hostless !== undefined) throw new ConfigError(`--${flag} holds ${hostless}, which names no host`);
+    if (hostless !== undefined) throw new ConfigError(`--${flag} contains ${hostless}, which has no host`);
   }
 }
 
-/** Every address of the machine is 0.0.0.0 or [::], never no host at all. */
+/** An empty host is not accepted. To listen on all interfaces, use 0.0.0.0 or [::]. */
 function isBindable(host: string): boolean {
   return host === "localhost" || /^\d{1,3}(\.\d{1,3}){3}$/.test(host) || host.includes(":");
 }
@@ -246,9 +246,9 @@ function isBindable(host: string): boolean {
 function checkCombinations(values: FlagValues): void {
   const gates = values["feature-gates"];
   if (gates.get("LeaseCheckpointPersist") === true && gates.get("LeaseCheckpoint") !== true) {
-    throw new ConfigError("--feature-gates: LeaseCheckpointPersist needs LeaseCheckpoint");
+    throw new ConfigError("--feature-gates: LeaseCheckpointPersist requires LeaseCheckpoint");
   }
-  if (values["compact-hash-check-time"] <= 0) throw new ConfigError("--compact-hash-check-time must be more than 0");
+  if (values["compact-hash-check-time"] <= 0) throw new ConfigError("--compact-hash-check-time must be greater than 0");
 }
 
 const methodFamilies = ["RS", "PS", "ES", "HS"];
@@ -256,17 +256,17 @@ const signMethods = [...methodFamilies.flatMap((family) => [`${family}256`, `${f
 const jwtOptions = ["sign-method", "pub-key", "priv-key", "ttl"];
 const jwtTtlMsDefault = 5 * 60_000;
 
-/** The flag `--auth-token`: `simple`, or `jwt,sign-method=RS256,pub-key=…,priv-key=…,ttl=10m`. Throws ConfigError. */
+/** Parses `--auth-token`: `simple`, or `jwt,sign-method=RS256,pub-key=…,priv-key=…,ttl=10m`. Throws ConfigError. */
 export function parseAuthToken(text: string): AuthTokenConfig {
   const [kind, ...words] = text.split(",");
   if (kind === "simple" && words.length === 0) return { kind: "simple" };
   if (kind !== "jwt") {
-    throw new ConfigError(`--auth-token=${text}: must be "simple", or "jwt" with its options`);
+    throw new ConfigError(`--auth-token=${text}: must be "simple", or "jwt" followed by options`);
   }
   const given = new Map(words.map(splitOption));
   if (given.size < words.length) throw new ConfigError("--auth-token: an option is given twice");
   const unknown = [...given.keys()].find((name) => !jwtOptions.includes(name));
-  if (unknown !== undefined) throw new ConfigError(`--auth-token: there is no option ${unknown}`);
+  if (unknown !== undefined) throw new ConfigError(`--auth-token: unknown option ${unknown}`);
   const method = given.get("sign-method") ?? "";
   if (!signMethods.includes(method)) {
     throw new ConfigError(`--auth-token: sign-method must be one of ${signMethods.join(", ")}`);
@@ -284,25 +284,27 @@ export function parseAuthToken(text: string): AuthTokenConfig {
 function splitOption(word: string): [name: string, value: string] {
   const [, name, value] = /^([^=]+)=(.+)$/.exec(word) ?? [];
   if (name === undefined || value === undefined) {
-    throw new ConfigError(`--auth-token: ${JSON.stringify(word)} is not option=value`);
+    throw new ConfigError(`--auth-token: ${JSON.stringify(word)} must have the form option=value`);
   }
   return [name, value];
 }
 
-/** Founders as text, `n=url,n=url2,m=url`: a name is repeated for each of its URLs. Throws ConfigError and {@link BadValue}. */
+/** Parses `n=url,n=url2,m=url`, where a name is repeated for each of its URLs. Throws ConfigError or {@link BadValue}. */
 export function parseInitialCluster(text: string): readonly InitialMember[] {
   const members = new Map<string, string[]>();
   for (const word of text.split(",").filter((part) => part.trim() !== "")) {
     const [, name = "", url = ""] = /^\s*([^=]*)=(.*)$/.exec(word) ?? [];
     if (name === "" || url === "") {
-      throw new ConfigError(`--initial-cluster holds ${JSON.stringify(word)}, which is not name=url`);
+      throw new ConfigError(
+        `--initial-cluster contains ${JSON.stringify(word)}, which does not have the form name=url`,
+      );
     }
     members.set(name, [...(members.get(name) ?? []), parseUrl(url.trim())]);
   }
   return [...members].map(([name, peerUrls]) => ({ name, peerUrls }));
 }
 
-/** Where the log goes, and when a file of it is set aside. Throws ConfigError. */
+/** Builds the logging config: level, format, outputs and rotation. Throws ConfigError. */
 function logConfig(values: FlagValues): LogConfig {
   const outputs = values["log-outputs"].map(logOutput);
   return {
@@ -313,7 +315,7 @@ function logConfig(values: FlagValues): LogConfig {
   };
 }
 
-/** systemd sends what a service writes to stderr to its journal. */
+/** Output names that mean stderr. systemd forwards a service's stderr to the journal. */
 const standardError: ReadonlySet<string> = new Set(["default", "stderr", "systemd/journal"]);
 
 function logOutput(word: string): LogOutput {
@@ -326,13 +328,13 @@ const rotationSizeDefault = 100;
 
 function rotation(json: string, outputs: readonly LogOutput[]): LogRotation {
   if (outputs.filter(({ kind }) => kind === "file").length !== 1) {
-    throw new ConfigError("--enable-log-rotation needs exactly one file among --log-outputs");
+    throw new ConfigError("--enable-log-rotation requires exactly one file in --log-outputs");
   }
   const given = parseObject(json);
   const count = (name: string): number => {
     const value = given.get(name) ?? 0;
     if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;
-    throw malformed(`${name} must be a whole number, 0 or more`);
+    throw malformed(`${name} must be a non-negative integer`);
   };
   const choice = (name: string): boolean => {
     const value = given.get(name) ?? false;
@@ -348,26 +350,23 @@ function rotation(json: string, outputs: readonly LogOutput[]): LogRotation {
   };
 }
 
-/** Names in any case, as Go takes them. */
+/** Parses a JSON object. Keys are case-insensitive, as in Go. */
 function parseObject(json: string): ReadonlyMap<string, unknown> {
   let value: unknown;
   try {
     value = JSON.parse(json);
   } catch {
-    throw malformed("it is no JSON");
+    throw malformed("invalid JSON");
   }
-  if (typeof value !== "object" || value === null || Array.isArray(value)) throw malformed("it is no JSON object");
+  if (typeof value !== "object" || value === null || Array.isArray(value)) throw malformed("must be a JSON object");
   return new Map(Object.entries(value).map(([name, of]) => [name.toLowerCase(), of]));
 }
 
 function malformed(what: string): ConfigError {
-  return new ConfigError(`--log-rotation-config-json: ${what}; an example is {"maxsize": 100, "maxbackups": 5}`);
+  return new ConfigError(`--log-rotation-config-json: ${what}; example: {"maxsize": 100, "maxbackups": 5}`);
 }
 
-/**
- * How a founder finds the others without `--initial-cluster`. Throws ConfigError for several ways at once, or an incomplete
- * one.
- */
+/** Builds the discovery config. Throws ConfigError if several bootstrap methods are set, or if one is incomplete. */
 function discoveryOf(values: FlagValues, settings: Settings): Discovery {
   const domain = values["discovery-srv"];
   const endpoints = values["discovery-endpoints"];
@@ -377,15 +376,15 @@ function discoveryOf(values: FlagValues, settings: Settings): Discovery {
     ...(domain === "" ? [] : ["--discovery-srv"]),
   ];
   if (ways.length > 1) {
-    throw new ConfigError(`${ways.join(" and ")} are both set; there is one way to bootstrap`);
+    throw new ConfigError(`${ways.join(" and ")} cannot be used together: choose one bootstrap method`);
   }
   if (endpoints.length > 0 !== (values["discovery-token"] !== "")) {
-    throw new ConfigError("--discovery-endpoints and --discovery-token go together");
+    throw new ConfigError("--discovery-endpoints and --discovery-token must be set together");
   }
-  if (endpoints.includes("")) throw new ConfigError("--discovery-endpoints holds an empty endpoint");
+  if (endpoints.includes("")) throw new ConfigError("--discovery-endpoints contains an empty endpoint");
   if (endpoints.length > 0) return serviceOf(values);
   const serviceName = values["discovery-srv-name"];
-  if (domain === "" && serviceName !== "") throw new ConfigError("--discovery-srv-name goes with --discovery-srv");
+  if (domain === "" && serviceName !== "") throw new ConfigError("--discovery-srv-name requires --discovery-srv");
   return domain === "" ? { kind: "none" } : { kind: "dns", domain, serviceName };
 }
 
@@ -405,7 +404,8 @@ function serviceOf(values: FlagValues): Discovery {
 
 function tlsOf(values: FlagValues): (Discovery & { kind: "service" })["tls"] {
   const [certFile, keyFile, caFile] = [values["discovery-cert"], values["discovery-key"], values["discovery-cacert"]];
-  if ((certFile === "") !== (keyFile === "")) throw new ConfigError("--discovery-cert and --discovery-key go together");
+  if ((certFile === "") !== (keyFile === ""))
+    throw new ConfigError("--discovery-cert and --discovery-key must be set together");
   const skipVerify = values["discovery-insecure-skip-tls-verify"];
   const isAsked = certFile !== "" || caFile !== "" || skipVerify || !values["discovery-insecure-transport"];
   if (!isAsked) return undefined;
@@ -416,12 +416,12 @@ function tlsOf(values: FlagValues): (Discovery & { kind: "service" })["tls"] {
   };
 }
 
-/** `name`, or `name:password` if the password has no flag of its own. */
+/** `--discovery-user` is `name`, or `name:password` if `--discovery-password` is not set. */
 function userOf(values: FlagValues): (Discovery & { kind: "service" })["user"] {
   const [user, password] = [values["discovery-user"], values["discovery-password"]];
   if (user === "" && password === "") return undefined;
   const [, name = user, inlinePassword = ""] = password === "" ? (/^([^:]*):(.*)$/s.exec(user) ?? []) : [];
   const known = password === "" ? inlinePassword : password;
   if (name !== "" && known !== "") return { name, password: known };
-  throw new ConfigError("--discovery-user and --discovery-password go together");
+  throw new ConfigError("--discovery-user and --discovery-password must be set together");
 }

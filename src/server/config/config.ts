@@ -1,287 +1,285 @@
-/** The checked, read-only config of a server, in which flags, environment and config file have come together. */
+/** Types of the validated, read-only server config, built from flags, environment variables or a config file. */
 import type { LogLevel } from "../runtime/logger.js";
 import type { KeyPairFiles, TlsConfig } from "../tls/files.js";
 
-/** A member as `--initial-cluster` names it. */
+/** One member in `--initial-cluster`. */
 export interface InitialMember {
-  /** The member's own `name`. */
+  /** The member's `--name`. */
   readonly name: string;
-  /** Where the other members reach it. */
+  /** URLs at which the other members reach this member. */
   readonly peerUrls: readonly string[];
 }
 
-/** What compacts by itself; `kind` follows `--auto-compaction-mode`, "off" is a retention of 0. */
+/** Automatic compaction. `kind` is the `--auto-compaction-mode`, or "off" if the retention is 0. */
 export type AutoCompaction =
   | { readonly kind: "off" }
   | {
       readonly kind: "periodic";
-      /** How long history is kept. */
+      /** How long history is retained, in ms. */
       readonly retentionMs: number;
     }
   | {
       readonly kind: "revision";
-      /** How many revisions are kept. */
+      /** Number of revisions to retain. */
       readonly retentionRevisions: number;
     };
 
-/** One target of the log. "default" is stderr, as etcd does outside of systemd. */
+/** A log destination. The flag value "default" means stderr, as in etcd outside systemd. */
 export type LogOutput =
   | { readonly kind: "stderr" }
   | { readonly kind: "stdout" }
   | {
       readonly kind: "file";
-      /** The file, to which lines are added. */
+      /** Path of the file that lines are appended to. */
       readonly path: string;
     };
 
-/** How a member without data finds the other founders; "none" is by `--initial-cluster`. */
+/** How a new member finds the other initial members. "none" means that `--initial-cluster` lists them. */
 export type Discovery =
   | { readonly kind: "none" }
   | {
       readonly kind: "dns";
-      /** The domain that has the SRV records. */
+      /** DNS domain of the SRV records. */
       readonly domain: string;
-      /** Ends the names of the SRV records; empty for none. */
+      /** Suffix of the SRV service names; empty for none. */
       readonly serviceName: string;
     }
   | ({ readonly kind: "service" } & DiscoveryService);
 
-/** An etcd where the founders find each other. */
+/** A discovery service: an etcd cluster in which the initial members register and find each other. */
 export interface DiscoveryService {
-  /** URLs of that etcd. */
+  /** URLs of the discovery service. */
   readonly endpoints: readonly string[];
-  /** The token that they register under, which also becomes the cluster's token. */
+  /** Token that the members register under. It also becomes the cluster token. */
   readonly token: string;
-  /** Longest time to connect. */
+  /** Connection timeout, in ms. */
   readonly dialTimeoutMs: number;
-  /** Longest time for one request. */
+  /** Timeout of each request, in ms. */
   readonly requestTimeoutMs: number;
-  /** Time between pings. */
+  /** Interval between keepalive pings, in ms. */
   readonly keepaliveTimeMs: number;
-  /** How long such a ping may stay unanswered. */
+  /** Timeout for the response to a keepalive ping, in ms. */
   readonly keepaliveTimeoutMs: number;
-  /** Undefined if nothing is said about TLS: the endpoints' schemes decide. */
+  /** TLS options. If undefined, the scheme of each endpoint determines whether TLS is used. */
   readonly tls:
     | {
-        /** Roots in PEM; Node's own list if undefined. */
+        /** PEM file of trusted CA certificates. If undefined, Node's built-in CAs are used. */
         readonly caFile: string | undefined;
-        /** The certificate to show; none if undefined. */
+        /** Client certificate and key, if any. */
         readonly keyPair: KeyPairFiles | undefined;
-        /** Take any certificate. */
+        /** Whether to skip verification of the server's certificate. */
         readonly skipVerify: boolean;
       }
     | undefined;
-  /** Who asks; nobody if undefined. */
+  /** Credentials for the discovery service, if any. */
   readonly user:
     | {
-        /** A user of that etcd. */
+        /** User name. */
         readonly name: string;
-        /** The user's password. */
+        /** Password. */
         readonly password: string;
       }
     | undefined;
 }
 
-/** How tokens look. Files are paths; which keys a method needs is found when they are read. */
+/** Auth token type and options. Whether the keys suit the signing method is checked when the files are read. */
 export type AuthTokenConfig =
   | { readonly kind: "simple" }
   | {
       readonly kind: "jwt";
-      /** How tokens are signed, such as "RS256". */
+      /** JWT signing algorithm, such as "RS256". */
       readonly method: string;
-      /** Checks tokens. */
+      /** Path of the public key that verifies tokens. */
       readonly publicKeyFile: string | undefined;
-      /** Signs tokens; without it the member only checks them. */
+      /** Path of the private key that signs tokens. Without it, the member can only verify tokens. */
       readonly privateKeyFile: string | undefined;
-      /** How long a token is valid. */
+      /** Token lifetime, in ms. */
       readonly ttlMs: number;
     };
 
-/** What the log says, and where. */
+/** Log level, format and destinations. */
 export interface LogConfig {
-  /** Lines below this level are left out; "info" by default. */
+  /** Minimum level that is logged. Default: "info". */
   readonly level: LogLevel;
-  /** "json", the default, or text for people. */
+  /** "json" (the default), or "console" for human-readable text. */
   readonly format: "json" | "console";
-  /** Each gets every line; stderr by default. */
+  /** Destinations, each of which receives every line. Default: stderr. */
   readonly outputs: readonly LogOutput[];
-  /** When files of the log are set aside; undefined: never. */
+  /** Log file rotation; disabled if undefined. */
   readonly rotation: LogRotation | undefined;
 }
 
-/** A file of the log that would grow beyond `bytesMax` is renamed, and a new one begun. */
+/** Log rotation: a file that would exceed `bytesMax` is renamed, and a new file is started. */
 export interface LogRotation {
-  /** Largest size of a file. */
+  /** Maximum size of a log file, in bytes. */
   readonly bytesMax: number;
-  /** Days after which older files are deleted; 0 keeps them. */
+  /** Days after which rotated files are deleted; 0 for no limit. */
   readonly ageDaysMax: number;
-  /** How many older files are kept; 0 keeps all. */
+  /** Maximum number of rotated files; 0 for no limit. */
   readonly backupsMax: number;
-  /** Whether names of older files tell the time of the machine, or UTC. */
+  /** Whether the names of rotated files use local time instead of UTC. */
   readonly localTime: boolean;
-  /** Whether older files are compressed by gzip. */
+  /** Whether rotated files are compressed with gzip. */
   readonly compress: boolean;
 }
 
-/** Names and defaults are those of etcd's flags; a field's name has its unit. URLs are `scheme://host:port` or `unix://path`. */
+/**
+ * Server configuration. Names and defaults follow etcd's flags, with the unit as a suffix. URLs have the form `scheme://host:port` or
+ * `unix://path`.
+ */
 export interface ServerConfig {
-  /** What the member is called in its cluster; "default" by default. */
+  /** Name of this member. Default: "default". */
   readonly name: string;
-  /** Where the data is; `<name>.etcd` by default. */
+  /** Path of the data directory. Default: `<name>.etcd`. */
   readonly dataDir: string;
-  /** Where the log is, if it is not to be in the data directory. */
+  /** Separate directory for the Raft log. If undefined, the log is in the data directory. */
   readonly walDir: string | undefined;
-  /** Applied entries between two checks of how much log may go; 10 000 by default. */
+  /** Number of applied entries, beyond `snapshotCatchUpEntries`, that triggers a Raft log compaction. Default: 10000. */
   readonly snapshotEntries: number;
-  /** Log entries kept behind what is applied; 5000 by default. */
+  /** Applied entries that remain after a Raft log compaction, so that slow followers can catch up. Default: 5000. */
   readonly snapshotCatchUpEntries: number;
-  /** How often the leader is heard of; 100 by default. */
+  /** Interval between the leader's heartbeats, in ms. Default: 100. */
   readonly heartbeatIntervalMs: number;
-  /** How long without a leader before an election; 1000 by default. */
+  /** Time without contact from a leader before an election starts, in ms. Default: 1000. */
   readonly electionTimeoutMs: number;
-  /**
-   * Ask before an election whether it could be won, so that a member that comes back disturbs nobody; true by default.
-   */
+  /** Whether to run a Raft pre-vote before each election, so that a rejoining member does not disrupt the cluster. Default: true. */
   readonly preVote: boolean;
-  /**
-   * Stand for election as soon as a quorum can be reached at the start, instead of waiting out a timeout; true by
-   * default.
-   */
+  /** Whether to start the first election as soon as a quorum is reachable, without waiting for the election timeout. Default: true. */
   readonly initialElectionTickAdvance: boolean;
-  /** Write what is left of long leases to the log now and then; false by default. */
+  /** Whether to periodically write the remaining TTL of long leases to the Raft log. Default: false. */
   readonly leaseCheckpoint: boolean;
 
-  /** Where it listens for other members; port 2380 of `localhost` by default. */
+  /** URLs to listen on for peer traffic. Default: `http://localhost:2380`. */
   readonly listenPeerUrls: readonly string[];
-  /** Where it listens for clients; port 2379 of `localhost` by default. */
+  /** URLs to listen on for client traffic. Default: `http://localhost:2379`. */
   readonly listenClientUrls: readonly string[];
-  /** If any, HTTP/1 leaves the client URLs and is served here; none by default. */
+  /** URLs that serve HTTP clients. If any are set, `listenClientUrls` serve only gRPC. Default: none. */
   readonly listenClientHttpUrls: readonly string[];
-  /** Where `/metrics` and `/health` are served besides; nowhere by default. */
+  /** Additional URLs that serve `/metrics` and `/health`. Default: none. */
   readonly listenMetricsUrls: readonly string[];
-  /** Where the other members are told to reach it. */
+  /** Peer URLs advertised to the other members. */
   readonly initialAdvertisePeerUrls: readonly string[];
-  /** Where clients are told to reach it. */
+  /** Client URLs advertised to clients. */
   readonly advertiseClientUrls: readonly string[];
-  /** Let other processes listen on the same ports (SO_REUSEPORT); false by default. */
+  /** Whether other processes may listen on the same ports (SO_REUSEPORT). Default: false. */
   readonly socketReusePort: boolean;
 
-  /** Empty if the founders are to be discovered. */
+  /** The initial members. Empty if discovery is used. */
   readonly initialCluster: readonly InitialMember[];
-  /** How the founders find each other. */
+  /** How the initial members find each other. */
   readonly discovery: Discovery;
-  /** "new" founds a cluster, "existing" joins one. Only looked at without data. */
+  /** "new" bootstraps a cluster and "existing" joins one. Applies only to an empty data directory. */
   readonly initialClusterState: "new" | "existing";
-  /** Keeps clusters apart that have the same members; "etcd-cluster" by default. */
+  /** Token that gives clusters with the same peer URLs different ids. Default: "etcd-cluster". */
   readonly initialClusterToken: string;
-  /** Refuse changes of the membership that could cost the quorum; true by default. */
+  /** Whether to reject membership changes that could cause quorum loss. Default: true. */
   readonly strictReconfigCheck: boolean;
-  /** Most learners at a time; 1 by default. */
+  /** Maximum number of learners. Default: 1. */
   readonly learnersMax: number;
-  /** Keep the data and remove all other members. Ignored if the previous start had it too; false by default. */
+  /** Whether to keep the data and remove all other members. Ignored if it was also set at the previous start. Default: false. */
   readonly forceNewCluster: boolean;
 
-  /** Bytes that the state file may grow to; 0 is the default of 2 GiB, below 0 there is no limit. */
+  /** Maximum database size, in bytes. 0 means the default of 2 GiB, and a negative value disables the quota. */
   readonly quotaBackendBytes: number;
-  /** Free bytes in the state file that make a start defragment it; 0, the default, never does. */
+  /** Defragment after startup if the database has at least this many free bytes. Default: 0 (disabled). */
   readonly bootstrapDefragBytes: number;
-  /** Say in the health service that this member does not serve while it defragments; false by default. */
+  /** Whether the gRPC health service reports NOT_SERVING during defragmentation. Default: false. */
   readonly stopGrpcServiceOnDefrag: boolean;
-  /** Most operations in a transaction; 128 by default. */
+  /** Maximum number of operations in a transaction. Default: 128. */
   readonly maxTxnOps: number;
-  /** Largest request; 1 572 864 by default. */
+  /** Maximum request size, in bytes. Default: 1572864 (1.5 MiB). */
   readonly maxRequestBytes: number;
-  /** Most calls at a time on one connection; 4 294 967 295 by default. */
+  /** Maximum number of concurrent streams per client connection. Default: 4294967295. */
   readonly maxConcurrentStreams: number;
-  /** A client may ping no more often than this; 5000 by default. */
+  /** Minimum interval allowed between a client's pings, in ms. Default: 5000. */
   readonly grpcKeepaliveMinTimeMs: number;
-  /** An idle connection is pinged after this long; 7 200 000 by default, 0 for never. */
+  /** Idle time after which the server pings a client, in ms; 0 disables pings. Default: 7200000 (2 hours). */
   readonly grpcKeepaliveIntervalMs: number;
-  /** How long such a ping may stay unanswered; 20 000 by default. */
+  /** Timeout for a client's response to a ping, in ms. Default: 20000. */
   readonly grpcKeepaliveTimeoutMs: number;
-  /** What removes old history by itself; nothing by default. */
+  /** Automatic compaction of old revisions. Default: off. */
   readonly autoCompaction: AutoCompaction;
-  /** Time between comparisons of what the members have stored; 0, the default, for none. */
+  /** Interval between corruption checks that compare the members' data, in ms. Default: 0 (disabled). */
   readonly corruptCheckIntervalMs: number;
-  /** Time between checks of a downgrade; 5000 by default. */
+  /** Interval between checks of a downgrade's progress, in ms. Default: 5000. */
   readonly downgradeCheckIntervalMs: number;
-  /** Time between looks for compactions at which the members are compared; 0, the default, for none. */
+  /** Interval between comparisons of the members' compaction hashes, in ms. Default: 0 (disabled). */
   readonly compactHashCheckIntervalMs: number;
-  /** Compare with the other members before serving; false by default. */
+  /** Whether to compare data with the other members before serving clients. Default: false. */
   readonly initialCorruptCheck: boolean;
-  /** From one check of all that this member has stored to the next; 86 400 000 by default, 0 for none. */
+  /** Interval between integrity checks of this member's stored data, in ms; 0 disables them. Default: 86400000 (24 hours). */
   readonly scrubIntervalMs: number;
-  /** Revisions that one batch of a compaction looks at; 1000 by default. */
+  /** Maximum number of revisions processed in one compaction batch. Default: 1000. */
   readonly compactionBatchLimit: number;
-  /** Pause between two batches of a compaction; 10 by default. */
+  /** Pause between compaction batches, in ms. Default: 10. */
   readonly compactionSleepIntervalMs: number;
-  /** Never wait for the disk: a power cut loses acknowledged writes. False by default. */
+  /** Whether to skip fsync. If true, a power failure can lose acknowledged writes. Default: false. */
   readonly unsafeNoFsync: boolean;
-  /** How often a silent watch that asked for it is told how far it has come; 600 000 by default. */
+  /** Interval between progress notifications to idle watchers that requested them, in ms. Default: 600000 (10 minutes). */
   readonly watchProgressNotifyIntervalMs: number;
 
-  /** Certificates and rules of the URLs for clients that have https (or unixs). */
+  /** TLS settings for client URLs with the https or unixs scheme. */
   readonly clientTls: TlsConfig;
-  /** The same among members, for both sides of a call. */
+  /** TLS settings for incoming and outgoing peer connections. */
   readonly peerTls: TlsConfig;
-  /** Clients are known by the common names of their certificates; false by default. */
+  /** Whether the common name (CN) of a client certificate is used as the user name. Default: false. */
   readonly clientCertAuth: boolean;
 
-  /** How tokens look that stand for a login; "simple" by default. */
+  /** Auth token type and options. Default: simple tokens. */
   readonly authToken: AuthTokenConfig;
-  /** How long an unused simple token stays valid; 300 by default. */
+  /** How long an unused simple token stays valid, in seconds. Default: 300. */
   readonly authTokenTtlSeconds: number;
-  /** Logarithm of bcrypt's rounds, from 4 to 31; 10 by default, and for any other number. */
+  /** bcrypt cost for password hashes, from 4 to 31. Other values fall back to the default, 10. */
   readonly bcryptCost: number;
 
-  /** Answer JSON at `/v3/…`, wherever HTTP is served; true by default. */
+  /** Whether to serve the JSON gateway at `/v3/…` on the HTTP client URLs. Default: true. */
   readonly jsonGateway: boolean;
-  /** Origins that browsers may call from; `*`, the default, is every one. */
+  /** Origins allowed by CORS. Default: `*` (all). */
   readonly corsOrigins: readonly string[];
-  /** Host names that plain-text HTTP requests may use; `*`, the default, is every one. */
+  /** Host names allowed in plaintext HTTP requests. Default: `*` (all). */
   readonly hostWhitelist: readonly string[];
-  /** "extensive" adds the duration of each call; "basic" by default. */
+  /** Level of detail of the metrics; "extensive" adds gRPC latency histograms. Default: "basic". */
   readonly metrics: "basic" | "extensive";
-  /** Whether /debug/ is served: numbers and profiles of the process. False by default. */
+  /** Whether to serve the profiling endpoints under `/debug/pprof/`. Default: false. */
   readonly debugEndpoints: boolean;
-  /** Calls with one answer that take longer are logged; 300 by default. */
+  /** Unary RPCs that take longer than this are logged, in ms. Default: 300. */
   readonly slowCallMs: number;
-  /** Commands that take longer to apply are logged; 100 by default. */
+  /** Requests that take longer than this to apply are logged, in ms. Default: 100. */
   readonly slowApplyMs: number;
-  /** Where traces go; nowhere if undefined, the default. */
+  /** Distributed tracing settings. Default: undefined (disabled). */
   readonly tracing: TracingConfig | undefined;
-  /** Every feature gate and whether it is on. */
+  /** All feature gates, and whether each is enabled. */
   readonly features: readonly Feature[];
-  /** What the log says, and where. */
+  /** Log level, format and destinations. */
   readonly log: LogConfig;
 }
 
-/** Where traces go. */
+/** Distributed tracing settings. */
 export interface TracingConfig {
-  /** `host:port` of a collector that speaks OTLP over gRPC, in clear. */
+  /** `host:port` of a collector that accepts OTLP over plaintext gRPC. */
   readonly address: string;
-  /** What the server is called in traces. */
+  /** Service name in traces. */
   readonly serviceName: string;
-  /** Empty if the member has no name in traces. */
+  /** Instance id in traces; empty for none. */
   readonly instanceId: string;
-  /** How many of a million traces that begin here are kept. For traces that a caller began, the caller decides. */
+  /** Traces sampled per million calls. A call that belongs to a client's trace follows the client's sampling decision. */
   readonly samplingPerMillion: number;
 }
 
-/** A feature gate of etcd. */
+/** An etcd feature gate. */
 export interface Feature {
-  /** etcd's name for it. */
+  /** Name of the gate, as in etcd. */
   readonly name: string;
-  /** How mature etcd calls it. */
+  /** Maturity stage of the gate in etcd. */
   readonly stage: "ALPHA" | "BETA";
-  /** Whether it is on. */
+  /** Whether the gate is enabled. */
   readonly enabled: boolean;
 }
 
-/** A line for the log at start: something that was set and has no effect, or is likely a mistake. */
+/** A warning to log at startup, about a setting that has no effect or is probably a mistake. */
 export interface ConfigWarning {
-  /** What is odd. */
+  /** The log message. */
   readonly message: string;
-  /** What it is about, by name. */
+  /** Log fields that identify the setting. */
   readonly fields: Readonly<Record<string, string>>;
 }

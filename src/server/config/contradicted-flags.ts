@@ -1,6 +1,6 @@
 /**
- * Finds cluster flags that contradict a member's data. These flags apply only to an empty data directory, so an operator who changes
- * them later gets a different cluster than the settings describe. Flags that are merely outdated by membership changes are normal.
+ * Finds cluster flags that contradict a member's data. These flags apply only to an empty data directory, so an operator who changes them
+ * later runs a different cluster than the settings describe. Flags that are only outdated by membership changes cause no warning.
  */
 import { clusterIdOf, memberIdOf } from "./bootstrap-checks.js";
 import type { ConfigWarning, InitialMember, ServerConfig } from "./config.js";
@@ -13,13 +13,13 @@ interface KnownMember {
   readonly peerUrls: readonly string[];
 }
 
-/** What the data directory records about the cluster. */
+/** The cluster information stored in the data directory. */
 export interface StoredCluster {
   readonly clusterId: bigint;
   readonly memberId: bigint;
   /** Empty for a member that joined and has not received the state yet. */
   readonly members: readonly KnownMember[];
-  /** Members that were added or moved by entries still in the log, which the state may not have applied. */
+  /** Members added or updated by entries in the Raft log, which may not have been applied yet. */
   readonly logged: readonly KnownMember[];
   /** The initial members; empty for a member that joined or was restored. */
   readonly founders: readonly KnownMember[];
@@ -35,7 +35,7 @@ const startOver =
   "to form or join another cluster, stop this member, save its data if it is needed, and start with an empty --data-dir";
 
 function initialCluster(config: ServerConfig, stored: StoredCluster): ConfigWarning | undefined {
-  // A list of one describes a single member, as it does by default, and is normal in a cluster that has grown.
+  // A single-member list is the default, and is normal in a cluster that has grown from one member.
   if (config.initialCluster.length < 2) return undefined;
   if (clusterIdOf(config.initialCluster, config.initialClusterToken) === stored.clusterId) return undefined;
   const known = [...stored.members, ...stored.logged, ...stored.founders];
@@ -45,7 +45,7 @@ function initialCluster(config: ServerConfig, stored: StoredCluster): ConfigWarn
   // Only the ids of removed members are stored, so each of them may account for one unknown entry.
   if (unknown.length <= stored.removedCount) return undefined;
   return {
-    message: "--initial-cluster is ignored: the data directory belongs to a cluster with other members",
+    message: "--initial-cluster is ignored: the data directory belongs to a cluster with different members",
     fields: {
       "not-members": formatMembers(unknown),
       "members-in-data": formatMembers(stored.members),
@@ -65,7 +65,7 @@ function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredClu
   const own = [...members, ...logged].findLast(({ id }) => id === memberId);
   if (own === undefined || formatUrls(own.peerUrls) === given) return undefined;
   return {
-    message: "--initial-advertise-peer-urls is ignored: the data directory has other peer URLs for this member",
+    message: "--initial-advertise-peer-urls is ignored: the data directory has different peer URLs for this member",
     fields: {
       "peer-urls-in-flag": given,
       "peer-urls-in-data": formatUrls(own.peerUrls),
@@ -79,7 +79,7 @@ function token({ initialClusterToken }: ServerConfig, { founders }: StoredCluste
   if (initialClusterToken === flags["initial-cluster-token"].defaultText) return undefined;
   if (founders.every((founder) => memberIdOf(founder.peerUrls, initialClusterToken) === founder.id)) return undefined;
   return {
-    message: "--initial-cluster-token is ignored: the data directory belongs to a cluster with another token",
+    message: "--initial-cluster-token is ignored: the data directory belongs to a cluster with a different token",
     fields: { hint: startOver },
   };
 }

@@ -1,20 +1,20 @@
-/** The flags of `--dev`, which starts a cluster on this machine and chooses names and addresses itself. */
+/** Config for `--dev`, which starts a local cluster and chooses the member names and addresses. */
 import type { FlagName } from "./flags.js";
 import { ConfigError, type Settings } from "./settings.js";
 
-/** What `--dev` asks for. */
+/** Settings of a `--dev` cluster. */
 export interface DevConfig {
-  /** How many members the cluster has. */
+  /** Number of members. */
   readonly memberCount: number;
-  /** Client and peer port of the first member, then of the next; 0 chooses free ports. */
+  /** First of the consecutive ports: a client port and a peer port for each member. 0 picks free ports. */
   readonly portBase: number;
-  /** Where the data is kept; undefined throws it away at the end. */
+  /** Directory for persistent data. If undefined, the data is deleted on exit. */
   readonly dataDir: string | undefined;
-  /** Flags for every member, as they were given. */
+  /** Flags passed to every member. */
   readonly memberFlags: readonly string[];
 }
 
-/** Flags that cannot be set, because `--dev` decides what they say. */
+/** Flags that conflict with `--dev`, which sets them itself. */
 const decidedByDev: readonly FlagName[] = [
   "name",
   "wal-dir",
@@ -32,7 +32,7 @@ const decidedByDev: readonly FlagName[] = [
   "config-file",
 ];
 
-/** Flags for TLS. They are refused: the members listen in clear and would ignore them, which is easily overlooked. */
+/** TLS flags. They are rejected because `--dev` members use plaintext, and ignoring them silently would be easy to miss. */
 const encrypting = [
   "auto-tls",
   "cert-file",
@@ -46,19 +46,19 @@ const encrypting = [
 
 const ownFlags: readonly string[] = ["dev", "dev-port", "data-dir"] satisfies readonly FlagName[];
 
-/** Undefined without `--dev`. Throws ConfigError if another flag says what `--dev` decides, or asks for TLS. */
+/** Returns undefined without `--dev`. Throws ConfigError if another flag conflicts with `--dev` or enables TLS. */
 export function devConfig(settings: Settings): DevConfig | undefined {
   const values = settings.values();
   if (values.dev === undefined) {
-    if (settings.isSet("dev-port")) throw new ConfigError("--dev-port goes with --dev");
+    if (settings.isSet("dev-port")) throw new ConfigError("--dev-port requires --dev");
     return undefined;
   }
   const decided = decidedByDev.find((flag) => settings.isSet(flag));
   if (decided !== undefined)
-    throw new ConfigError(`--dev chooses names and addresses itself: --${decided} does not go with it`);
+    throw new ConfigError(`--${decided} cannot be used with --dev, which chooses names and addresses itself`);
   const wanted = encrypting.find((flag) => settings.isSet(flag) && values[flag] !== false && values[flag] !== "");
   if (wanted !== undefined)
-    throw new ConfigError(`--dev speaks in clear, on this machine only: --${wanted} does not go with it`);
+    throw new ConfigError(`--${wanted} cannot be used with --dev, which uses plaintext on loopback only`);
   const passedOn = settings.commandWords().filter(({ name }) => !ownFlags.includes(name));
   return {
     memberCount: values.dev,
@@ -66,14 +66,14 @@ export function devConfig(settings: Settings): DevConfig | undefined {
     dataDir: settings.isSet("data-dir") && values["data-dir"] !== "" ? values["data-dir"] : undefined,
     memberFlags: [
       ...(settings.isSet("log-level") ? [] : ["--log-level=error"]),
-      // Data that is deleted at the end need not survive a power cut.
+      // Data that is deleted on exit does not need to survive a power failure.
       ...(settings.isSet("unsafe-no-fsync") || settings.isSet("data-dir") ? [] : ["--unsafe-no-fsync"]),
       ...passedOn.map(({ name, value }) => `--${name}=${value}`),
     ],
   };
 }
 
-/** The environment of the members, without the variables that are for `--dev` itself. */
+/** Returns the environment for the members, without the variables that configure `--dev` itself. */
 export function memberEnvironment(
   env: Readonly<Record<string, string | undefined>>,
 ): Record<string, string | undefined> {

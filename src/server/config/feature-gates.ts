@@ -1,10 +1,10 @@
-/** The names that `--feature-gates` takes, and which of them have an effect. */
+/** Parses `--feature-gates`, and lists the known gates and which of them have an effect. */
 import type { Feature } from "./config.js";
 import { BadValue, type Flag } from "./flag-types.js";
 
 export type FeatureGates = ReadonlyMap<string, boolean>;
 
-/** Every gate, with the flag that etcd 3.5 has instead, if any. */
+/** All gates, each with the equivalent etcd 3.5 flag, if any. */
 const gates: ReadonlyMap<string, string | undefined> = new Map([
   ["CompactHashCheck", "experimental-compact-hash-check-enabled"],
   ["FastLeaseKeepAlive", undefined],
@@ -18,7 +18,7 @@ const gates: ReadonlyMap<string, string | undefined> = new Map([
   ["TxnModeWriteWithSharedBuffer", "experimental-txn-mode-write-with-shared-buffer"],
 ]);
 
-/** Gates that have an effect. LeaseCheckpointPersist asks for what is always done: remaining times of leases are on disk. */
+/** Gates that have an effect. LeaseCheckpointPersist only requests what litecd always does: lease checkpoints are stored on disk. */
 const effective: ReadonlySet<string> = new Set([
   "CompactHashCheck",
   "InitialCorruptCheck",
@@ -27,10 +27,10 @@ const effective: ReadonlySet<string> = new Set([
   "StopGRPCServiceOnDefrag",
 ]);
 
-/** Gates that etcd calls BETA; the others are ALPHA. */
+/** Gates that are BETA in etcd. All others are ALPHA. */
 const beta: ReadonlySet<string> = new Set(["FastLeaseKeepAlive", "NonBlockingDefrag", "TxnModeWriteWithSharedBuffer"]);
 
-/** Names that set all gates of a stage, except those that are named too. */
+/** Names that set all gates of a stage. A gate that is set by its own name takes precedence. */
 const groups: ReadonlyMap<string, Feature["stage"]> = new Map([
   ["AllAlpha", "ALPHA"],
   ["AllBeta", "BETA"],
@@ -40,7 +40,7 @@ function stageOf(gate: string): Feature["stage"] {
   return beta.has(gate) ? "BETA" : "ALPHA";
 }
 
-/** All gates. Only those that are set and have an effect count as enabled, so that the list shows what the member does. */
+/** Lists all gates. A gate counts as enabled only if it is set and has an effect, so the list reflects the member's behaviour. */
 export function featuresOf(given: FeatureGates): readonly Feature[] {
   return [...gates.keys()].map((name) => ({
     name,
@@ -49,24 +49,24 @@ export function featuresOf(given: FeatureGates): readonly Feature[] {
   }));
 }
 
-/** Those of the given gates that have no effect. */
+/** Returns the given gates that have no effect. */
 export function gatesWithoutEffect(given: FeatureGates): readonly string[] {
   return [...given.keys()].filter((gate) => !effective.has(gate));
 }
 
-/** The gate that replaces a flag of etcd 3.5. */
+/** Returns the gate that replaces an etcd 3.5 flag, if any. */
 export function gateOfExperimentalSwitch(name: string): string | undefined {
   return [...gates].find(([, oldName]) => oldName === name)?.[0];
 }
 
-/** The flag `--feature-gates`: `Gate=true,Gate=false`. The value has only the gates that are set, by name or by group. */
+/** Defines `--feature-gates` (`Gate=true,Gate=false`). The parsed value contains only the gates that are set, by name or by group. */
 export function featureGates(meaning: string): Flag<FeatureGates> {
   return { argument: "gates", defaultText: "", effect: "now", meaning, parse: parseGates, fromFile: gatesOfFile };
 }
 
 function gatesOfFile(value: unknown): FeatureGates {
   if (typeof value === "string") return parseGates(value);
-  throw new BadValue('must be text such as "Gate=true"');
+  throw new BadValue('must be a string such as "Gate=true"');
 }
 
 function parseGates(text: string): FeatureGates {
@@ -80,7 +80,8 @@ function parseGates(text: string): FeatureGates {
 
 function parseGate(word: string): [string, boolean] {
   const [, name = "", value] = /^([^=]*?)\s*=\s*(true|false|[tf10])$/i.exec(word) ?? [];
-  if (value === undefined) throw new BadValue(`holds ${JSON.stringify(word)}, which is not Gate=true or Gate=false`);
-  if (!gates.has(name) && !groups.has(name)) throw new BadValue(`names a gate that does not exist: ${name}`);
+  if (value === undefined)
+    throw new BadValue(`contains ${JSON.stringify(word)}, which does not have the form Gate=true or Gate=false`);
+  if (!gates.has(name) && !groups.has(name)) throw new BadValue(`contains an unknown feature gate: ${name}`);
   return [name, /^[t1]/i.test(value)];
 }

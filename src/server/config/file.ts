@@ -1,4 +1,4 @@
-/** Flags in a config file: YAML, and so JSON, read as etcd reads it. */
+/** Reads the config file (YAML or JSON) the way etcd does. */
 import { createRequire } from "node:module";
 import type { Document, Scalar } from "yaml";
 import { nearest } from "../../base/nearest.js";
@@ -10,28 +10,29 @@ import { ConfigError, naming, type Settings, type Target, targetOf } from "./set
 type Mapping = Readonly<Record<string, unknown>>;
 
 /**
- * Sets what the file has, and returns warnings. As in etcd, unknown keys are ignored, and the last of equal keys counts. Throws
+ * Applies the file's settings and returns warnings. As in etcd, unknown keys are ignored, and the last of duplicate keys wins. Throws
  * ConfigError.
  */
 export function readConfigFile(content: string, settings: Settings): readonly ConfigWarning[] {
   if (content.trim() === "")
-    return [{ message: "the config file is empty: all settings have their defaults", fields: {} }];
+    return [{ message: "the config file is empty: using the defaults for all settings", fields: {} }];
   const { root, repeated } = parseDocument(content);
   return [
-    ...repeated.map((problem) => ({ message: "a key stands twice in the config file", fields: { problem } })),
+    ...repeated.map((problem) => ({ message: "duplicate key in the config file", fields: { problem } })),
     ...readMapping(root, "", settings),
   ];
 }
 
-/** `prefix` is the path of the section, with a dot at its end. */
+/** `prefix` is the path of the section, with a trailing dot. */
 function readMapping(keys: Mapping, prefix: string, settings: Settings): readonly ConfigWarning[] {
   return Object.entries(keys).flatMap(([key, value]) => {
     const path = prefix + key;
-    // Go ignores the case of a key.
+    // Keys are case-insensitive, as in Go.
     const place = placeInFile(path.toLowerCase());
     if (place === "section") return value === null ? [] : readMapping(mapping(value, path), `${path}.`, settings);
     const isSet = value !== null && value !== undefined;
-    if (place === "obsolete") return isSet ? [{ message: "this key has no meaning here", fields: { key: path } }] : [];
+    if (place === "obsolete")
+      return isSet ? [{ message: "ignoring an obsolete key in the config file", fields: { key: path } }] : [];
     const target = place === undefined ? undefined : targetOf(place.name);
     if (target === undefined) return [unrecognized(path)];
     if (!isSet) return [];
@@ -66,20 +67,20 @@ function setValue({ path, target, value }: Assignment, settings: Settings): void
 }
 
 /**
- * litecd 0.1.0 read an unquoted number as other text. A member or cluster created so keeps that text as its name, which the
- * warning tells.
+ * litecd 0.1.0 converted an unquoted number to a string that could differ from the file. A member or cluster created that way still has the
+ * converted name, so the warning shows the value to use.
  */
 function earlierName(path: string, value: unknown): readonly ConfigWarning[] {
   const reading = earlierReading(value);
   if (reading === undefined) return [];
   const message =
-    "litecd 0.1.0 took a number in the config file for other text; a member made with it is kept by that text";
+    "litecd 0.1.0 read this unquoted number as a different string; if it created this member, use the value in 'keeps'";
   return [{ message, fields: { written: `${path}: ${shownAsWritten(value)}`, keeps: `${path}: ${reading}` } }];
 }
 
 interface Parsed {
   readonly root: Mapping;
-  /** A line for each key that is there twice. */
+  /** One error message for each duplicate key. */
   readonly repeated: readonly string[];
 }
 
@@ -87,13 +88,13 @@ interface Parsed {
 const lineBreaks = /\r\n?|[\u0085\u2028\u2029]/g;
 
 function parseDocument(content: string): Parsed {
-  // Loaded here because it takes 12 ms, which only a start from a file should cost.
+  // Load lazily: the import takes 12 ms, and is needed only with a config file.
   const yaml = createRequire(import.meta.url)("yaml") as typeof import("yaml");
   try {
     const document = yaml.parseDocument(content.replace(lineBreaks, "\n"), {
-      // By default the library writes warnings to stderr, and with them lines of the file.
+      // By default, the library writes warnings to stderr, including lines of the file.
       logLevel: "error",
-      // etcd's parser reads yes and no as booleans, but knows no dates and no base 60.
+      // etcd's parser reads yes and no as booleans, but does not support dates or base-60 numbers.
       version: "1.1",
       customTags: (tags) => tags.filter((tag) => typeof tag === "string" || !isForeign(tag)),
     });
@@ -105,12 +106,12 @@ function parseDocument(content: string): Parsed {
   } catch (error) {
     if (error instanceof ConfigError) throw error;
     throw new ConfigError(
-      `the config file cannot be read: ${firstLine(error instanceof Error ? error.message : String(error))}`,
+      `failed to read the config file: ${firstLine(error instanceof Error ? error.message : String(error))}`,
     );
   }
 }
 
-/** Numbers and booleans keep the text that they were written as; keys become that text. */
+/** Preserves the source text of numbers and booleans. A key is replaced by its source text. */
 function keepWritten(place: unknown, node: Scalar): void {
   const { value, source } = node;
   if (source === undefined || (typeof value !== "number" && typeof value !== "boolean")) return;
@@ -140,7 +141,7 @@ const clientSecurity = "client-transport-security";
 const peerSecurity = "peer-transport-security";
 const discovery = "discovery-config";
 
-/** Flags that a file has in sections, with their paths. All others are at the top level, under their own names. */
+/** Paths of the flags that are nested in a section of the file. All other flags are top-level keys with the flag's name. */
 const pathOfSectioned: ReadonlyMap<FlagName, string> = new Map<FlagName, string>([
   ["cert-file", `${clientSecurity}.cert-file`],
   ["key-file", `${clientSecurity}.key-file`],
@@ -189,10 +190,10 @@ const sections: ReadonlySet<string> = new Set(
   }),
 );
 
-/** Flags that a file cannot set: the path of the file itself, and what starts a development cluster. */
+/** Flags that a config file cannot set: the path of the file itself, and the `--dev` flags. */
 const flagOnly: ReadonlySet<string> = new Set<FlagName>(["config-file", "dev", "dev-port"]);
 
-/** Options for the API of etcd 2, which the sample config file of etcd 3.5 still has. */
+/** Options of the etcd v2 API, which still appear in the sample config file of etcd 3.5. */
 const obsolete: ReadonlySet<string> = new Set([
   "discovery",
   "discovery-proxy",
@@ -206,10 +207,7 @@ const obsolete: ReadonlySet<string> = new Set([
   "proxy-write-timeout",
 ]);
 
-/**
- * What a path in a file means: a section, an obsolete option, or the name of something to set; undefined for a flag that a file
- * cannot set.
- */
+/** Classifies a key path as a section, an obsolete option or a flag name. Returns undefined for a flag that a file cannot set. */
 function placeInFile(path: string): "section" | "obsolete" | { readonly name: string } | undefined {
   if (sections.has(path)) return "section";
   if (obsolete.has(path)) return "obsolete";
@@ -217,12 +215,12 @@ function placeInFile(path: string): "section" | "obsolete" | { readonly name: st
   return flagOnly.has(name) ? undefined : { name };
 }
 
-/** The path of a flag in a file; undefined if a file cannot set it. */
+/** Returns the key path of a flag in the config file, or undefined if a file cannot set the flag. */
 export function pathInFile(flag: FlagName): string | undefined {
   return flagOnly.has(flag) ? undefined : (pathOfSectioned.get(flag) ?? flag);
 }
 
-/** The known path that is most like an unknown one. */
+/** Returns the known path that is most similar to an unknown one. */
 function nearestPath(path: string): string | undefined {
   const known = (Object.keys(flags) as FlagName[]).flatMap((flag) => pathInFile(flag) ?? []);
   return nearest(path.replaceAll("_", "-"), [...known, ...sections]);

@@ -1,27 +1,27 @@
-/** The types of flags: how a text of command line or environment, and a value of the config file, become a flag's value. */
+/** Flag types, and their parsers for strings (command line and environment) and for config file values. */
 import { hostInUrl } from "../../base/zones.js";
 
-/** Whether a flag has an effect: "now", "later" (in a version to come), or "never", because litecd has nothing like it. */
+/** Whether a flag has an effect: "now", "later" (in a future version), or "never" (litecd has no equivalent feature). */
 export type Effect = "now" | "later" | "never";
 
 export interface Flag<Value> {
-  /** The type of value as the help text names it; undefined for switches, which take none. */
+  /** The value's type as shown in the help; undefined for boolean flags, which take no argument. */
   readonly argument: string | undefined;
-  /** The value of the flag without one, if that is allowed: then only a number after it counts as its value. */
+  /** The value used when the flag has no argument. If this is set, the next word is taken as the argument only if it is a number. */
   readonly bareText?: string;
-  /** The default, as on the command line. */
+  /** The default value, in command-line syntax. */
   readonly defaultText: string;
   readonly effect: Effect;
   readonly meaning: string;
-  /** Exit code for a bad value on the command line: 2 unless etcd looks at the value only when all flags are read. */
+  /** Exit code for an invalid value on the command line: 2 by default, or 1 if etcd validates the value after parsing all flags. */
   readonly badValueExit?: 1;
-  /** Reads text. Throws {@link BadValue}. */
+  /** Parses a string. Throws {@link BadValue}. */
   parse(text: string): Value;
-  /** Reads a value of the config file, where a word without quotes may be an `Unquoted`. Throws {@link BadValue}. */
+  /** Parses a config file value, in which an unquoted scalar may be an `Unquoted`. Throws {@link BadValue}. */
   fromFile(value: unknown): Value;
 }
 
-/** A value that its flag does not take. The message completes the sentence "--flag=value ...". */
+/** An invalid flag value. The message completes the sentence "--flag=value ...". */
 export class BadValue extends Error {
   override readonly name = "BadValue";
 }
@@ -34,7 +34,7 @@ function asItIs(word: string): string {
   return word;
 }
 
-/** One of `words`; the first is the default. */
+/** A flag that takes one of `words`. The first is the default. */
 export function choice<Word extends string>(
   words: readonly [Word, ...Word[]],
   effect: Effect,
@@ -48,7 +48,7 @@ export function choice<Word extends string>(
   return { argument: "word", defaultText: words[0], effect, meaning, parse, fromFile: oneText(parse) };
 }
 
-/** The same, for flags whose values etcd checks only after it has read all flags. */
+/** Like `choice`, for flags that etcd validates after parsing all flags. */
 export function lateChoice<Word extends string>(
   words: readonly [Word, ...Word[]],
   effect: Effect,
@@ -79,11 +79,11 @@ function boolean(given: unknown): boolean {
 interface Bounds {
   readonly min?: number;
   readonly max?: number;
-  /** What is counted, for those who write it behind the number. */
+  /** The flag's unit, used to suggest a value when the user writes a unit suffix. */
   readonly unit?: Unit;
 }
 
-/** A whole number, from 0 on unless `bounds` say otherwise. */
+/** An integer flag, non-negative unless `bounds` sets another minimum. */
 export function integer(initial: number, effect: Effect, meaning: string, bounds: Bounds = {}): Flag<number> {
   const { min = 0, max = Number.MAX_SAFE_INTEGER, unit } = bounds;
   const check = (value: number, written: string): number => {
@@ -104,29 +104,27 @@ interface Wanted {
   readonly unit: Unit | undefined;
 }
 
-/** Names what is wanted instead of `written`. */
+/** Describes the expected value, for the error about `written`. */
 function wholeNumber({ min, max, unit }: Wanted, written: string): string {
   const advice = unit === undefined ? undefined : withoutUnit(written, unit);
-  if (advice !== undefined) return `a whole number of ${unit} without a unit: ${advice}`;
-  if (min === Number.MIN_SAFE_INTEGER) return "a whole number between -2^53 and 2^53";
-  return max === Number.MAX_SAFE_INTEGER
-    ? `a whole number not less than ${min}`
-    : `a whole number from ${min} to ${max}`;
+  if (advice !== undefined) return `an integer number of ${unit}, without a unit suffix: ${advice}`;
+  if (min === Number.MIN_SAFE_INTEGER) return "an integer between -2^53 and 2^53";
+  return max === Number.MAX_SAFE_INTEGER ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`;
 }
 
-/** A whole number within bounds: undefined without the flag, 1 if the flag has no value. */
+/** A bounded integer flag that is undefined if absent, and 1 if given without a value. */
 export function optionalCount(meaning: string, bounds: Required<Omit<Bounds, "unit">>): Flag<number | undefined> {
   const count = integer(1, "now", meaning, bounds);
   const parse = (word: string): number | undefined => (word === "" ? undefined : count.parse(word));
   return { ...count, argument: "number", bareText: "1", defaultText: "", parse };
 }
 
-/** A length of time in milliseconds; text is written as in Go (`1h30m`, `250ms`), file values are nanoseconds. */
+/** A duration flag, parsed to milliseconds. Strings use Go syntax (`1h30m`, `250ms`); config file values are nanoseconds. */
 export function duration(defaultText: string, effect: Effect, meaning: string): Flag<number> {
   return { argument: "duration", defaultText, effect, meaning, parse: parseDurationMs, fromFile: msOfNanoseconds };
 }
 
-/** A duration that also accepts days, as in `7d`, for a flag that etcd does not have. */
+/** A duration flag that also accepts days, as in `7d`. Only for flags that etcd does not have. */
 export function durationWithDays(defaultText: string, effect: Effect, meaning: string): Flag<number> {
   return { ...duration(defaultText, effect, meaning), parse: (given) => parseDurationMs(daysToHours(given)) };
 }
@@ -140,11 +138,11 @@ function msOfNanoseconds(given: unknown): number {
   if (typeof value === "number" && Number.isInteger(value)) return value / 1e6;
   const advice = typeof value === "string" ? withoutUnit(value, "nanoseconds") : undefined;
   throw new BadValue(
-    `must be a whole number of nanoseconds in a config file${advice === undefined ? "" : `: ${advice}`}`,
+    `must be an integer number of nanoseconds in a config file${advice === undefined ? "" : `: ${advice}`}`,
   );
 }
 
-/** `*`, or origins as browsers send them, with commas between them; in a file also a list. */
+/** A flag that takes `*` or comma-separated CORS origins. A config file may also use a list. */
 export function origins(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
   const fromFile = commaSeparated(parseOrigins);
   return { argument: "urls", defaultText, effect, meaning, parse: parseOrigins, fromFile };
@@ -154,22 +152,22 @@ function parseOrigins(words: string): readonly string[] {
   const found = parseList(words);
   const bad = found.find((word) => word !== "*" && !/^[a-z][a-z0-9+.-]*:\/\/[^/?#]+$/i.test(word));
   if (bad === undefined) return found;
-  throw new BadValue(`holds ${JSON.stringify(bad)}, which is not * or scheme://host`);
+  throw new BadValue(`contains ${JSON.stringify(bad)}, which is neither * nor scheme://host`);
 }
 
-/** URLs with commas between them; in a file also a list. */
+/** A flag that takes comma-separated URLs. A config file may also use a list. */
 export function urls(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
   const fromFile = commaSeparated(parseUrls);
   return { argument: "urls", defaultText, effect, meaning, parse: parseUrls, fromFile };
 }
 
-/** Words with commas between them; in a file also a list. */
+/** A flag that takes comma-separated strings. A config file may also use a list. */
 export function list(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
   const fromFile = commaSeparated(parseList);
   return { argument: "list", defaultText, effect, meaning, parse: parseList, fromFile };
 }
 
-/** The same, but the sample of a config file has it as one text with commas. */
+/** Like `list`, but shown as a comma-separated string in the sample config file. */
 export function hosts(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
   return { ...list(defaultText, effect, meaning), argument: "hosts" };
 }
@@ -186,14 +184,14 @@ function commaSeparated<Value>(parse: (text: string) => Value): (value: unknown)
   return (value) => parseWritten(Array.isArray(value) ? value : [value], parse);
 }
 
-/** Milliseconds of a length of time as Go writes it. Throws {@link BadValue}. */
+/** Parses a duration in Go syntax to milliseconds. Throws {@link BadValue}. */
 export function parseDurationMs(given: string): number {
   const ms = durationMs(given);
   if (ms === undefined) throw new BadValue('must be a duration such as "300ms" or "1h30m"');
   return ms;
 }
 
-/** What the number of a flag counts: people write it behind the number, as in `8GB` or `5m`, and are told the number. */
+/** The unit of an integer flag. If a user writes `8GB` or `5m`, the error suggests the equivalent number in this unit. */
 type Unit = "bytes" | "MiB" | "milliseconds" | "seconds" | "nanoseconds";
 
 const timeUnits: Readonly<Record<string, number>> = {
@@ -213,7 +211,7 @@ const msIn: Readonly<Record<Exclude<Unit, "bytes" | "MiB">, number>> = {
   seconds: 1000,
 };
 
-/** Milliseconds of a length of time as Go writes it (`1h30m`); undefined for any other text. */
+/** Parses a duration in Go syntax (`1h30m`) to milliseconds. Returns undefined for any other string. */
 function durationMs(given: string): number | undefined {
   const [, sign = "", body = ""] = /^([+-]?)(.*)$/s.exec(given) ?? [];
   if (body === "0") return 0;
@@ -228,7 +226,7 @@ function durationMs(given: string): number | undefined {
   return sign === "-" ? -totalMs : totalMs;
 }
 
-/** "5m is 300"; undefined if the text is no amount with a unit, or none that a whole number of `unit` can say. */
+/** Returns a hint such as "5m is 300", or undefined if the string has no valid unit suffix or is not an integer number of `unit`. */
 function withoutUnit(given: string, unit: Unit): string | undefined {
   if (unit === "bytes" || unit === "MiB") return sizesIn(given, unit === "bytes" ? 1 : 1024 ** 2);
   const ms = durationMs(given.trim());
@@ -236,7 +234,7 @@ function withoutUnit(given: string, unit: Unit): string | undefined {
   return Number.isSafeInteger(count) ? `${given} is ${count}` : undefined;
 }
 
-/** By both meanings of the unit, since many write GB and mean GiB. */
+/** Converts a size with both the decimal and the binary unit, since users often write GB and mean GiB. */
 function sizesIn(given: string, bytesEach: number): string | undefined {
   const [, amount, prefix = ""] = /^\s*(\d+(?:\.\d+)?)\s*([kmgt])i?b?\s*$/i.exec(given) ?? [];
   if (amount === undefined) return undefined;
@@ -251,25 +249,27 @@ function sizesIn(given: string, bytesEach: number): string | undefined {
 
 const schemes = ["http", "https", "unix", "unixs"];
 
-/** URLs with commas between them, without repetitions, in the order given; none for an empty text. Throws {@link BadValue}. */
+/**
+ * Parses comma-separated URLs, keeping their order and dropping duplicates. An empty string gives an empty list. Throws {@link BadValue}.
+ */
 export function parseUrls(given: string): readonly string[] {
   if (given === "") return [];
   return [...new Set(given.split(",").map((word) => parseUrl(word.trim())))];
 }
 
-/** Checks a URL as etcd's flags take it: a scheme, a host with its port, and nothing else. Throws {@link BadValue}. */
+/** Validates a URL as etcd's flags do: a scheme, a host and a port, and nothing else. Throws {@link BadValue}. */
 export function parseUrl(word: string): string {
   const [, scheme, rest = ""] = /^([a-z][a-z0-9+.-]*):\/\/(.*)$/i.exec(word) ?? [];
-  if (scheme === undefined) throw new BadValue(`holds ${quote(word)}, which is no URL`);
+  if (scheme === undefined) throw new BadValue(`contains ${quote(word)}, which is not a URL`);
   if (!schemes.includes(scheme)) {
-    throw new BadValue(`holds ${quote(word)}, whose scheme is none of http, https, unix, unixs`);
+    throw new BadValue(`contains ${quote(word)}, whose scheme must be http, https, unix or unixs`);
   }
   if (scheme.startsWith("unix")) {
-    if (rest === "") throw new BadValue(`holds ${quote(word)}, which names no socket`);
+    if (rest === "") throw new BadValue(`contains ${quote(word)}, which has no socket path`);
     return word;
   }
-  if (/[/?#]/.test(rest)) throw new BadValue(`holds ${quote(word)}, which has a path`);
-  if (!hasPort(rest)) throw new BadValue(`holds ${quote(word)}, which is not scheme://host:port`);
+  if (/[/?#]/.test(rest)) throw new BadValue(`contains ${quote(word)}, which must not have a path`);
+  if (!hasPort(rest)) throw new BadValue(`contains ${quote(word)}, which does not have the form scheme://host:port`);
   return word;
 }
 
@@ -278,7 +278,7 @@ function hasPort(hostPort: string): boolean {
   return port !== undefined && Number(port) <= 65_535;
 }
 
-/** The host of a URL of {@link parseUrl}, without the brackets of IPv6; undefined for sockets in the file system. */
+/** Returns the host of a URL accepted by {@link parseUrl}, without IPv6 brackets. Returns undefined for Unix sockets. */
 export function hostOf(url: string): string | undefined {
   if (/^unixs?:/.test(url)) return undefined;
   const [, name, ipv6] = /^\w+:\/\/(?:[^@/]*@)?(\[([^\]]*)\]|[^:]*):\d+$/.exec(url) ?? [];
@@ -286,7 +286,7 @@ export function hostOf(url: string): string | undefined {
   return host === undefined ? undefined : hostInUrl(host);
 }
 
-/** Whether a URL of {@link parseUrl} speaks TLS. */
+/** Whether a URL accepted by {@link parseUrl} uses TLS. */
 export function isSecureUrl(url: string): boolean {
   return /^(https|unixs):/.test(url);
 }
@@ -295,10 +295,10 @@ function quote(word: string): string {
   return JSON.stringify(word);
 }
 
-/** A word in a config file that YAML takes for a number or a boolean, although the flag may want it as text. */
+/** An unquoted scalar that YAML parses as a number or a boolean, although the flag may expect a string. */
 export class Unquoted {
   readonly value: number | boolean;
-  /** Its characters in the file. */
+  /** The source text in the file. */
   readonly written: string;
 
   constructor(value: number | boolean, written: string) {
@@ -306,30 +306,30 @@ export class Unquoted {
     this.written = written;
   }
 
-  /** Whether the value as text is what was written: true of 5, false of 1e3, 0123, 1_000 and yes. */
+  /** Whether converting the value to a string gives the source text: true for 5, false for 1e3, 0123, 1_000 and yes. */
   isPlain(): boolean {
     return typeof this.value === "number" && String(this.value) === this.written;
   }
 }
 
-/** A text that needs quotes, because YAML takes it for something else; {@link inQuotes} says how to write it. */
+/** A string must be quoted because YAML parses it as another type. {@link inQuotes} returns the correct form. */
 export class NeedsQuotes extends BadValue {
   constructor(what: "number" | "boolean") {
-    super(`is a ${what} in YAML, and text has to be in quotes`);
+    super(`is a ${what} in YAML, but must be a quoted string`);
   }
 }
 
-/** A value as YAML means it: the number or boolean of an unquoted word, anything else as it is. */
+/** Returns the number or boolean of an `Unquoted`, and any other value unchanged. */
 function meant(value: unknown): unknown {
   return value instanceof Unquoted ? value.value : value;
 }
 
 /**
- * Reads text, or several texts as one with commas. Throws what `parse` does, {@link BadValue} for what is no text, and
- * {@link NeedsQuotes} where YAML's reading differs from what was written.
+ * Joins config file values with commas and parses the result. Throws the errors of `parse`, {@link BadValue} for a value that is not a
+ * scalar, and {@link NeedsQuotes} if YAML's value differs from the source text.
  */
 export function parseWritten<Value>(words: readonly unknown[], parse: (text: string) => Value): Value {
-  // Parsed first, because a word that the flag refuses anyway must not be reported as lacking quotes.
+  // Parse first, so that an invalid value is reported as invalid and not as missing quotes.
   const parsed = parse(words.map(writtenText).join(","));
   const other = words.find((word) => word instanceof Unquoted && !word.isPlain());
   if (other === undefined) return parsed;
@@ -339,20 +339,20 @@ export function parseWritten<Value>(words: readonly unknown[], parse: (text: str
 function writtenText(value: unknown): string {
   if (typeof value === "string") return value;
   if (value instanceof Unquoted) return value.written;
-  throw new BadValue("must be text");
+  throw new BadValue("must be a string");
 }
 
-/** A value in one line: JSON, with unquoted words as they were written. */
+/** Formats a value as one line of JSON, with unquoted scalars as they appear in the file. */
 export function shownAsWritten(value: unknown): string {
   return shown(value, ({ written }) => written);
 }
 
-/** The right way to write a value that was refused with {@link NeedsQuotes}. */
+/** Formats a value that was rejected with {@link NeedsQuotes}, with the quotes added. */
 export function inQuotes(value: unknown): string {
   return shown(value, ({ written }) => JSON.stringify(written));
 }
 
-/** The text that litecd 0.1.0 made of such a value, in quotes; undefined if it refused it, too. */
+/** Returns the string that litecd 0.1.0 converted this value to, in quotes, or undefined if 0.1.0 also rejected the value. */
 export function earlierReading(value: unknown): string | undefined {
   const words = Array.isArray(value) ? value : [value];
   if (words.some((word) => typeof meant(word) === "boolean")) return undefined;

@@ -1,4 +1,7 @@
-/** etcd's flags, one row each: type, default, whether it has an effect here, meaning. */
+/**
+ * The server's flags: type, default, whether the flag has an effect in litecd, and help text. The help text is also the source of `man
+ * litecd`, the sample config file and the flag reference.
+ */
 import { featureGates } from "./feature-gates.js";
 import {
   choice,
@@ -17,206 +20,279 @@ import {
 } from "./flag-types.js";
 
 const member = {
-  name: text("default", "now", "Name of this member, as --initial-cluster uses it."),
-  "data-dir": text("${name}.etcd", "now", "Directory of everything this member stores."),
-  "wal-dir": text("", "now", "Separate directory for the log, perhaps on a disk of its own."),
-  "snapshot-count": integer(10_000, "now", "Applied entries between two checks of how much log may go."),
-  "snapshot-catchup-entries": integer(5000, "now", "Log entries kept behind what is applied."),
-  "heartbeat-interval": integer(100, "now", "Time between heartbeats, in milliseconds.", { unit: "milliseconds" }),
-  "election-timeout": integer(1000, "now", "Time without a leader before an election, in milliseconds.", {
+  name: text("default", "now", "Name of this member, as used in --initial-cluster."),
+  "data-dir": text("${name}.etcd", "now", "Path of the data directory."),
+  "wal-dir": text("", "now", "Separate directory for the Raft log, for example on a dedicated disk."),
+  "snapshot-count": integer(
+    10_000,
+    "now",
+    "Applied entries, beyond --snapshot-catchup-entries, that trigger a Raft log compaction.",
+  ),
+  "snapshot-catchup-entries": integer(
+    5000,
+    "now",
+    "Applied entries kept after a Raft log compaction, so that slow followers can catch up.",
+  ),
+  "heartbeat-interval": integer(100, "now", "Interval between heartbeats, in milliseconds.", { unit: "milliseconds" }),
+  "election-timeout": integer(1000, "now", "Time without contact from a leader before an election, in milliseconds.", {
     unit: "milliseconds",
   }),
-  "initial-election-tick-advance": toggle(true, "now", "Shorten the first election."),
-  "listen-peer-urls": urls("http://localhost:2380", "now", "Where to listen for other members."),
-  "listen-client-urls": urls("http://localhost:2379", "now", "Where to listen for clients (gRPC and HTTP)."),
-  "listen-client-http-urls": urls("", "now", "Where to serve HTTP alone; --listen-client-urls then serve gRPC alone."),
-  "max-wals": integer(5, "never", "Log files kept."),
-  "max-snapshots": integer(5, "never", "Snapshot files kept."),
-  "memory-mlock": toggle(false, "never", "Hold the state in memory."),
-  "quota-backend-bytes": integer(0, "now", "Size that the state may grow to; 0 is 2 GiB, below 0 is no limit.", {
+  "initial-election-tick-advance": toggle(true, "now", "Start the first election as soon as a quorum is reachable."),
+  "listen-peer-urls": urls("http://localhost:2380", "now", "URLs to listen on for peer traffic."),
+  "listen-client-urls": urls("http://localhost:2379", "now", "URLs to listen on for client traffic (gRPC and HTTP)."),
+  "listen-client-http-urls": urls(
+    "",
+    "now",
+    "URLs to listen on for HTTP clients. If set, --listen-client-urls serve only gRPC.",
+  ),
+  "max-wals": integer(5, "never", "Maximum number of WAL files to retain."),
+  "max-snapshots": integer(5, "never", "Maximum number of snapshot files to retain."),
+  "memory-mlock": toggle(false, "never", "Lock the database pages in memory."),
+  "quota-backend-bytes": integer(0, "now", "Maximum database size in bytes; 0 means 2 GiB, negative means no limit.", {
     min: Number.MIN_SAFE_INTEGER,
     unit: "bytes",
   }),
-  "backend-bbolt-freelist-type": text("map", "never", "Free list of etcd's own storage."),
-  "backend-batch-interval": duration("0", "never", "Longest time before a batch is committed."),
-  "backend-batch-limit": integer(0, "never", "Most operations before a batch is committed."),
-  "max-txn-ops": integer(128, "now", "Most operations in a transaction."),
+  "backend-bbolt-freelist-type": text("map", "never", "Freelist type of etcd's bbolt storage."),
+  "backend-batch-interval": duration("0", "never", "Maximum time before a backend batch is committed."),
+  "backend-batch-limit": integer(0, "never", "Maximum number of operations before a backend batch is committed."),
+  "max-txn-ops": integer(128, "now", "Maximum number of operations in a transaction."),
   "max-request-bytes": integer(
     1_572_864,
     "now",
-    "Largest request that is taken, in bytes; above 63 MiB the same on all members.",
+    "Maximum request size in bytes. A value above 63 MiB must be the same on all members.",
     { unit: "bytes" },
   ),
-  "max-concurrent-streams": integer(4_294_967_295, "now", "Most calls at a time on one connection.", {
-    max: 4_294_967_295,
-  }),
-  "grpc-keepalive-min-time": duration("5s", "now", "A client may not ping more often than this."),
-  "grpc-keepalive-interval": duration("2h", "now", "Ping a client that has been silent this long; 0 never."),
-  "grpc-keepalive-timeout": duration("20s", "now", "Close a connection whose ping stays unanswered this long."),
-  "socket-reuse-port": toggle(false, "now", "Listen with SO_REUSEPORT; needs Node 22.12 or later."),
-  "socket-reuse-address": toggle(false, "never", "Listen with SO_REUSEADDR, which is always so here."),
+  "max-concurrent-streams": integer(
+    4_294_967_295,
+    "now",
+    "Maximum number of concurrent streams per client connection.",
+    {
+      max: 4_294_967_295,
+    },
+  ),
+  "grpc-keepalive-min-time": duration("5s", "now", "Minimum interval allowed between a client's pings."),
+  "grpc-keepalive-interval": duration(
+    "2h",
+    "now",
+    "Idle time after which the server pings a client; 0 disables pings.",
+  ),
+  "grpc-keepalive-timeout": duration("20s", "now", "Time to wait for a ping response before closing the connection."),
+  "socket-reuse-port": toggle(false, "now", "Set SO_REUSEPORT on listeners. Requires Node 22.12 or later."),
+  "socket-reuse-address": toggle(false, "never", "Set SO_REUSEADDR on listeners. litecd always sets it."),
   "enable-grpc-gateway": toggle(true, "now", "Serve the JSON gateway."),
-  "raft-read-timeout": duration("5s", "never", "Longest wait for another member's bytes."),
-  "raft-write-timeout": duration("5s", "never", "Longest wait to send bytes to another member."),
-  "feature-gates": featureGates("Features to switch, as Gate=true,Gate=false."),
+  "raft-read-timeout": duration("5s", "never", "Read timeout of peer connections."),
+  "raft-write-timeout": duration("5s", "never", "Write timeout of peer connections."),
+  "feature-gates": featureGates("Feature gates to enable or disable, as Gate=true,Gate=false."),
 } as const;
 
 const clustering = {
-  "initial-advertise-peer-urls": urls("http://localhost:2380", "now", "Where other members reach this one."),
-  "initial-cluster": text("default=http://localhost:2380", "now", "Founding members, as name=url,name=url."),
-  "initial-cluster-state": choice(["new", "existing"], "now", "Found a cluster, or join one."),
-  "initial-cluster-token": text("etcd-cluster", "now", "Mixed into the ids, so that clusters stay apart."),
-  "advertise-client-urls": urls("http://localhost:2379", "now", "Where clients reach this member."),
-  "discovery-endpoints": list("", "now", "Discovery service to bootstrap from."),
-  "discovery-token": text("", "now", "Token of the cluster at the discovery service."),
-  "discovery-dial-timeout": duration("2s", "now", "Longest time to connect to the discovery service."),
-  "discovery-request-timeout": duration("5s", "now", "Longest time of a discovery request."),
-  "discovery-keepalive-time": duration("2s", "now", "Time between pings to the discovery service."),
-  "discovery-keepalive-timeout": duration("6s", "now", "Longest wait for the discovery service's answer to a ping."),
-  "discovery-insecure-transport": toggle(true, "now", "Reach the discovery service without TLS."),
-  "discovery-insecure-skip-tls-verify": toggle(false, "now", "Trust any certificate of the discovery service."),
-  "discovery-cert": text("", "now", "Certificate for the discovery service."),
-  "discovery-key": text("", "now", "Key for the discovery service."),
-  "discovery-cacert": text("", "now", "CA that the discovery service is verified with."),
-  "discovery-user": text("", "now", "User at the discovery service, as name or name:password."),
-  "discovery-password": text("", "now", "Password at the discovery service."),
-  "discovery-srv": text("", "now", "DNS domain whose SRV records name the members."),
-  "discovery-srv-name": text("", "now", "Suffix of the SRV names."),
+  "initial-advertise-peer-urls": urls("http://localhost:2380", "now", "Peer URLs advertised to the other members."),
+  "initial-cluster": text(
+    "default=http://localhost:2380",
+    "now",
+    "Initial members of the cluster, as name=url,name=url.",
+  ),
+  "initial-cluster-state": choice(
+    ["new", "existing"],
+    "now",
+    'Bootstrap a new cluster ("new") or join one ("existing").',
+  ),
+  "initial-cluster-token": text("etcd-cluster", "now", "Token that gives a new cluster unique cluster and member ids."),
+  "advertise-client-urls": urls("http://localhost:2379", "now", "Client URLs advertised to clients."),
+  "discovery-endpoints": list("", "now", "Endpoints of the discovery service used to bootstrap the cluster."),
+  "discovery-token": text("", "now", "Token that identifies the cluster in the discovery service."),
+  "discovery-dial-timeout": duration("2s", "now", "Timeout for connecting to the discovery service."),
+  "discovery-request-timeout": duration("5s", "now", "Timeout of a request to the discovery service."),
+  "discovery-keepalive-time": duration("2s", "now", "Interval between pings to the discovery service."),
+  "discovery-keepalive-timeout": duration("6s", "now", "Timeout of a ping to the discovery service."),
+  "discovery-insecure-transport": toggle(
+    true,
+    "now",
+    "Use plaintext for discovery endpoints without a scheme, unless another discovery TLS flag is set.",
+  ),
+  "discovery-insecure-skip-tls-verify": toggle(false, "now", "Do not verify the certificate of the discovery service."),
+  "discovery-cert": text("", "now", "Client certificate file for the discovery service."),
+  "discovery-key": text("", "now", "Private key file for --discovery-cert."),
+  "discovery-cacert": text("", "now", "CA file used to verify the discovery service."),
+  "discovery-user": text("", "now", "User for the discovery service, as name or name:password."),
+  "discovery-password": text("", "now", "Password for the discovery service."),
+  "discovery-srv": text("", "now", "DNS domain whose SRV records list the initial members."),
+  "discovery-srv-name": text("", "now", "Suffix of the SRV service names used by --discovery-srv."),
   "discovery-fallback": choice(["exit", "proxy"], "never", "What to do when discovery fails."),
-  "v2-deprecation": text("write-only", "never", "How much of etcd's API v2 is left; here is none."),
-  "strict-reconfig-check": toggle(true, "now", "Refuse membership changes that would lose the quorum."),
-  "pre-vote": toggle(true, "now", "Ask before an election whether it could be won."),
+  "v2-deprecation": text("write-only", "never", "Deprecation stage of the etcd v2 API, which litecd does not have."),
+  "strict-reconfig-check": toggle(true, "now", "Reject membership changes that would cause quorum loss."),
+  "pre-vote": toggle(true, "now", "Run a Raft pre-vote, so that a rejoining member does not disrupt the cluster."),
   "auto-compaction-retention": text(
     "0",
     "now",
-    "What automatic compaction keeps: hours, a duration or revisions; 0 is off.",
+    "History to retain: a duration or a number of hours in periodic mode, a count in revision mode; 0 disables compaction.",
   ),
-  "auto-compaction-mode": lateChoice(["periodic", "revision"], "now", "Whether the retention is time or revisions."),
+  "auto-compaction-mode": lateChoice(
+    ["periodic", "revision"],
+    "now",
+    'Retain history by age ("periodic") or by count ("revision").',
+  ),
 } as const;
 
 const security = {
-  "cert-file": text("", "now", "Certificate for clients."),
-  "key-file": text("", "now", "Key of that certificate."),
-  "client-cert-auth": toggle(false, "now", "Demand certificates from clients, and know them by these."),
-  "client-cert-file": text("", "never", "Certificate to use when calling oneself."),
-  "client-key-file": text("", "never", "Key of that certificate."),
-  "client-crl-file": text("", "now", "Revoked client certificates."),
-  "client-cert-allowed-cn": list("", "now", "Common names allowed in client certificates (litecd's own)."),
+  "cert-file": text("", "now", "TLS certificate file for the client URLs."),
+  "key-file": text("", "now", "Private key file for --cert-file."),
+  "client-cert-auth": toggle(
+    false,
+    "now",
+    "Require client certificates, and use their common name (CN) as the user name.",
+  ),
+  "client-cert-file": text("", "never", "Client certificate file for the server's connections to itself."),
+  "client-key-file": text("", "never", "Private key file for --client-cert-file."),
+  "client-crl-file": text("", "now", "Certificate revocation list (CRL) file for client certificates."),
+  "client-cert-allowed-cn": list("", "now", "Common names allowed in client certificates (litecd extension)."),
   "client-cert-allowed-hostname": list("", "now", "Host names allowed in client certificates."),
-  "trusted-ca-file": text("", "now", "CA that client certificates are verified with."),
-  "auto-tls": toggle(false, "now", "Make a certificate for clients."),
-  "peer-cert-file": text("", "now", "Certificate for members."),
-  "peer-key-file": text("", "now", "Key of that certificate."),
-  "peer-client-cert-auth": toggle(false, "now", "Demand certificates from members."),
-  "peer-client-cert-file": text("", "now", "Certificate to use when calling members."),
-  "peer-client-key-file": text("", "now", "Key of that certificate."),
-  "peer-trusted-ca-file": text("", "now", "CA that members' certificates are verified with."),
-  "peer-auto-tls": toggle(false, "now", "Make a certificate for members."),
-  "peer-crl-file": text("", "now", "Revoked certificates of members."),
-  "peer-cert-allowed-cn": list("", "now", "Common names allowed in members' certificates."),
-  "peer-cert-allowed-hostname": list("", "now", "Host names allowed in members' certificates."),
+  "trusted-ca-file": text("", "now", "CA file used to verify client certificates. If set, clients must present one."),
+  "auto-tls": toggle(false, "now", "Generate a self-signed certificate for the client URLs."),
+  "peer-cert-file": text("", "now", "TLS certificate file for peer connections."),
+  "peer-key-file": text("", "now", "Private key file for --peer-cert-file."),
+  "peer-client-cert-auth": toggle(false, "now", "Require client certificates from peers."),
+  "peer-client-cert-file": text(
+    "",
+    "now",
+    "Client certificate file for outgoing peer connections, instead of --peer-cert-file.",
+  ),
+  "peer-client-key-file": text("", "now", "Private key file for --peer-client-cert-file."),
+  "peer-trusted-ca-file": text("", "now", "CA file used to verify peer certificates. If set, peers must present one."),
+  "peer-auto-tls": toggle(false, "now", "Generate a self-signed certificate for peer connections."),
+  "peer-crl-file": text("", "now", "Certificate revocation list (CRL) file for peer certificates."),
+  "peer-cert-allowed-cn": list("", "now", "Common names allowed in peer certificates."),
+  "peer-cert-allowed-hostname": list("", "now", "Host names allowed in peer certificates."),
   "peer-skip-client-san-verification": toggle(
     false,
     "now",
-    "Do not compare members' addresses with their certificates.",
+    "Do not check a connecting peer's address against the subject alternative names in its certificate.",
   ),
-  "self-signed-cert-validity": integer(1, "now", "Years that certificates made here are valid."),
-  "cipher-suites": list("", "now", "TLS cipher suites by Go's names."),
-  "tls-min-version": lateChoice(["TLS1.2", "TLS1.3"], "now", "Lowest TLS version."),
-  "tls-max-version": lateChoice(["", "TLS1.2", "TLS1.3"], "now", "Highest TLS version."),
-  cors: origins("*", "now", "Origins that browsers may call from; * is every one."),
-  "host-whitelist": hosts("*", "now", "Host names that plain HTTP requests may use; * is every one."),
+  "self-signed-cert-validity": integer(1, "now", "Validity of generated self-signed certificates, in years."),
+  "cipher-suites": list("", "now", "Allowed TLS cipher suites, using Go's names."),
+  "tls-min-version": lateChoice(["TLS1.2", "TLS1.3"], "now", "Minimum TLS version: TLS1.2 or TLS1.3."),
+  "tls-max-version": lateChoice(["", "TLS1.2", "TLS1.3"], "now", "Maximum TLS version: TLS1.2 or TLS1.3."),
+  cors: origins("*", "now", "Origins allowed by CORS; * allows all."),
+  "host-whitelist": hosts("*", "now", "Host names allowed in plaintext HTTP requests; * allows all."),
 } as const;
 
 const auth = {
-  "auth-token": text("simple", "now", "Kind of token: simple, or jwt with its options."),
-  "bcrypt-cost": integer(10, "now", "Cost of hashing a password."),
-  "auth-token-ttl": integer(300, "now", "Seconds that a simple token lives.", { unit: "seconds" }),
+  "auth-token": text("simple", "now", 'Auth token type: "simple", or "jwt" followed by options.'),
+  "bcrypt-cost": integer(10, "now", "bcrypt cost for password hashes, from 4 to 31."),
+  "auth-token-ttl": integer(300, "now", "Seconds after which an unused simple token expires.", { unit: "seconds" }),
 } as const;
 
 const monitoring = {
   "enable-pprof": toggle(false, "now", "Serve profiles of this process at /debug/pprof/."),
-  metrics: lateChoice(["basic", "extensive"], "now", "extensive adds histograms of gRPC calls."),
-  "listen-metrics-urls": urls("", "now", "Where to serve metrics and health alone."),
-  "warning-unary-request-duration": duration("300ms", "now", "Log calls that take longer."),
-  "warning-apply-duration": duration("100ms", "now", "Log applied requests that take longer."),
-  "enable-distributed-tracing": toggle(false, "now", "Send traces of calls."),
+  metrics: lateChoice(
+    ["basic", "extensive"],
+    "now",
+    'Level of detail: "basic", or "extensive" to add gRPC latency histograms.',
+  ),
+  "listen-metrics-urls": urls("", "now", "Additional URLs that serve only metrics and health checks."),
+  "warning-unary-request-duration": duration(
+    "300ms",
+    "now",
+    "Log a warning for unary RPCs that take longer than this.",
+  ),
+  "warning-apply-duration": duration("100ms", "now", "Log a warning for requests that take longer than this to apply."),
+  "enable-distributed-tracing": toggle(false, "now", "Send OpenTelemetry traces of unary RPCs."),
   "distributed-tracing-address": text(
     "localhost:4317",
     "now",
-    "Collector of traces: host:port, OTLP over gRPC in clear.",
+    "Address of the trace collector, as host:port. Uses OTLP over plaintext gRPC.",
   ),
   "distributed-tracing-service-name": text("etcd", "now", "Service name in traces."),
-  "distributed-tracing-instance-id": text("", "now", "Name of this member in traces."),
+  "distributed-tracing-instance-id": text("", "now", "Instance id of this member in traces."),
   "distributed-tracing-sampling-rate": integer(
     0,
     "now",
-    "Traces kept of a million; those that callers began are kept as they say.",
+    "Traces sampled per million calls. A call in a client's trace follows the client's sampling decision.",
     { max: 1_000_000 },
   ),
 } as const;
 
 const logging = {
-  logger: lateChoice(["zap"], "now", "Logger; its line format is the only one."),
-  "log-outputs": list("default", "now", "Where the log goes: default, stderr, stdout or files."),
-  "log-level": choice(["info", "debug", "warn", "error", "panic", "fatal"], "now", "Lowest level that is logged."),
-  "log-format": lateChoice(["json", "console"], "now", "Form of a log line. At a terminal it is console by default."),
-  "disable-log-sampling": toggle(false, "never", "Log every line, which is always so here."),
-  "enable-log-rotation": toggle(false, "now", "Set the log file aside when it is large, and begin a new one."),
+  logger: lateChoice(["zap"], "now", 'Log implementation. Only "zap" is accepted.'),
+  "log-outputs": list("default", "now", "Log destinations: default (stderr), stderr, stdout or file paths."),
+  "log-level": choice(
+    ["info", "debug", "warn", "error", "panic", "fatal"],
+    "now",
+    "Minimum log level: debug, info, warn, error, panic or fatal.",
+  ),
+  "log-format": lateChoice(
+    ["json", "console"],
+    "now",
+    'Log format: "json" or "console". Defaults to "console" on a terminal.',
+  ),
+  "disable-log-sampling": toggle(false, "never", "Disable log sampling. litecd never samples its log."),
+  "enable-log-rotation": toggle(false, "now", "Rotate the log file. Requires exactly one file in --log-outputs."),
   "log-rotation-config-json": text(
     '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
     "now",
-    "When to do so, in MiB, days and files (0: no limit); names in local time or UTC; gzip or not.",
+    "Log rotation settings: maxsize in MiB, maxage in days and maxbackups in files (0 means no limit for these two), " +
+      "localtime for file names in local time, and compress for gzip.",
   ),
 } as const;
 
 const upkeep = {
-  "corrupt-check-time": duration("0s", "now", "Time between comparisons of all that the members have stored; 0 never."),
+  "corrupt-check-time": duration(
+    "0s",
+    "now",
+    "Interval between corruption checks that compare the members' data; 0 disables them.",
+  ),
   "compact-hash-check-time": duration(
     "1m",
     "now",
-    "Time between looks for compactions to compare the members at, with the gate CompactHashCheck.",
+    "Interval between comparisons of the members' compaction hashes. Requires the CompactHashCheck feature gate.",
   ),
   "scrub-interval": durationWithDays(
     "24h",
     "now",
-    "Time between two checks of all that this member has stored; 0 never.",
+    "Interval between integrity checks of this member's stored data; 0 disables them.",
   ),
-  "compaction-batch-limit": integer(1000, "now", "Revisions looked at in one batch of a compaction.", { min: 1 }),
-  "compaction-sleep-interval": duration("10ms", "now", "Pause between batches of a compaction."),
-  "watch-progress-notify-interval": duration("10m", "now", "Time between progress reports to idle watchers."),
-  "bootstrap-defrag-threshold-megabytes": integer(0, "now", "Defragment after a start when it frees this much.", {
-    unit: "MiB",
+  "compaction-batch-limit": integer(1000, "now", "Maximum number of revisions processed in one compaction batch.", {
+    min: 1,
   }),
-  "max-learners": integer(1, "now", "Most learners in the cluster."),
-  "downgrade-check-time": duration("5s", "now", "Time between checks of a downgrade; 0 never."),
-  "wait-cluster-ready-timeout": duration("5s", "never", "Longest wait for the cluster at start."),
+  "compaction-sleep-interval": duration("10ms", "now", "Pause between compaction batches."),
+  "watch-progress-notify-interval": duration("10m", "now", "Interval between progress notifications to idle watchers."),
+  "bootstrap-defrag-threshold-megabytes": integer(
+    0,
+    "now",
+    "Defragment after startup if it would free at least this many MiB; 0 disables it.",
+    {
+      unit: "MiB",
+    },
+  ),
+  "max-learners": integer(1, "now", "Maximum number of learners in the cluster."),
+  "downgrade-check-time": duration("5s", "now", "Interval between checks of a downgrade's progress; 0 disables them."),
+  "wait-cluster-ready-timeout": duration("5s", "never", "Maximum wait at startup for the cluster to be ready."),
 } as const;
 
 const unsafe = {
   "force-new-cluster": toggle(
     false,
     "now",
-    "Keep the data and remove all other members. Applies once; refused while they have a quorum.",
+    "Keep the data and remove all other members. Applies once, and is refused while the other members have a quorum.",
   ),
-  "unsafe-no-fsync": toggle(false, "now", "Do not wait for the disk. Loses data when the power fails."),
+  "unsafe-no-fsync": toggle(false, "now", "Disable fsync. A power failure can then lose acknowledged writes."),
 } as const;
 
 const development = {
-  dev: optionalCount("Start so many members on loopback instead, without TLS; 1 if no number follows.", {
+  dev: optionalCount("Start a local cluster of this many members (1 to 9, or 1 if omitted) on loopback, without TLS.", {
     min: 1,
     max: 9,
   }),
-  "dev-port": integer(0, "now", "First of the ports of --dev, two a member, one after the other; 0 takes free ones.", {
+  "dev-port": integer(0, "now", "First port for --dev. Each member uses two consecutive ports; 0 picks free ports.", {
     max: 65_518,
   }),
 } as const;
 
 const general = {
-  "config-file": text("", "now", "Read everything from this file instead (YAML or JSON)."),
+  "config-file": text("", "now", "Read all settings from this YAML or JSON file, ignoring other flags and variables."),
 } as const;
 
-/** The flags by the heading that `--help` shows them under. */
+/** The flags, grouped by their heading in `--help`. */
 export const flagSections = {
   Member: member,
   Clustering: clustering,
@@ -224,13 +300,13 @@ export const flagSections = {
   Auth: auth,
   "Profiling and monitoring": monitoring,
   Logging: logging,
-  Upkeep: upkeep,
+  Maintenance: upkeep,
   "Unsafe, for recovery and experiments": unsafe,
-  "Development (litecd's own)": development,
+  "Development (litecd extensions)": development,
   General: general,
 } as const;
 
-/** Every flag by its name. */
+/** All flags by name. */
 export const flags = {
   ...member,
   ...clustering,
@@ -251,7 +327,7 @@ export function isFlagName(name: string): name is FlagName {
   return Object.hasOwn(flags, name);
 }
 
-/** Flags that etcd 3.5 spells with `experimental-` in front; both spellings are taken. */
+/** Flags that have an `experimental-` prefix in etcd 3.5. Both spellings are accepted. */
 const onceExperimental: readonly FlagName[] = [
   "bootstrap-defrag-threshold-megabytes",
   "compact-hash-check-time",
@@ -274,12 +350,12 @@ const onceExperimental: readonly FlagName[] = [
   "watch-progress-notify-interval",
 ];
 
-/** The flag that a spelling of etcd 3.5 stands for. */
+/** Returns the flag for an `experimental-` name of etcd 3.5, if any. */
 export function flagOfExperimentalName(name: string): FlagName | undefined {
   return onceExperimental.find((flag) => name === `experimental-${flag}`);
 }
 
-/** Flags of old versions of etcd, ignored without a warning. They never take the next word as a value. */
+/** Flags of old etcd versions, ignored without a warning. They never consume the next argument as a value. */
 export const ignoredFlags: ReadonlySet<string> = new Set([
   "cluster-active-size",
   "cluster-remove-delay",

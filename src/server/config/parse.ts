@@ -1,4 +1,4 @@
-/** From command line, environment and config file to a config, a text to print, or one line of error. */
+/** Parses the command line, the environment and the config file into a server config, help or version text, or an error. */
 import { nearest } from "../../base/nearest.js";
 import { buildConfig, cautions } from "./build.js";
 import type { ConfigWarning, ServerConfig } from "./config.js";
@@ -10,53 +10,53 @@ import { flags, ignoredFlags } from "./flags.js";
 import { helpText, versionText } from "./help.js";
 import { ConfigError, isSwitch, naming, Settings, type Target, targetOf } from "./settings.js";
 
-/** What a config is made of. */
+/** Inputs of `parseConfig`. */
 export interface ConfigSources {
-  /** Words after the program's name. */
+  /** Command-line arguments, without the program name. */
   readonly argv: readonly string[];
   /** Environment variables by name. */
   readonly env: Environment;
-  /** Content of a text file; throws when it cannot be read. */
+  /** Returns the contents of a text file. Throws if the file cannot be read. */
   readonly readFile: (path: string) => string;
-  /** The address at which other machines reach this one, if it is known. */
+  /** Returns the address at which other machines can reach this machine, if known. */
   readonly defaultHost?: () => string | undefined;
-  /** Whether a person reads the log, who gets etcd's console form unless a flag says otherwise; false if absent. */
+  /** Whether the log goes to a terminal. If so, the default log format is "console". Default: false. */
   readonly isAtTerminal?: boolean;
 }
 
-/** What a server is to do: run, run a cluster for development, or print something and end. */
+/** Result of `parseConfig`: a server config, a development cluster, text to print, or an error. */
 export type ParsedConfig =
   | {
       readonly kind: "config";
-      /** What `startServer` takes. */
+      /** The config to pass to `startServer`. */
       readonly config: ServerConfig;
-      /** For the log, once there is one. */
+      /** Warnings to log once the logger has been created. */
       readonly warnings: readonly ConfigWarning[];
     }
   | {
       readonly kind: "dev";
-      /** What `--dev` asks for. */
+      /** Settings of the `--dev` cluster. */
       readonly dev: DevConfig;
     }
   | {
-      /** Which text was asked for. */
+      /** Whether `--help` or `--version` was given. */
       readonly kind: "help" | "version";
-      /** What to print. */
+      /** The text to print. */
       readonly text: string;
     }
   | {
       readonly kind: "error";
-      /** What the process should end with. */
+      /** The exit code for the process. */
       readonly exitCode: 1 | 2;
-      /** One line that says what is wrong. */
+      /** A one-line error message. */
       readonly message: string;
-      /** For the log, before the error. */
+      /** Warnings to log before the error. */
       readonly warnings: readonly ConfigWarning[];
     };
 
 /**
- * Decides what to start with. Flag and variable may not say the same thing; a config file makes all other flags and
- * variables count for nothing. Exit code 2: the command line cannot be read; 1: any other error.
+ * Parses flags, environment variables and the config file. Setting both a flag and its variable is an error. With a config file, all other
+ * flags and variables are ignored. An error has exit code 2 if the command line is invalid, and 1 otherwise.
  */
 export function parseConfig(sources: ConfigSources): ParsedConfig {
   try {
@@ -68,7 +68,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
   }
 }
 
-/** The config of a server without any flag. */
+/** Returns the config of a server started without flags. */
 export function defaultConfig(): ServerConfig {
   return buildConfig(new Settings());
 }
@@ -107,7 +107,7 @@ function fromFlags(env: Environment, settings: Settings, build: Build): ParsedCo
 
 interface FileSource extends Pick<ConfigSources, "readFile"> {
   readonly path: string;
-  /** Flags and variables that were set as well. */
+  /** Flags and variables that are set but ignored because of the file. */
   readonly ignored: readonly string[];
 }
 
@@ -116,7 +116,7 @@ function fromFile({ path, readFile, ignored }: FileSource, build: Build): Parsed
   const found = readConfigFile(contentOf(path, readFile), settings);
   const config = build(settings);
   const ignoring = {
-    message: "the config file is used alone: other flags and variables are ignored",
+    message: "using a config file: other flags and environment variables are ignored",
     fields: { path, ignored: ignored.join(", ") },
   };
   const alone = ignored.length === 0 ? [] : [ignoring];
@@ -127,16 +127,16 @@ function contentOf(path: string, readFile: (path: string) => string): string {
   try {
     return readFile(path);
   } catch (error) {
-    throw new ConfigError(`the config file cannot be read: ${error instanceof Error ? error.message : String(error)}`);
+    throw new ConfigError(`failed to read the config file: ${error instanceof Error ? error.message : String(error)}`);
   }
 }
 
-/** What the command line asks for. */
+/** The action that the command line requests. */
 type Request = "start" | "help" | "version";
 
 /**
- * Reads a command line as Go does: one or two dashes, `--x v` or `--x=v`, switches alone or with `=`, up to the
- * first word that is no flag. Throws ConfigError: exit 2 for what is no flag or no value, 1 for words left over.
+ * Parses a command line like Go's flag package: one or two dashes, `--x v` or `--x=v`, and boolean flags alone or with `=`. Stops at the
+ * first argument that is not a flag. Throws ConfigError with exit code 2 for an invalid flag or value, and 1 for extra arguments.
  */
 function readArguments(argv: readonly string[], settings: Settings): Request {
   const rest = [...argv];
@@ -147,7 +147,7 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
       break;
     }
     const [, name = "", text] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(word) ?? [];
-    if (name === "") throw new ConfigError(`this is no flag: ${word}`, 2);
+    if (name === "") throw new ConfigError(`invalid flag syntax: ${word}`, 2);
     if (text === undefined || text === "true") {
       if (name === "help" || name === "h") return "help";
       if (name === "version") return "version";
@@ -155,7 +155,7 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
     if (!ignoredFlags.has(name)) setArgument({ name, text }, rest, settings);
   }
   if (rest[0] !== undefined)
-    throw new ConfigError(`${JSON.stringify(rest[0])} is not a flag, and nothing else is taken`);
+    throw new ConfigError(`unexpected argument ${JSON.stringify(rest[0])}: litecd takes only flags`);
   return "start";
 }
 
@@ -164,12 +164,12 @@ interface Argument {
   readonly text: string | undefined;
 }
 
-/** Sets one flag; takes its value from `rest` when the word itself held none. */
+/** Sets one flag. Without `=value`, the value may be taken from `rest`. */
 function setArgument({ name, text }: Argument, rest: string[], settings: Settings): void {
   const target = targetOf(name);
   if (target === undefined) throw unknownFlag(name);
   const value = text ?? textWithout(target, rest);
-  if (value === undefined) throw new ConfigError(`--${name} needs a value`, 2);
+  if (value === undefined) throw new ConfigError(`--${name} requires a value`, 2);
   const exitCode = target.kind === "flag" ? ((flags[target.flag] as Flag<unknown>).badValueExit ?? 2) : 2;
   naming(`--${name}=${value}:`, exitCode, () => settings.setText(target, value));
   settings.keepWord({ name, value });
@@ -178,14 +178,14 @@ function setArgument({ name, text }: Argument, rest: string[], settings: Setting
 function unknownFlag(name: string): ConfigError {
   const near = nearestFlag(name);
   const question = near === undefined ? "" : `; did you mean --${near}?`;
-  return new ConfigError(`there is no flag --${name}${question} (litecd --help lists them all)`, 2);
+  return new ConfigError(`unknown flag --${name}${question} (see litecd --help)`, 2);
 }
 
 function nearestFlag(name: string): string | undefined {
   return nearest(name.replaceAll("_", "-"), Object.keys(flags));
 }
 
-/** The value of a flag that came without `=`. */
+/** Returns the value of a flag that was given without `=`. */
 function textWithout(target: Target, rest: string[]): string | undefined {
   if (isSwitch(target)) return "true";
   const bareText = target.kind === "flag" ? (flags[target.flag] as Flag<unknown>).bareText : undefined;
@@ -197,7 +197,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 
 const prefix = "ETCD_";
 
-/** `--max-txn-ops` is `ETCD_MAX_TXN_OPS`. */
+/** Converts a variable name such as `ETCD_MAX_TXN_OPS` to the flag name `max-txn-ops`. */
 function flagOfVariable(variable: string): string {
   return variable.slice(prefix.length).toLowerCase().replaceAll("_", "-");
 }
@@ -206,7 +206,7 @@ function variableOf(flag: string): string {
   return prefix + flag.toUpperCase().replaceAll("-", "_");
 }
 
-/** Throws ConfigError when a flag is set on the command line and by its variable, or when a variable has a bad value. */
+/** Applies the `ETCD_` variables. Throws ConfigError if a flag and its variable are both set, or if a value is invalid. */
 export function readEnvironment(env: Environment, settings: Settings): readonly ConfigWarning[] {
   const fromArguments = new Set(settings.spelled().keys());
   const warnings: ConfigWarning[] = [];
@@ -229,12 +229,12 @@ export function readEnvironment(env: Environment, settings: Settings): readonly 
   return warnings;
 }
 
-/** The path of the config file, if one is named. */
+/** Returns the path of the config file, if one is set. */
 function configFile(env: Environment, settings: Settings): string | undefined {
   return settings.values()["config-file"] || env["ETCD_CONFIG_FILE"] || undefined;
 }
 
-/** Flags and variables that are ignored because there is a config file, as they were written. */
+/** Returns the flags and variables that are ignored because of the config file, as the user spelled them. */
 function ignoredBesideFile(env: Environment, settings: Settings): readonly string[] {
   const given = [...settings.spelled()]
     .filter(([flag]) => flag !== "config-file")
@@ -247,10 +247,10 @@ function ignoredBesideFile(env: Environment, settings: Settings): readonly strin
   return [...given, ...variables.map(([variable]) => variable)];
 }
 
-/** Warnings about flags and feature gates that are set but change nothing. */
+/** Returns warnings about flags and feature gates that are set but have no effect. */
 function warningsOfEffect(settings: Settings): readonly ConfigWarning[] {
   const gates = gatesWithoutEffect(settings.values()["feature-gates"]).map((gate) => {
-    return { message: "this feature gate has no effect in this version yet", fields: { gate } };
+    return { message: "this feature gate has no effect in this version", fields: { gate } };
   });
   return [...gates, ...flagsWithoutEffect(settings)];
 }
@@ -261,19 +261,19 @@ function flagsWithoutEffect(settings: Settings): readonly ConfigWarning[] {
       case "now":
         return [];
       case "later":
-        return [{ message: "this flag has no effect in this version yet", fields: { flag: `--${spelling}` } }];
+        return [{ message: "this flag has no effect in this version", fields: { flag: `--${spelling}` } }];
       case "never":
-        return [{ message: "this flag has no meaning here and is ignored", fields: { flag: `--${spelling}` } }];
+        return [{ message: "this flag does not apply to litecd and is ignored", fields: { flag: `--${spelling}` } }];
     }
   });
 }
 
-/** A listen URL on all addresses of the machine. */
+/** Matches a listen URL that binds to all interfaces. */
 const everywhere = /^(https?):\/\/0\.0\.0\.0:(\d+)$/;
 
 /**
- * Completes the URLs to advertise, as etcd does: a member that listens on all addresses of its machine is not reachable at the
- * default `localhost`, nor at the default port if it listens on another one.
+ * Derives the advertised URLs that are not set, as etcd does. If a member listens on all interfaces, the default `localhost` URL is useless
+ * to other machines, and its port may be wrong.
  */
 function withAdvertisedUrls(
   config: ServerConfig,

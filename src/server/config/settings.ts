@@ -4,7 +4,7 @@ import { gateOfExperimentalSwitch } from "./feature-gates.js";
 import { BadValue, toggle } from "./flag-types.js";
 import { type FlagName, type FlagValues, flagOfExperimentalName, flags, isFlagName } from "./flags.js";
 
-/** The server cannot start. `exitCode` is 2 for a command line that cannot be read, 1 for everything else, as in etcd. */
+/** An invalid configuration. As in etcd, `exitCode` is 2 for an invalid command line, and 1 otherwise. */
 export class ConfigError extends Error {
   override readonly name = "ConfigError";
   readonly exitCode: 1 | 2;
@@ -18,12 +18,12 @@ export class ConfigError extends Error {
   }
 }
 
-/** A name that can be set: a flag under one of its spellings, or a switch of etcd 3.5 that became a feature gate. */
+/** A setting: a flag under one of its spellings, or an etcd 3.5 boolean flag that is now a feature gate. */
 export type Target =
   | { readonly kind: "flag"; readonly flag: FlagName; readonly spelling: string }
   | { readonly kind: "gate"; readonly gate: string; readonly spelling: string };
 
-/** Finds what a name (without dashes) sets; undefined when there is no such flag. */
+/** Looks up a flag name (without dashes). Returns undefined for an unknown flag. */
 export function targetOf(spelling: string): Target | undefined {
   if (isFlagName(spelling)) return { kind: "flag", flag: spelling, spelling };
   const flag = flagOfExperimentalName(spelling);
@@ -32,12 +32,12 @@ export function targetOf(spelling: string): Target | undefined {
   return gate === undefined ? undefined : { kind: "gate", gate, spelling };
 }
 
-/** Whether the target may stand without a value (`--pre-vote`). */
+/** Whether the target is a boolean flag, which needs no value (`--pre-vote`). */
 export function isSwitch(target: Target): boolean {
   return target.kind === "gate" || flags[target.flag].argument === undefined;
 }
 
-/** A flag of the command line, without dashes. */
+/** A flag from the command line, without its dashes. */
 export interface CommandWord {
   readonly name: string;
   readonly value: string;
@@ -45,9 +45,9 @@ export interface CommandWord {
 
 const gateSwitch = toggle(false, "later", "");
 
-/** The flags that were set; all others have their defaults. */
+/** The flags that were set. All other flags have their defaults. */
 export class Settings {
-  /** A file may leave out what the command line may not. */
+  /** Where the settings came from. A file may omit `advertise-client-urls` where the command line may not. */
   readonly source: "flags" | "file";
   private readonly given = new Map<FlagName, unknown>();
   private readonly spellings = new Map<FlagName, string>();
@@ -57,13 +57,13 @@ export class Settings {
     this.source = source;
   }
 
-  /** Sets from text. Throws {@link BadValue}, or {@link ConfigError} when a flag is set under two spellings. */
+  /** Sets a flag from a string. Throws {@link BadValue}, or {@link ConfigError} if the flag is set under two spellings. */
   setText(target: Target, text: string): void {
     if (target.kind === "gate") this.setGate(target, gateSwitch.parse(text));
     else this.set(target, flags[target.flag].parse(text));
   }
 
-  /** Sets from a value of a config file. Throws like {@link setText}. */
+  /** Sets a flag from a config file value. Throws the same errors as {@link setText}. */
   setFileValue(target: Target, value: unknown): void {
     if (target.kind === "gate") this.setGate(target, gateSwitch.fromFile(value));
     else this.set(target, flags[target.flag].fromFile(value));
@@ -73,31 +73,31 @@ export class Settings {
     return this.given.has(flag);
   }
 
-  /** Keeps a flag of the command line for {@link commandWords}. */
+  /** Records a command-line flag for {@link commandWords}. */
   keepWord(word: CommandWord): void {
     this.words.push(word);
   }
 
-  /** The flags of the command line in their order, with their values as they were written. */
+  /** Returns the command-line flags in order, with their unparsed values. */
   commandWords(): readonly CommandWord[] {
     return this.words;
   }
 
-  /** Flags that were set, as they were spelled. */
+  /** Returns the flags that were set, with the spelling used for each. */
   spelled(): ReadonlyMap<FlagName, string> {
     return this.spellings;
   }
 
   values(): FlagValues {
     const defaults = Object.entries(flags).map(([name, flag]) => [name, flag.parse(flag.defaultText)] as const);
-    // Every value came out of the parser of its own flag.
+    // The cast is safe: each value was produced by its own flag's parser.
     return Object.fromEntries([...defaults, ...this.given]) as unknown as FlagValues;
   }
 
   private set(target: Target & { kind: "flag" }, value: unknown): void {
     const before = this.spellings.get(target.flag);
     if (before !== undefined && before !== target.spelling) {
-      throw new ConfigError(`--${before} and --${target.spelling} are the same flag; set one of them`);
+      throw new ConfigError(`--${before} and --${target.spelling} are the same flag; set only one of them`);
     }
     this.given.set(target.flag, value);
     this.spellings.set(target.flag, target.spelling);
@@ -110,7 +110,7 @@ export class Settings {
   }
 }
 
-/** Runs `work`, and puts `subject`, which says where a value was set, in front of the error for a bad one. */
+/** Runs `work`, and converts a BadValue to a ConfigError that starts with `subject`: the flag, variable or key being parsed. */
 export function naming<T>(subject: string, exitCode: 1 | 2, work: () => T): T {
   try {
     return work();

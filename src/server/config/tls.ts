@@ -1,4 +1,4 @@
-/** The part of the config about TLS, with its checks and warnings. */
+/** Builds and validates the TLS config, and warns about insecure or unused TLS settings. */
 import { getCiphers } from "node:tls";
 import type { KeyPairFiles, NameRule, TlsConfig, TlsIdentity, TlsProtocol } from "../tls/files.js";
 import type { ConfigWarning, ServerConfig } from "./config.js";
@@ -20,7 +20,7 @@ export function tlsConfig(values: FlagValues) {
 }
 
 function clientTlsOf(values: FlagValues, protocol: TlsProtocol): TlsConfig {
-  // Only checked: in etcd the gateway connects with this certificate, but here it needs no connection.
+  // Validated but unused: etcd's gateway connects to the server with this certificate, but litecd's gateway runs in-process.
   pairOf(values, "client-cert-file", "client-key-file");
   return {
     side: "client",
@@ -49,7 +49,7 @@ function peerTlsOf(values: FlagValues, protocol: TlsProtocol): TlsConfig {
   };
 }
 
-/** As in etcd, given files take precedence over a self-signed certificate. */
+/** As in etcd, certificate files take precedence over a self-signed certificate. */
 function identityOf(values: FlagValues, pair: KeyPairFiles | undefined, made: boolean): TlsIdentity | undefined {
   if (pair !== undefined) return { kind: "files", ...pair };
   if (!made) return undefined;
@@ -63,14 +63,14 @@ type ListFlag = { [Name in FlagName]: FlagValues[Name] extends readonly string[]
 
 function pairOf(values: FlagValues, cert: TextFlag, key: TextFlag): KeyPairFiles | undefined {
   const [certFile, keyFile] = [values[cert], values[key]];
-  if ((certFile === "") !== (keyFile === "")) throw new ConfigError(`--${cert} and --${key} go together`);
+  if ((certFile === "") !== (keyFile === "")) throw new ConfigError(`--${cert} and --${key} must be set together`);
   return certFile === "" ? undefined : { certFile, keyFile };
 }
 
 function nameRuleOf(values: FlagValues, cnFlag: ListFlag, hostFlag: ListFlag): NameRule {
   const [commonNames, hostnames] = [values[cnFlag], values[hostFlag]];
   if (commonNames.length > 0 && hostnames.length > 0) {
-    throw new ConfigError(`--${cnFlag} and --${hostFlag} exclude each other`);
+    throw new ConfigError(`--${cnFlag} and --${hostFlag} cannot be used together`);
   }
   if (commonNames.length > 0) return { kind: "commonNames", names: commonNames };
   return hostnames.length > 0 ? { kind: "hostnames", names: hostnames } : { kind: "any" };
@@ -81,12 +81,12 @@ function protocolOf(values: FlagValues): TlsProtocol {
   const [min, max] = [values["tls-min-version"], values["tls-max-version"]];
   if (min === "TLS1.3" && (max === "TLS1.2" || suites.length > 0)) {
     throw new ConfigError(
-      "--tls-min-version=TLS1.3 goes neither with --tls-max-version=TLS1.2 nor with --cipher-suites",
+      "--tls-min-version=TLS1.3 cannot be used with --tls-max-version=TLS1.2 or with --cipher-suites",
     );
   }
   const ciphers = naming("--cipher-suites", 1, () => suites.map(opensslName));
   if (max === "TLS1.2" && ciphers.length > 0 && ciphers.every((cipher) => cipher.startsWith("TLS_"))) {
-    throw new ConfigError("--cipher-suites holds suites of TLS 1.3 only, and --tls-max-version is TLS1.2");
+    throw new ConfigError("--cipher-suites contains only TLS 1.3 suites, but --tls-max-version is TLS1.2");
   }
   return {
     minVersion: min === "TLS1.3" ? "TLSv1.3" : "TLSv1.2",
@@ -113,7 +113,7 @@ function checkListenFlags(
     const url = values[flag].find(isSecureUrl);
     if (url === undefined) continue;
     throw new ConfigError(
-      `--${flag} holds ${url}, which needs ${certFlag} and ${certFlag.replace("cert", "key")}, or ${auto}`,
+      `--${flag} contains ${url}, which requires ${certFlag} and ${certFlag.replace("cert", "key")}, or ${auto}`,
     );
   }
 }
@@ -122,7 +122,7 @@ function orUndefined(text: string): string | undefined {
   return text === "" ? undefined : text;
 }
 
-/** Warnings about likely mistakes: files that are not used, and ports that are less protected than they seem. */
+/** Returns warnings about likely mistakes: unused certificate files, and ports that are less protected than they seem. */
 export function tlsCautions(config: ServerConfig): readonly ConfigWarning[] {
   const clientUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
   return [
@@ -136,22 +136,22 @@ function cautionsOfSide(tls: TlsConfig, urls: readonly string[]): readonly Confi
   const fields = { side: tls.side };
   const isUsed = urls.some(isSecureUrl);
   const messages: (readonly [boolean, string])[] = [
-    [tls.identity !== undefined && !isUsed, "TLS is set up, but no URL that is listened on has https: it is not used"],
+    [tls.identity !== undefined && !isUsed, "TLS is configured but unused: no listen URL uses https"],
     [
       tls.requireCertificate && urls.some((url) => !isSecureUrl(url)),
-      "certificates are demanded, but not from those who come to a URL without https",
+      "client certificates are required, but cannot be enforced on listen URLs without https",
     ],
     [
       !tls.requireCertificate && isUsed && (tls.nameRule.kind !== "any" || tls.crlFile !== undefined),
-      "names or a revocation list are given, but no certificate is demanded: everybody is let in",
+      "allowed names or a revocation list are set, but client certificates are not required: every connection is accepted",
     ],
     [
       tls.requireCertificate && isUsed && tls.trustedCaFile === undefined,
-      "certificates are demanded, and those of every public authority are good: no CA file is given",
+      "client certificates are required, but no CA file is set: certificates from any public CA are accepted",
     ],
     [
       isUsed && tls.side === "peer" && tls.identity?.kind === "selfSigned",
-      "members encrypt what they say, and cannot know to whom: --peer-auto-tls",
+      "with --peer-auto-tls, peer traffic is encrypted but peers are not authenticated",
     ],
   ];
   return messages.flatMap(([applies, message]) => (applies ? [{ message, fields }] : []));
@@ -159,7 +159,7 @@ function cautionsOfSide(tls: TlsConfig, urls: readonly string[]): readonly Confi
 
 const sharedAuthority: ConfigWarning = {
   message:
-    "certificates of clients are good among members too: both trust one CA, and no --peer-cert-allowed-cn is given",
+    "client certificates are also valid as peer certificates: both use the same CA, and --peer-cert-allowed-cn is not set",
   fields: { side: "peer" },
 };
 
@@ -168,10 +168,7 @@ function sharesAuthority({ clientTls, peerTls, listenPeerUrls }: ServerConfig): 
   return peerTls.trustedCaFile !== undefined && peerTls.trustedCaFile === clientTls.trustedCaFile;
 }
 
-/**
- * All cipher suites of Go, whose names `--cipher-suites` takes, with OpenSSL's names. OpenSSL has dropped the last ones as
- * insecure.
- */
+/** Maps Go's cipher suite names, which `--cipher-suites` takes, to OpenSSL's. OpenSSL has dropped the last few as insecure. */
 const opensslNames: Readonly<Record<string, string>> = {
   TLS_AES_128_GCM_SHA256: "TLS_AES_128_GCM_SHA256",
   TLS_AES_256_GCM_SHA384: "TLS_AES_256_GCM_SHA384",
@@ -202,10 +199,11 @@ const opensslNames: Readonly<Record<string, string>> = {
   TLS_RSA_WITH_RC4_128_SHA: "RC4-SHA",
 };
 
-/** OpenSSL's name of a cipher suite. Throws {@link BadValue} for one that Go does not know or that this OpenSSL does not have. */
+/** Returns OpenSSL's name for a cipher suite. Throws {@link BadValue} if Go does not define the suite or this OpenSSL lacks it. */
 function opensslName(goName: string): string {
   const found = Object.hasOwn(opensslNames, goName) ? opensslNames[goName] : undefined;
-  if (found === undefined) throw new BadValue(`holds ${JSON.stringify(goName)}, which is no cipher suite by Go's name`);
+  if (found === undefined)
+    throw new BadValue(`contains ${JSON.stringify(goName)}, which is not a Go cipher suite name`);
   if (getCiphers().includes(found.toLowerCase())) return found;
-  throw new BadValue(`holds ${goName}, which is broken, and which the OpenSSL of this server does not have`);
+  throw new BadValue(`contains ${goName}, which is insecure and not supported by this server's OpenSSL`);
 }
