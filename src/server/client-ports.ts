@@ -1,4 +1,4 @@
-/** The ports for clients, with gRPC, the JSON gateway and plain HTTP on them. */
+/** Opens the client ports, which serve gRPC, the JSON gateway and plain HTTP. */
 import type { Socket } from "node:net";
 import { serverVersion, storageVersionIn, versionForClients } from "../base/versions.js";
 import type { Services } from "./api/types.js";
@@ -18,7 +18,7 @@ import type { Logger } from "./runtime/logger.js";
 import type { Admission } from "./tls/acceptor.js";
 import { certificateNameOf } from "./tls/names.js";
 
-/** Calls under way may take this long, and two elections, after the server was told to end: as long as any request. */
+/** At shutdown, calls in flight get this long plus two election timeouts to finish, which equals the request timeout. */
 const drainBaseMs = 5000;
 
 export interface ClientPortsOptions {
@@ -27,7 +27,7 @@ export interface ClientPortsOptions {
   readonly member: Member;
   readonly services: Services;
   readonly metrics: Metrics;
-  /** Which clients may connect over TLS; undefined if no URL has it. */
+  /** TLS settings for accepting clients; undefined if no URL uses TLS. */
   readonly admission: Admission | undefined;
   readonly reserve: FileReserve;
   readonly onFatal: (error: unknown) => void;
@@ -36,9 +36,9 @@ export interface ClientPortsOptions {
 export interface ClientPorts {
   readonly clientUrls: readonly string[];
   readonly metricsUrls: readonly string[];
-  /** The given URLs, with the port that was chosen where they say 0. */
+  /** Returns the given URLs with port 0 replaced by the port that was bound. */
   advertised(urls: readonly string[]): readonly string[];
-  /** Starts serving, also the connections that came earlier. */
+  /** Starts serving, including connections that were accepted earlier. */
   serve(): void;
   close(): Promise<void>;
 }
@@ -59,12 +59,12 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     clientUrls: config.listenClientUrls,
     clientHttpUrls: config.listenClientHttpUrls,
     metricsUrls: config.listenMetricsUrls,
-    // Without --client-cert-auth the name in a certificate identifies no user.
+    // Without --client-cert-auth, the certificate's common name does not identify a user.
     grpc: (socket, { certificateName }) => rpc.accept(socket, config.clientCertAuth ? certificateName : undefined),
     http: (socket) => http.accept(socket),
     metrics,
   });
-  // Metrics and health are served at once, also while the member still waits for others.
+  // Metrics URLs serve immediately, even while the member is still waiting for its peers.
   const listeners = await openListeners(
     requests.map((request) => (request.http1 === metrics ? request : { ...request, hold: true })),
     {

@@ -1,5 +1,5 @@
 /**
- * The public face of the server: start a member inside a process.
+ * Public API of the server: runs a member inside the current process.
  *
  * @module litecd/server
  */

@@ -1,4 +1,4 @@
-/** Where the log of a server is written: its outputs, its files and their rotation, and a level that can change while it runs. */
+/** Log destinations, log file rotation, and changing the log level at runtime. */
 import { closeSync, createReadStream, createWriteStream, fstatSync, openSync, renameSync, writeSync } from "node:fs";
 import { readdir, rename, rm } from "node:fs/promises";
 import { dirname, extname, join, resolve } from "node:path";
@@ -9,8 +9,8 @@ import { createLogger, type Logger, type LogLevel } from "./runtime/logger.js";
 export interface OpenLog {
   readonly logger: Logger;
   /**
-   * Switches between "debug" and the configured level; returns the new one. Triggered by a signal and not by a request, so that
-   * clients cannot change it.
+   * Toggles between "debug" and the configured level, and returns the new level. Triggered by SIGUSR2 and not by a request, so that clients
+   * cannot change the level.
    */
   toggleDebug(): LogLevel;
 }
@@ -22,7 +22,7 @@ export interface StandardOutputs {
 
 type Writer = (line: string) => void;
 
-/** Throws the system's error if a file cannot be opened. */
+/** Throws the system error if a log file cannot be opened. */
 export function openLog(config: LogConfig, standard: StandardOutputs): OpenLog {
   let { level } = config;
   const usual = level === "debug" ? "info" : level;
@@ -47,7 +47,7 @@ function writerOf(output: LogOutput, { rotation }: LogConfig, { stdout, stderr }
       const { path } = output;
       let failed = false;
       const onFailure = (error: unknown): void => {
-        if (!failed) stderr.write(`litecd: lines of the log are lost, ${path} cannot be written: ${String(error)}\n`);
+        if (!failed) stderr.write(`litecd: failed to write to ${path}, log lines are being lost: ${String(error)}\n`);
         failed = true;
       };
       const file = new LogFile({ path, rotation, now: () => new Date(), onFailure });
@@ -60,15 +60,15 @@ export interface LogFileOptions {
   readonly path: string;
   readonly rotation: LogRotation | undefined;
   readonly now: () => Date;
-  /** Hears of every failure: a full disk costs lines of the log, not the member. */
+  /** Called on every failure. A full disk loses log lines, but does not stop the member. */
   readonly onFailure: (error: unknown) => void;
 }
 
 const msPerDay = 86_400_000;
 
 /**
- * A log file. Lines are written synchronously, so that the last one is there even if the process dies. With rotation, a full file
- * is renamed to name-<time>.ext, and older ones are compressed and deleted, as etcd's logger does it.
+ * A log file. Writes are synchronous, so the last line survives a process crash. With rotation, a full file is renamed to name-<time>.ext,
+ * and older files are compressed or deleted, as in etcd.
  */
 export class LogFile {
   private readonly options: LogFileOptions;
@@ -76,7 +76,7 @@ export class LogFile {
   private sizeBytes: number;
   private cleaning: Promise<void> = Promise.resolve();
 
-  /** Throws the system's error if the file cannot be opened. */
+  /** Throws the system error if the file cannot be opened. */
   constructor(options: LogFileOptions) {
     this.file = openSync(options.path, "a", 0o600);
     const found = fstatSync(this.file);
@@ -100,7 +100,7 @@ export class LogFile {
     }
   }
 
-  /** Resolves when older files are compressed and deleted as configured. */
+  /** Resolves when the pending compression and deletion of rotated files has finished. */
   settled(): Promise<void> {
     return this.cleaning;
   }
@@ -139,7 +139,7 @@ function backupName(path: string, time: string): string {
   return `${path.slice(0, path.length - extension.length)}-${time}${extension}`;
 }
 
-/** The older files of a log, the newest first. */
+/** Lists the rotated files of a log, newest first. */
 async function backupsOf(path: string): Promise<readonly Backup[]> {
   const directory = dirname(path);
   const [before = "", after = ""] = backupName(path, "\n").split("\n");
@@ -160,7 +160,7 @@ function timeText(now: Date, localTime: boolean): string {
   return shown.toISOString().replaceAll(":", "-").replace("Z", "");
 }
 
-/** The compressed file gets its name when it is complete. */
+/** Compresses to a temporary file, which is renamed once it is complete. */
 async function compressFile(path: string): Promise<void> {
   const { createGzip } = await import("node:zlib");
   const unfinished = `${path}.gz.tmp`;

@@ -1,4 +1,4 @@
-/** The `litecd` program: prints what it is asked for, or runs a member until it is told to end. */
+/** Entry point of `litecd`: prints the help or version, or runs a member, a development cluster or a proxy until shutdown. */
 import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
 import { decodeText } from "../base/text.js";
@@ -14,11 +14,11 @@ import { boundNewSpace } from "./runtime/new-space.js";
 import { growOldSpaceWithBuffers } from "./runtime/old-space.js";
 import { defaultHost, readerGone, type StandardOutput, tellServiceManager } from "./runtime/process.js";
 
-/** What the program needs of its process. */
+/** The parts of `process` that the program uses. */
 export interface World {
-  /** Node and the program's file come first. */
+  /** The first two elements are the Node executable and the script. */
   readonly argv: readonly string[];
-  /** What starts the program again: the first two words of `argv` if undefined. */
+  /** The command that starts another instance of this program. Default: the first two elements of `argv`. */
   readonly program?: Pick<DevProgram, "command" | "args">;
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stdout: StandardOutput;
@@ -26,7 +26,7 @@ export interface World {
   exitCode?: number | string | null | undefined;
   exit(code: number): void;
   on(event: WorldEvent, listener: (reason: unknown) => void): void;
-  /** Sends to the parent process, if it opened a channel. */
+  /** Sends a message to the parent process, if there is an IPC channel. */
   send?(message: string): unknown;
 }
 
@@ -48,16 +48,16 @@ interface StartedServer {
   close(): Promise<void>;
 }
 
-/** The member cannot trust its memory or its disk. */
+/** Exit code when the member's memory or disk state can no longer be trusted. */
 const exitFatal = 70;
 const exitFailed = 1;
-/** Nothing reads stdout or stderr. Shells report SIGPIPE with this code. */
+/** Exit code when stdout or stderr is closed. Shells report SIGPIPE with this code. */
 const exitUnread = 141;
 
-/** Loaded only when there is a config, so that help, version and errors appear at once. */
+/** Loads the server lazily, so that help, version and config errors are printed without delay. */
 const loadServer = (): Promise<Program> => import("./index.js");
 
-/** Runs the program. Resolves when there is nothing left to do: after a text or an error, or when the member has ended. */
+/** Runs the program. Resolves after printing help, the version or an error, or when the member has stopped. */
 export async function main(world: World, load: () => Promise<Program> = loadServer): Promise<void> {
   const unread = readerGone([world.stdout, world.stderr]);
   unread.addEventListener("abort", () => (world.exitCode = exitUnread), { once: true });
@@ -85,7 +85,7 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
       const log = tryOpenLog(world, parsed.config.log);
       if (log === undefined) return;
       const { logger } = log;
-      world.on("SIGUSR2", () => logger.warn("the log level has changed", { "log-level": log.toggleDebug() }));
+      world.on("SIGUSR2", () => logger.warn("changed the log level", { "log-level": log.toggleDebug() }));
       for (const { message, fields } of parsed.warnings) logger.warn(message, fields);
       boundNewSpace();
       growOldSpaceWithBuffers();
@@ -94,7 +94,7 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
   }
 }
 
-/** The last line has the reason: plain text for an unreadable command line, else a log line, as in etcd. */
+/** Reports a config error as the last line: plain text for an invalid command line, otherwise a log line, as in etcd. */
 async function refuse(
   world: World,
   { message, exitCode, warnings }: ParsedConfig & { readonly kind: "error" },
@@ -106,14 +106,14 @@ async function refuse(
   else logger.error("failed to verify flags", { error: message, ...(await hintOn(message)) });
 }
 
-/** What to do about an error, for the line that tells of it. */
+/** Returns the `hint` log field for an error message, if there is a hint. */
 async function hintOn(message: string): Promise<{ readonly hint?: string }> {
   const { remedyFor } = await import("./config/bootstrap-checks.js");
   const hint = remedyFor(message);
   return hint === undefined ? {} : { hint };
 }
 
-/** For errors that come before the configured log is open. */
+/** Returns a logger for errors that occur before the configured log is open. */
 function defaultLogger(world: World, format: LogConfig["format"]): Logger {
   const write = (line: string): unknown => world.stderr.write(line);
   return createLogger({ level: "info", format, write, now: () => new Date() }, "main");
@@ -125,7 +125,7 @@ function formatWithoutConfig({ argv, env, stderr }: World): LogConfig["format"] 
   return stderr.isTTY === true && requested !== "json" ? "console" : "json";
 }
 
-/** Whether stderr may get plain text: it is a terminal, and no JSON log is written there, which a program may be parsing. */
+/** Whether plain text may be written to stderr: it is a terminal, and does not carry a JSON log that a program may be parsing. */
 function showsText({ stderr }: World, { log }: ServerConfig): boolean {
   return stderr.isTTY === true && (log.format !== "json" || log.outputs.every(({ kind }) => kind === "file"));
 }
@@ -144,12 +144,12 @@ interface Start {
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly load: () => Promise<Program>;
-  /** Aborts when nothing reads stdout or stderr. */
+  /** Aborts when stdout or stderr is closed. */
   readonly unread: AbortSignal;
 }
 
 async function runMember(world: World, { config, logger, load, unread }: Start): Promise<void> {
-  const onFatal = endOnBugs(world, logger, "the member cannot go on and ends at once");
+  const onFatal = endOnBugs(world, logger, "fatal error; exiting immediately");
   const signal = untilTold(world, unread, ({ name }) => logger.info("received a signal", { signal: name }));
   logger.info("starting litecd", { version: litecdVersion, name: config.name, "data-dir": config.dataDir });
   try {
@@ -162,7 +162,7 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
     if (why === "removed") await warnOfRemoval(logger, config);
     await Promise.all([tellServiceManager("stopping", { env: world.env, logger }), server.close()]);
   } catch (error) {
-    // An aborted start is no failure.
+    // An aborted start is not a failure.
     if (!signal.aborted || error !== signal.reason) {
       if (isRemoval(error)) await warnOfRemoval(logger, config);
       else await reportFailure(world, { config, logger }, error);
@@ -170,11 +170,11 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
       return;
     }
   }
-  logger.info("the member has ended");
+  logger.info("member stopped");
   world.exit(unread.aborted ? exitUnread : 0);
 }
 
-/** The advice follows the log line as plain text where that is allowed, and is a field of the line otherwise. */
+/** Logs the error. The hint follows as plain text where that is allowed, and is a field of the log line otherwise. */
 async function reportFailure(
   world: World,
   { config, logger }: Pick<Start, "config" | "logger">,
@@ -183,7 +183,7 @@ async function reportFailure(
   const text = explain(error);
   const advice = adviceOn(error, config);
   const hint = advice === "" || showsText(world, config) ? await hintOn(text) : { hint: advice.trim() };
-  logger.error("the member ends with an error", { error: text, ...hint });
+  logger.error("member stopped with an error", { error: text, ...hint });
   if (showsText(world, config)) world.stderr.write(advice);
 }
 
@@ -215,15 +215,15 @@ interface ProxyStart {
   readonly unread: AbortSignal;
 }
 
-/** Runs one of the programs that stand in front of members (proxy/main.ts). */
+/** Runs the gateway or the gRPC proxy (proxy/main.ts). */
 async function proxy(world: World, { name, words, unread }: ProxyStart): Promise<void> {
   const { runProxy } = await import("../proxy/main.js");
   let hasRun = false;
   const run = (logger: Logger, shownWords: readonly string[]) => {
     hasRun = true;
     logger.info("Running: ", { args: ["litecd", name, ...shownWords], version: litecdVersion });
-    const onFatal = endOnBugs(world, logger, "the program cannot go on and ends at once");
-    const signal = untilTold(world, unread, (told) => logger.info("received a signal", { signal: told.name }));
+    const onFatal = endOnBugs(world, logger, "fatal error; exiting immediately");
+    const signal = untilTold(world, unread, (received) => logger.info("received a signal", { signal: received.name }));
     return { told: aborted(signal), onFatal };
   };
   const code = await runProxy(name, words, { env: world.env, stdout: world.stdout, stderr: world.stderr, run });
@@ -231,7 +231,7 @@ async function proxy(world: World, { name, words, unread }: ProxyStart): Promise
   else if (!unread.aborted) world.exitCode = code;
 }
 
-/** An uncaught error is a bug, after which nothing in memory can be trusted. Returns what ends the process for one. */
+/** Exits on any uncaught error, since in-memory state cannot be trusted after a bug. Returns the handler, for other fatal errors. */
 function endOnBugs(world: World, logger: Logger, message: string): (error: unknown) => void {
   const onFatal = (error: unknown): void => {
     const evidence = error instanceof InvariantError ? error.details : {};
@@ -254,32 +254,32 @@ const signals: readonly Signal[] = [
 ];
 
 /**
- * Aborts at the first signal, when nothing reads the output, or when a parent process with a channel to this one is gone, so that
- * members of a development cluster do not outlive it. A second signal ends the process at once.
+ * Returns a signal that aborts on SIGTERM or SIGINT, when stdout or stderr is closed, or when the parent's IPC channel disconnects, so that
+ * `--dev` members do not outlive their parent. A second SIGTERM or SIGINT exits immediately.
  */
 function untilTold(world: World, unread: AbortSignal, onSignal: (signal: Signal) => void): AbortSignal {
-  const told = new AbortController();
+  const controller = new AbortController();
   for (const signal of signals) {
     world.on(signal.name, () => {
       onSignal(signal);
-      if (told.signal.aborted) world.exit(128 + signal.number);
-      else told.abort();
+      if (controller.signal.aborted) world.exit(128 + signal.number);
+      else controller.abort();
     });
   }
-  world.on("disconnect", () => told.abort());
-  if (unread.aborted) told.abort();
-  else unread.addEventListener("abort", () => told.abort(), { once: true });
-  return told.signal;
+  world.on("disconnect", () => controller.abort());
+  if (unread.aborted) controller.abort();
+  else unread.addEventListener("abort", () => controller.abort(), { once: true });
+  return controller.signal;
 }
 
-function aborted(signal: AbortSignal): Promise<"told"> {
+function aborted(signal: AbortSignal): Promise<"aborted"> {
   return new Promise((resolve) => {
-    if (signal.aborted) resolve("told");
-    else signal.addEventListener("abort", () => resolve("told"), { once: true });
+    if (signal.aborted) resolve("aborted");
+    else signal.addEventListener("abort", () => resolve("aborted"), { once: true });
   });
 }
 
-/** With etcd's texts, because people search for them. */
+/** Uses etcd's messages, because users search for them. */
 async function warnOfRemoval(logger: Logger, { dataDir }: ServerConfig): Promise<void> {
   const error = "the member has been permanently removed from the cluster";
   logger.warn("server error", { error, ...(await hintOn(error)) });
@@ -290,14 +290,14 @@ function isRemoval(error: unknown): boolean {
   return (error as { reason?: unknown }).reason === "memberRemoved";
 }
 
-/** Errors may bring an exit code of their own; broken invariants are fatal. */
+/** Returns the error's own exit code, if it has one. An invariant violation is fatal. */
 function exitCodeOf(error: unknown): number {
   const { exitCode } = error as { exitCode?: unknown };
   if (typeof exitCode === "number") return exitCode;
   return error instanceof InvariantError ? exitFatal : exitFailed;
 }
 
-/** The message alone for expected errors, which have a code or a reason; others are shown with their stack. */
+/** Formats an error: only the message for an expected error (one with a code or a reason), and the stack trace otherwise. */
 function explain(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const expected = "reason" in error || "code" in error;

@@ -1,6 +1,6 @@
 /**
- * Starts a server: opens the member, builds the services on it, publishes it to its cluster, serves clients, and closes all that
- * in reverse. The parts are connected here and in member/member.ts; all decisions are theirs.
+ * Starts a server: opens the member, creates the API services, publishes the member to its cluster and serves clients. Shutdown runs in
+ * reverse order. This file and member/member.ts only wire the components together.
  */
 import { resolve } from "node:path";
 import { memberVersion } from "../base/versions.js";
@@ -31,41 +31,41 @@ import { openTracing } from "./tracing/open.js";
 import type { Tracing } from "./tracing/tracing.js";
 import type { AppliedBatch } from "./workers/types.js";
 
-/** What `startServer` takes. */
+/** Options of `startServer`. */
 export interface StartOptions {
-  /** Made by `parseConfig` or `defaultConfig`, and changed as needed. */
+  /** The result of `parseConfig` or `defaultConfig`, with any overrides. */
   readonly config: ServerConfig;
-  /** Gets the server's log; `silentLogger` drops it. */
+  /** Receives the server's log. Use `silentLogger` to discard it. */
   readonly logger: Logger;
-  /** Called once if memory and disk may differ: the process must end (exit code 70), whatever else is under way. */
+  /** Called once if in-memory and on-disk state may have diverged. The process must then exit immediately (litecd uses exit code 70). */
   readonly onFatal: (error: unknown) => void;
-  /** Aborts a start that still waits, for other members perhaps: it is undone and rejects with the signal's reason. */
+  /** Aborts a start that is still waiting, for example for a quorum. `startServer` then cleans up and rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A member that serves. The caller closes it. */
+/** A running member. The caller must close it. */
 export interface RunningServer {
-  /** Where clients reach this server, with the ports that were chosen where the config said 0. */
+  /** The client URLs that the server listens on, with port 0 replaced by the port that was bound. */
   readonly clientUrls: readonly string[];
-  /** Where its metrics are served besides. */
+  /** The additional URLs that serve metrics, from `listenMetricsUrls`. */
   readonly metricsUrls: readonly string[];
-  /** Resolves when the cluster has removed this member, which then has to be closed. Never rejects. */
+  /** Resolves when this member has been removed from the cluster. The caller must then close it. Never rejects. */
   readonly removed: Promise<void>;
-  /** Ends cleanly: leadership is handed over, streams are told, calls under way finish, what is acknowledged is on disk. */
+  /** Shuts down gracefully: transfers leadership, ends streams, and waits for calls in flight. All acknowledged writes are on disk. */
   close(): Promise<void>;
 }
 
 /**
- * Starts one member and resolves when it serves, which takes a quorum. Rejects if it cannot: bad data directory, bad
- * certificate, port in use, nothing to join, removed from its cluster.
+ * Starts a member, and resolves when it is ready to serve clients, which requires a quorum. Rejects if the data directory or a certificate
+ * is invalid, a port is in use, there is no cluster to join, or the member has been removed.
  */
 export function startServer(options: StartOptions): Promise<RunningServer> {
   return startServerWith(options, "threads");
 }
 
-/** The same, with a choice of where durable work runs. */
+/** Like `startServer`, with a choice of running storage on worker threads or inline. */
 export async function startServerWith(given: StartOptions, durable: DurableMode): Promise<RunningServer> {
-  // Absolute, because the process may have to change its working directory.
+  // Use an absolute path, because the process may have to change its working directory.
   const options = { ...given, config: { ...given.config, dataDir: resolve(given.config.dataDir) } };
   const { config, logger, signal = new AbortController().signal } = options;
   assertUsable(config);
@@ -116,12 +116,12 @@ function listenUrlsOf(config: ServerConfig): readonly string[] {
   return [...listenPeerUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
 }
 
-/** Who connects too many is told of once, however many they are. */
+/** Creates the file descriptor reserve. A burst of excess connections is logged only once. */
 function reserveOf(logger: Logger, metrics: Metrics): FileReserve {
   return fileReserve({
     onExcess: () => metrics.excessConnections.inc(),
     onFull: ({ openFilesMax, kept }) =>
-      logger.in("listen").warn("too many connections for the limit of open files, further ones are refused", {
+      logger.in("listen").warn("too many connections for the open file limit; refusing new connections", {
         "open-files-max": openFilesMax,
         "kept-for-the-member": kept,
       }),
@@ -162,7 +162,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
   return { ...ports, close: () => ports.close().finally(() => audit.flush()) };
 }
 
-/** Until the cluster knows this member, connections of clients wait in the queue of the port. */
+/** Publishes the member to the cluster. Client connections are held until this has finished. */
 async function publishMember(
   { config, logger, signal }: StartOptions & { readonly signal: AbortSignal },
   { replica, removed, clock }: Member,

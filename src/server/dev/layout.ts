@@ -1,4 +1,4 @@
-/** Directories and ports of a development cluster. A cluster whose data is kept also keeps its ports. */
+/** Directories and ports of a development cluster. A cluster with persistent data reuses its ports. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
@@ -15,18 +15,18 @@ export interface DevMember {
 
 export interface DevLayout {
   readonly directory: string;
-  /** Whether the directory outlives the cluster. */
+  /** Whether the directory remains after the cluster stops. */
   readonly kept: boolean;
   readonly members: readonly DevMember[];
 }
 
-/** The development cluster cannot start as asked. */
+/** The development cluster cannot start with the given settings. */
 export class DevRefused extends Error {
   override readonly name = "DevRefused";
   readonly reason = "dev";
 }
 
-/** The ports of a cluster, which its directory has to remember: the members know each other by them. */
+/** The cluster's ports. They are saved in its directory because the members have stored each other's peer URLs. */
 interface SavedPorts {
   readonly ports: readonly number[];
 }
@@ -34,7 +34,7 @@ interface SavedPorts {
 const portsFile = "dev.json";
 const host = "127.0.0.1";
 
-/** Makes the directory and chooses the ports. Throws DevRefused if the directory holds another cluster, or if a port is taken. */
+/** Creates the directory and chooses the ports. Throws DevRefused if the directory holds a different cluster or a port is in use. */
 export async function createLayout(
   { memberCount, portBase, dataDir }: DevConfig,
   isTaken: (port: number) => Promise<boolean> = hasListener,
@@ -45,7 +45,7 @@ export async function createLayout(
   const saved = kept ? readSavedPorts(directory) : undefined;
   if (kept && saved === undefined && existsSync(join(directory, "member"))) {
     throw new DevRefused(
-      `${directory} is the data directory of one member; start it without --dev, or use another one`,
+      `${directory} is the data directory of a single member; start it without --dev, or use another directory`,
     );
   }
   if (saved !== undefined) assertSameCluster(saved, { memberCount, portBase, directory });
@@ -54,7 +54,7 @@ export async function createLayout(
   if (taken !== undefined) {
     if (!kept) rmSync(directory, { recursive: true });
     const advice = saved === undefined ? "choose other ports with --dev-port" : "use another directory with --data-dir";
-    throw new DevRefused(`another program, perhaps this very cluster, listens at port ${taken}: end it, or ${advice}`);
+    throw new DevRefused(`port ${taken} is in use, possibly by this same cluster: stop that program, or ${advice}`);
   }
   if (kept && saved === undefined)
     writeFileSync(join(directory, portsFile), `${JSON.stringify({ ports })}\n`, { mode: 0o600 });
@@ -68,7 +68,7 @@ function makeDirectory(directory: string): void {
   } catch (error) {
     const { code = "" } = error as NodeJS.ErrnoException;
     if (!["EEXIST", "ENOTDIR"].includes(code)) throw error;
-    throw new DevRefused(`--data-dir ${directory} cannot be a directory: a file is in the way`);
+    throw new DevRefused(`failed to create --data-dir ${directory}: part of the path is a file`);
   }
 }
 
@@ -85,7 +85,8 @@ function readSavedPorts(directory: string): SavedPorts | undefined {
   const path = join(directory, portsFile);
   if (!existsSync(path)) return undefined;
   const { ports } = JSON.parse(readFileSync(path, "utf8")) as Partial<SavedPorts>;
-  if (!Array.isArray(ports) || !ports.every(Number.isInteger)) throw new DevRefused(`${path} cannot be read`);
+  if (!Array.isArray(ports) || !ports.every(Number.isInteger))
+    throw new DevRefused(`${path} does not contain a valid list of ports`);
   return { ports };
 }
 
@@ -97,13 +98,14 @@ interface Wanted {
 
 function assertSameCluster({ ports }: SavedPorts, { memberCount, portBase, directory }: Wanted): void {
   const count = ports.length / 2;
-  if (count !== memberCount) throw new DevRefused(`${directory} holds a cluster of ${count}, not of ${memberCount}`);
+  if (count !== memberCount)
+    throw new DevRefused(`${directory} holds a ${count}-member cluster, but --dev is ${memberCount}`);
   if (portBase !== 0 && ports[0] !== portBase) {
-    throw new DevRefused(`${directory} holds a cluster whose ports begin with ${ports[0]}, not with ${portBase}`);
+    throw new DevRefused(`${directory} holds a cluster whose first port is ${ports[0]}, but --dev-port is ${portBase}`);
   }
 }
 
-/** Ports from `portBase` on, or free ones. Free ports are all held until the last one is found, so that none comes twice. */
+/** Returns consecutive ports from `portBase`, or free ports if it is 0. Free ports stay bound until all are found, to avoid duplicates. */
 export async function choosePorts(count: number, portBase = 0): Promise<readonly number[]> {
   if (portBase !== 0) return Array.from({ length: count }, (_, at) => portBase + at);
   const servers = await Promise.all(Array.from({ length: count }, () => listen(0)));
@@ -128,7 +130,7 @@ async function hasListener(port: number): Promise<boolean> {
   }
 }
 
-/** 0 is any free port. */
+/** Port 0 picks a free port. */
 function listen(port: number): Promise<Server> {
   return new Promise((done, reject) => {
     const server = createServer();

@@ -1,6 +1,6 @@
 /**
- * `litecd --dev N`: a cluster for development, started and stopped as a whole. Each member is a process of its own, as in
- * production, and can be killed to see what the others do.
+ * `litecd --dev N`: starts and stops a local development cluster. Each member is a separate process, as in production, so it can be killed
+ * to test failover.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync } from "node:fs";
@@ -10,15 +10,15 @@ import { createLayout, type DevLayout, type DevMember, DevRefused } from "./layo
 export interface DevOptions {
   readonly config: DevConfig;
   readonly program: DevProgram;
-  /** Prints what runs where. */
+  /** Prints the summary of members and endpoints. */
   readonly say: (text: string) => void;
-  /** Prints what the members log: warnings and errors. */
+  /** Prints a log line of a member, or a notice that a member has exited. */
   readonly report: (line: string) => void;
-  /** Resolves when the cluster has to end. */
+  /** Resolves when shutdown is requested. */
   readonly told: Promise<void>;
 }
 
-/** Runs the cluster until it has to end, or all members have ended by themselves. Rejects if it cannot start. */
+/** Runs the cluster until shutdown is requested or all members have exited. Rejects if the cluster fails to start. */
 export async function runDev(options: DevOptions): Promise<void> {
   const startedMs = performance.now();
   const layout = await createLayout(options.config);
@@ -36,17 +36,17 @@ export async function runDev(options: DevOptions): Promise<void> {
   }
 }
 
-/** Long enough for an answer from this machine. */
+/** Timeout of a status request over loopback. */
 const leaderMsMax = 1_000;
 
-/** The member that leads; undefined if one that was asked does not say. */
+/** Returns the leader, or undefined if no member reports itself as the leader. */
 async function leaderOf(members: readonly DevMember[]): Promise<DevMember | undefined> {
   const statuses = await Promise.all(members.map(statusOf));
   const at = statuses.findIndex((status) => status !== undefined && status.leader === status.header.member_id);
   return members[at];
 }
 
-/** What the gateway tells, as far as it matters here. */
+/** The fields of the JSON gateway's status response that are used here. */
 interface Status {
   readonly leader: string;
   readonly header: { readonly member_id: string };
@@ -58,7 +58,7 @@ async function statusOf({ clientUrl }: DevMember): Promise<Status | undefined> {
     const response = await fetch(`${clientUrl}/v3/maintenance/status`, { method: "POST", body: "{}", signal });
     return response.ok ? ((await response.json()) as Status) : undefined;
   } catch {
-    // The cluster runs all the same, and says who leads to whoever asks.
+    // The leader is only shown in the summary, so a failed request is harmless.
     return undefined;
   }
 }
@@ -86,7 +86,7 @@ function start({ config, program, report }: DevOptions, { members }: DevLayout, 
   });
 }
 
-/** Members log for people if that is who reads it. By themselves they see a pipe. */
+/** Passes `--log-format=console` when running on a terminal. The members write to a pipe, so they cannot detect the terminal. */
 function logFlags({ memberFlags }: DevConfig): readonly string[] {
   const isChosen = memberFlags.some((flag) => flag.startsWith("--log-format"));
   return process.stderr.isTTY && !isChosen ? ["--log-format=console"] : [];
@@ -109,25 +109,25 @@ function describe({ directory, kept, members }: DevLayout, { children, tookMs, l
     `${isAlone ? "One member is" : `${members.length} members are`} ready after ${Math.round(tookMs)} ms:`,
     ...lines,
     `export ETCDCTL_ENDPOINTS=${endpoints}`,
-    `The data is in ${directory} and ${kept ? "stays there" : "goes when this ends"}. Stop with Ctrl-C.`,
-    "With that variable, 'litectl console' shows the cluster in a browser.",
+    `The data is in ${directory} and ${kept ? "is kept on exit" : "is deleted on exit"}. Stop with Ctrl-C.`,
+    "With that variable set, run 'litectl console' to view the cluster in a browser.",
     "",
   ].join("\n");
 }
 
-/** Reports members that end by themselves. Resolves when none is left. */
+/** Reports members that exit unexpectedly. Resolves when all have exited. */
 async function watch(children: readonly DevChild[], { told, report }: DevOptions): Promise<void> {
   let ending = false;
   void told.then(() => (ending = true));
   await Promise.all(
     children.map(async ({ name, flags, gone }) => {
       const how = await gone;
-      if (!ending) report(`${name} has ended (${how}). To start it again:\n  litecd ${flags.map(quoted).join(" ")}`);
+      if (!ending) report(`${name} exited (${how}). To restart it:\n  litecd ${flags.map(quoted).join(" ")}`);
     }),
   );
 }
 
-/** A word as a shell takes it. */
+/** Quotes an argument for the shell, if necessary. */
 function quoted(word: string): string {
   return /^[\w\-./:=,@%+]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
@@ -136,7 +136,7 @@ async function allGone(children: readonly DevChild[]): Promise<void> {
   await Promise.all(children.map(({ gone }) => gone));
 }
 
-/** Members that take longer to end are killed. */
+/** Members that take longer than this to stop are killed. */
 const endMsMax = 10_000;
 
 async function end(children: readonly DevChild[]): Promise<void> {
@@ -146,7 +146,7 @@ async function end(children: readonly DevChild[]): Promise<void> {
   clearTimeout(cut);
 }
 
-/** The program of the members, without their flags. */
+/** The command that starts a member, without the member's flags. */
 export interface DevProgram {
   readonly command: string;
   readonly args: readonly string[];
@@ -157,9 +157,9 @@ interface DevChild {
   readonly name: string;
   readonly flags: readonly string[];
   readonly pid: number | undefined;
-  /** Resolves when the member serves. Rejects with DevRefused if it ends before that. */
+  /** Resolves when the member is ready. Rejects with DevRefused if it exits first. */
   readonly ready: Promise<void>;
-  /** Resolves when the process has ended, with how it did. */
+  /** Resolves with a description of the exit code, signal or spawn error when the process exits. */
   readonly gone: Promise<string>;
   signal(signal: "SIGTERM" | "SIGKILL"): void;
 }
@@ -168,18 +168,18 @@ interface DevChildOptions {
   readonly name: string;
   readonly program: DevProgram;
   readonly flags: readonly string[];
-  /** Takes each line that the member writes to stderr. */
+  /** Called with each line that the member writes to stderr. */
   readonly onLine: (line: string) => void;
 }
 
-/** Starts a member: a process of this same program that ends when its parent ends, in whatever way. */
+/** Starts a member as a child process. The child stops whenever its parent exits, even if the parent is killed. */
 function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild {
   const child = spawn(program.command, [...program.args, ...flags], {
     env: program.env,
-    // The channel tells the member that its parent is gone, and the parent that the member serves.
-    // Nothing is written to its stdin, nor read of its stdout; but to be ignored, they need a /dev/null.
+    // The IPC channel lets the member detect that its parent has exited, and report that it is ready. stdin and stdout are unused, but are
+    // pipes because "ignore" requires /dev/null.
     stdio: ["pipe", "pipe", "pipe", "ipc"],
-    // A Ctrl-C at the terminal is for the parent, which ends the members in order.
+    // Only the parent should receive Ctrl-C. It then shuts the members down gracefully.
     detached: true,
   });
   child.stdin?.end();
@@ -193,7 +193,7 @@ function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild
     child.on("message", (message) => {
       if (message === "ready") resolve();
     });
-    void gone.then((how) => reject(new DevRefused(`${name} did not start: ${how}`)));
+    void gone.then((how) => reject(new DevRefused(`${name} failed to start: ${how}`)));
   });
   return { name, flags, pid: child.pid, ready, gone, signal: (signal) => void child.kill(signal) };
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the founders of a cluster for a member without data: in its flags, from DNS, or from a discovery service. Errors have the
- * texts of etcd and of Go's resolver.
+ * Finds a cluster's initial members when the data directory is empty: from the flags, from DNS, or from a discovery service. Error messages
+ * follow etcd and Go's resolver.
  */
 import { type HostPort, LookupFailed, type NameService, systemNames } from "../../base/name-service.js";
 import { memberIdOf } from "../config/bootstrap-checks.js";
@@ -16,7 +16,7 @@ export interface FoundersWorld extends ServiceWorld {
 }
 
 /**
- * The config with an initial cluster in it, and with this member's peer URLs as that cluster knows them. Rejects with
+ * Returns the config with the initial cluster filled in, and with this member's peer URLs as they appear in that cluster. Rejects with
  * {@link DiscoveryFailed} or the signal's reason.
  */
 export async function withFounders(config: ServerConfig, world: FoundersWorld): Promise<ServerConfig> {
@@ -32,7 +32,7 @@ export async function withFounders(config: ServerConfig, world: FoundersWorld): 
         throw new DiscoveryFailed("discovery should not be set when joining existing initial cluster");
       }
       const { token } = discovery;
-      // Loaded here because the client is a third of the server's size, and few members need it.
+      // Load lazily: the SDK adds a third to the server's code size, and few members need it.
       const { foundersByService } = await import("./service.js");
       const member = peerUrls.map((url) => `${name}=${url}`).join(",");
       const founders = await foundersByService(discovery, { member, memberId: memberIdOf(peerUrls, token) }, world);
@@ -48,8 +48,8 @@ function withInitialCluster(config: ServerConfig, initialCluster: readonly Initi
 }
 
 /**
- * If the initial cluster names this member by other URLs that lead to the same addresses, those are used, because all founders
- * know them. Any other difference is reported when the initial cluster is checked.
+ * If the initial cluster lists this member under different URLs that resolve to the same addresses, uses those URLs, because all initial
+ * members share them. Any other mismatch is reported later, when the initial cluster is validated.
  */
 async function withMatchingUrls(
   config: ServerConfig,
@@ -63,7 +63,7 @@ async function withMatchingUrls(
   return resolved[0] !== undefined && resolved[0] === resolved[1] ? withInitialCluster(config, initialCluster) : config;
 }
 
-/** Equal texts for URLs that lead to the same addresses; undefined if a name has no address. */
+/** Returns a string that is equal for URL lists that resolve to the same addresses, or undefined if a host does not resolve. */
 async function resolvedUrls(urls: readonly string[], names: NameService): Promise<string | undefined> {
   try {
     const resolved = await Promise.all(urls.map((url) => resolvedUrl(url, names)));
@@ -81,7 +81,7 @@ async function resolvedUrl(url: string, names: NameService): Promise<string> {
 
 export interface SrvQuestion {
   readonly domain: string;
-  /** Suffix of the services' names; may be empty. */
+  /** Suffix of the SRV service names; may be empty. */
   readonly serviceName: string;
   /** This member's name and advertised URLs. */
   readonly name: string;
@@ -93,16 +93,15 @@ interface Service {
   readonly name: string;
 }
 
-/** A member that a record leads to. */
+/** A member found in an SRV record. */
 interface Found {
   readonly url: string;
   readonly isSelf: boolean;
 }
 
 /**
- * All founders by DNS: the SRV records of `_etcd-server-ssl._tcp` and `_etcd-server._tcp` name every member, and the one with
- * this member's own address is this member. Rejects with {@link DiscoveryFailed} if there are none, or this one is not among
- * them.
+ * Finds the initial members in the SRV records of `_etcd-server-ssl._tcp` and `_etcd-server._tcp`. This member is recognized by its
+ * address. Rejects with {@link DiscoveryFailed} if there are no records or none matches this member.
  */
 async function foundersByDns(
   question: SrvQuestion,
@@ -130,11 +129,11 @@ async function foundersByDns(
     logger.info("got bootstrap from DNS for etcd-server", { node: `${name}=${peerUrls.join(",")}` });
   }
   if (found.some(({ isSelf }) => isSelf)) return members;
-  const where = `no record of ${question.domain} leads to ${question.peerUrls.join(",")} (--initial-advertise-peer-urls)`;
+  const where = `no record of ${question.domain} resolves to ${question.peerUrls.join(",")} (--initial-advertise-peer-urls)`;
   throw new DiscoveryFailed(`cannot find local etcd member ${JSON.stringify(question.name)} in SRV records: ${where}`);
 }
 
-/** This member's URLs by address and port. */
+/** Returns this member's URLs, keyed by resolved address and port. */
 async function ownAddresses(urls: readonly string[], names: NameService): Promise<ReadonlyMap<string, string>> {
   const own = new Map<string, string>();
   for (const url of urls) {
@@ -156,7 +155,7 @@ interface LookupContext {
   readonly names: NameService;
 }
 
-/** A target without an address is left out, unless there is no other. Rejects with {@link LookupFailed}. */
+/** Looks up one SRV service, skipping targets that do not resolve. Rejects with {@link LookupFailed} if no target is usable. */
 async function membersOf({ scheme, name }: Service, { domain, own, names }: LookupContext): Promise<readonly Found[]> {
   const found: Found[] = [];
   let problem: LookupFailed | undefined;
@@ -186,7 +185,7 @@ function portOf(url: string): string {
   return /:(\d+)$/.exec(url)?.[1] ?? "";
 }
 
-/** Other members get numbers as names, which no record has: they do not matter for a member's id. */
+/** SRV records contain no member names, so the other members are numbered. Names do not affect member ids. */
 function withNames(found: readonly Found[], ownName: string): readonly InitialMember[] {
   const self = found.filter(({ isSelf }) => isSelf).map(({ url }) => url);
   const others = found.filter(({ isSelf }) => !isSelf);
@@ -196,7 +195,7 @@ function withNames(found: readonly Found[], ownName: string): readonly InitialMe
   ];
 }
 
-/** The founders could not be found. The message is one line, with etcd's text where it has one. */
+/** The initial members could not be discovered. The message is one line, with etcd's text where etcd has the same error. */
 export class DiscoveryFailed extends Error {
   override readonly name = "DiscoveryFailed";
   readonly reason = "discovery";

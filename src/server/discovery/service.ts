@@ -1,6 +1,6 @@
 /**
- * Finds founders by a discovery service: an etcd in which each founder registers itself under the cluster's token, and then waits
- * for the others. Keys and values are etcd's, so that its members can register beside litecd's:
+ * Finds the initial members through a discovery service: an etcd cluster in which each member registers under the cluster's token and then
+ * waits for the others. Keys and values are the same as in etcd, so etcd members can register alongside litecd members:
  * `/_etcd/registry/<token>/_config/size` and `/_etcd/registry/<token>/members/<member id>` = `name=url,name=url`.
  */
 import { onAbort } from "../../base/abort.js";
@@ -24,13 +24,13 @@ const retryMaxMs = 30_000;
 export interface ServiceWorld {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Aborts the wait for the service and for other members, which has no time limit. */
+  /** Aborts the wait for the service and for the other members, which has no timeout. */
   readonly signal: AbortSignal;
 }
 
 /**
- * Registers this member and resolves with all founders when they have registered. An unreachable service is tried again without
- * end; a refusal is final. Rejects with {@link DiscoveryFailed}, or the signal's reason.
+ * Registers this member, and resolves with all initial members once they have registered. Retries indefinitely while the service is
+ * unreachable, but not after a rejected request. Rejects with {@link DiscoveryFailed} or the signal's reason.
  */
 export async function foundersByService(
   service: DiscoveryService,
@@ -44,7 +44,7 @@ export async function foundersByService(
     } catch (error) {
       signal.throwIfAborted();
       if (!isEtcdError(error)) throw error;
-      const reason = `the discovery service at ${endpointsIn(service.endpoints).join(",")}: ${error.message}`;
+      const reason = `request to the discovery service at ${endpointsIn(service.endpoints).join(",")} failed: ${error.message}`;
       if (!error.retryable) throw new DiscoveryFailed(reason, { cause: error });
       logger.warn("retry connecting to discovery service", { reason, backoff: `${delayMs / 1000}s` });
       await pause(clock, delayMs, signal);
@@ -65,7 +65,7 @@ function clientOptions(service: DiscoveryService): ClientOptions {
   };
 }
 
-/** Endpoints without a scheme use TLS if any option about it is set, as in etcd's client. */
+/** As in etcd's client, endpoints without a scheme use TLS if any TLS option is set. */
 function tlsOptions({ tls }: DiscoveryService): TlsOptions | undefined {
   if (tls === undefined) return undefined;
   const { caFile, keyPair, skipVerify } = tls;
@@ -92,7 +92,7 @@ function pause(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void
 interface Registration {
   readonly token: string;
   readonly memberId: bigint;
-  /** `name=url,name=url`, as `--initial-cluster` has it. */
+  /** `name=url,name=url`, as in `--initial-cluster`. */
   readonly member: string;
 }
 
@@ -103,8 +103,8 @@ interface RegistryWorld {
 }
 
 /**
- * What the founders have registered, in the order in which they came. Rejects with {@link DiscoveryFailed} and the client's
- * errors.
+ * Registers this member, and returns the entries of all initial members in registration order. Rejects with {@link DiscoveryFailed} or an
+ * SDK error.
  */
 async function registerFounder(registration: Registration, world: RegistryWorld): Promise<readonly string[]> {
   const { client, logger, signal } = world;
@@ -118,34 +118,34 @@ async function registerFounder(registration: Registration, world: RegistryWorld)
   await client.put(ownKey, registration.member, { signal, retry: "idempotent" });
   logger.info("register member itself successfully", { memberKey: ownKey, memberInfo: registration.member });
   const founders = await allFounders(prefix, size, world);
-  // Several members may have seen the last free place at the same time.
+  // Check again: several members may have competed for the last slot.
   assertNotFull(founders, { ownKey, size });
   return founders.slice(0, size).map(({ value }) => value.trim());
 }
 
 function sizeOf(found: KeyValue<string> | undefined, registry: string): number {
   if (found === undefined) {
-    const advice = `put the number of members under ${registry}/_config/size first`;
+    const advice = `set ${registry}/_config/size to the number of members first`;
     throw new DiscoveryFailed(`discovery: size key not found: ${advice}`);
   }
   const size = /^\+?\d{1,9}$/.test(found.value) ? Number(found.value) : 0;
   if (size > 0) return size;
-  throw new DiscoveryFailed(`discovery: size key is bad: ${JSON.stringify(found.value)} is no number of members`);
+  throw new DiscoveryFailed(`discovery: size key is bad: ${JSON.stringify(found.value)} is not a positive integer`);
 }
 
-/** The first members to register are in the cluster; later ones are refused. */
+/** The first `size` members to register form the cluster. Later members are rejected. */
 function assertNotFull(members: readonly KeyValue<string>[], { ownKey, size }: { ownKey: string; size: number }): void {
   const at = members.findIndex(({ key }) => key === ownKey);
   if ((at === -1 ? members.length : at) < size) return;
   throw new DiscoveryFailed(`discovery: cluster is full: ${size} members have registered before this one`);
 }
 
-/** Two members with one name are refused; etcd would take them for one member with two URLs. */
+/** Rejects a duplicate member name, which etcd would treat as one member with two URLs. */
 function assertNewName(members: readonly KeyValue<string>[], own: { ownKey: string; member: string }): void {
   const name = nameIn(own.member);
   const taken = members.find(({ key, value }) => key !== own.ownKey && nameIn(value) === name);
   if (taken === undefined) return;
-  const advice = "give each member a --name of its own, or take a new token";
+  const advice = "give each member a unique --name, or use a new token";
   throw new DiscoveryFailed(`discovery: ${taken.value} has registered with the same name: ${advice}`);
 }
 
@@ -153,7 +153,7 @@ function nameIn(member: string): string {
   return member.trim().split("=", 1)[0] ?? "";
 }
 
-/** Resolves when as many founders as wanted have registered. */
+/** Resolves when at least `size` members have registered. */
 async function allFounders(prefix: string, size: number, world: RegistryWorld): Promise<readonly KeyValue<string>[]> {
   const { client, logger, signal } = world;
   const members = new Map<string, KeyValue<string>>();
@@ -171,10 +171,10 @@ async function allFounders(prefix: string, size: number, world: RegistryWorld): 
     if (present.length >= size) return present;
     logger.info("waiting for peers from discovery service", { clusterSize: size, "found-peers": present.length });
   }
-  throw new DiscoveryFailed("discovery: the service has ended the wait for other members");
+  throw new DiscoveryFailed("discovery: the watch ended while waiting for the other members");
 }
 
-/** By creation. Values that describe no member are ignored, as in etcd. */
+/** Sorts by create revision. As in etcd, values that do not describe a member are ignored. */
 function inOrder(kvs: readonly KeyValue<string>[]): readonly KeyValue<string>[] {
   return kvs
     .filter(({ value }) => value.includes("="))

@@ -1,7 +1,7 @@
 /**
- * Assembles a member from its log, its state and its links to other members, and takes its first steps in the cluster: an early
- * election, and publishing its name and client URLs. Production and the simulator pass worlds of their own, so nothing here
- * does I/O or reads a clock that it was not given.
+ * Assembles a member from its log, state and peer connections, and runs its startup steps: the early first election, and publishing its
+ * name and client URLs. Production and the simulator inject different dependencies, so this file does no I/O and uses only the injected
+ * clock.
  */
 import { WireError } from "../../../proto/status.js";
 import { RaftCore } from "../raft/core.js";
@@ -19,14 +19,14 @@ import { createWatchHub, type WatchHub } from "../watch/hub.js";
 import type { WatchLimits } from "../watch/watcher.js";
 
 const mebibyte = 1024 * 1024;
-/** Each tick looks at every watch stream, so ticks are at least this far apart. */
+/** Minimum interval between ticks of the watch hub, since each tick scans every watch stream. */
 const watchTickMsMin = 10;
 
-/** The limits of production. */
+/** The Raft limits used in production. */
 const raftLimits: RaftLimits = {
   messageBytesMax: mebibyte / 2,
   inflightMessagesMax: 256,
-  // With the append that fills it, the window must fit into a bulk lane (peer/link.ts): after a drop, all of it is sent again.
+  // The window plus one append must fit in a peer connection's bulk queue (peer/link.ts): after a drop, the whole window is resent.
   inflightBytesMax: 12 * mebibyte,
   uncommittedBytesMax: 64 * mebibyte,
   appliedLagEntriesMax: 5000,
@@ -38,22 +38,22 @@ const raftLimits: RaftLimits = {
 };
 
 export interface CoreOptions {
-  /** What the log held when it was opened. */
+  /** The contents of the log when it was opened. */
   readonly initial: InitialState;
   /** Applied index of the state file. */
   readonly appliedIndex: number;
   readonly electionMs: number;
   readonly heartbeatMs: number;
   readonly preVote: boolean;
-  /** Seeds the core's own generator, below 2^32. */
+  /** Seed of the core's PRNG, below 2^32. */
   readonly seed: number;
-  /** Default: those of production. */
+  /** Default: the production limits. */
   readonly limits?: RaftLimits;
 }
 
 /**
- * The Raft core of a member that starts. It takes over the entries of `initial`. Throws InvariantError if log and state
- * disagree.
+ * Creates the Raft core at startup. The core takes ownership of the entries in `initial`. Throws InvariantError if the log and the state
+ * are inconsistent.
  */
 export function createCore(options: CoreOptions): RaftCore {
   const { initial, appliedIndex, electionMs, heartbeatMs, preVote, seed, limits = raftLimits } = options;
@@ -83,27 +83,27 @@ export interface WatchOptions {
   readonly onEvents?: (count: number) => void;
 }
 
-/** What a member needs from outside: disks, links to other members, time and randomness. */
+/** A member's external dependencies: storage, peer connections, time and randomness. */
 export interface MemberWorld extends Omit<ReplicaOptions, "onApplied" | "onRestored" | "onPaused"> {
   readonly watch: WatchOptions;
-  /** Called with each applied batch, after the watchers have seen it. */
+  /** Called with each applied batch, after the watch hub has processed it. */
   readonly onApplied?: AppliedListener;
-  /** Called when a snapshot has replaced the whole state, after the watchers have seen it. */
+  /** Called when a snapshot has replaced the state, after the watch hub has been notified. */
   readonly onRestored?: () => void;
-  /** Cuts the links to other members. Called when the member has stopped, while its state can still be read. */
+  /** Closes the peer connections. Called after the member has stopped, while its state can still be read. */
   readonly closePeers?: () => Promise<void>;
 }
 
 export interface AssembledMember {
   readonly replica: LocalReplica;
   readonly hub: WatchHub;
-  /** Takes what other members send. */
+  /** Receives messages from other members. */
   readonly listener: PeerListener;
-  /** Starts ticking, sending, and taking part in elections. */
+  /** Starts the timers and Raft messaging, and takes part in elections. */
   start(): void;
   /**
-   * Ends the replica, after trying to hand leadership over if `transfer` is set, then closes log and state: all work that was
-   * given to them is done when this resolves. Further calls return the same promise.
+   * Stops the replica, first attempting a leadership transfer if `transfer` is set, then closes the log and the state. Resolves when their
+   * pending work has finished. Later calls return the same promise.
    */
   close(how?: { readonly transfer?: boolean }): Promise<void>;
 }
@@ -149,7 +149,7 @@ export function assembleMember(world: MemberWorld): AssembledMember {
   };
 }
 
-/** Schedules work whose failure ends the member. */
+/** Returns a scheduler that reports any exception as a fatal error. */
 function guarded({ schedule, onFatal }: MemberWorld): (work: () => void) => void {
   return (work) =>
     schedule(() => {
@@ -170,13 +170,13 @@ export interface FirstElectionOptions {
 }
 
 const checkIntervalMs = 10;
-/** How many heartbeats a member that comes back waits to hear from a leader that exists. */
+/** Heartbeat intervals that a restarting member waits for a message from an existing leader. */
 const heartbeatsAwaited = 3;
 
 /**
- * Holds the first election as soon as a quorum is reachable and no leader is known, instead of after a timeout of one to two
- * election timeouts (`--initial-election-tick-advance`). Safe at any time, because a pre-vote asks a majority first. Stops when
- * there is a leader, when this member has campaigned, or when its own timeout takes over. Returns what stops it earlier.
+ * Starts the first election as soon as a quorum is reachable and no leader is known, instead of waiting one to two election timeouts
+ * (`--initial-election-tick-advance`). This is always safe, because a pre-vote comes first. Stops when there is a leader, when this member
+ * has campaigned, or when the normal election timeout takes over. Returns a function that cancels it.
  */
 export function hurryFirstElection(options: FirstElectionOptions): () => void {
   const { clock, electionMs } = options;
@@ -202,8 +202,8 @@ function quorumReachable({ replica, peers }: FirstElectionOptions): boolean {
 }
 
 /**
- * Members campaign one after the other, in the order of their ids, so that they do not split the votes. Where there has been a
- * leader before, each first waits long enough to hear from it.
+ * Members campaign one after another in id order, to avoid a split vote. If the cluster has had a leader before, each member first waits
+ * long enough to receive its heartbeat.
  */
 function campaignDelayMs({ replica, heartbeatMs }: FirstElectionOptions): number {
   const { memberId, term } = replica.status();
@@ -211,7 +211,7 @@ function campaignDelayMs({ replica, heartbeatMs }: FirstElectionOptions): number
   return (position + (term <= foundingTerm ? 0 : heartbeatsAwaited)) * heartbeatMs;
 }
 
-/** The term that a new cluster starts in, before anybody has led. */
+/** The term of a new cluster, before its first election. */
 const foundingTerm = 1;
 
 function votersOf({ state }: FirstElectionOptions["replica"]): readonly bigint[] {
@@ -225,17 +225,17 @@ export interface PublishOptions {
   readonly logger: Logger;
   readonly name: string;
   readonly clientUrls: readonly string[];
-  /** Gives up: {@link publish} rejects with its reason. */
+  /** Aborts publishing: {@link publish} rejects with the signal's reason. */
   readonly signal: AbortSignal;
 }
 
-/** Pause between two attempts; each may take as long as any request. */
+/** Pause between attempts. Each attempt can take up to the request timeout. */
 const retryMs = 100;
 
 /**
- * Makes a member's name and client URLs known to the cluster, through the log, before it serves clients. Resolves once the
- * cluster knows them, however long it takes until there is a leader. A member that is paused for lack of disk space cannot
- * publish anything, but starts if it was published before, so that it can report the shortage.
+ * Publishes the member's name and client URLs through the Raft log, before the member serves clients. Retries without a time limit until a
+ * leader commits them. A member that is paused for lack of disk space cannot publish, but still starts if it has published before, so that
+ * it can report the shortage.
  */
 export async function publish(options: PublishOptions): Promise<void> {
   const { replica, clock, logger, signal } = options;
@@ -248,7 +248,7 @@ export async function publish(options: PublishOptions): Promise<void> {
       // There is no leader yet, or it changed during the request.
       if (!(error instanceof WireError)) throw error;
       const facts = { "local-member-id": replica.status().memberId, error };
-      // The pause is logged once, with its reason.
+      // A pause for lack of disk space has already been logged, with its reason.
       if (replica.status().paused !== true)
         logger.warn("failed to publish local member to cluster through raft", facts);
       await new Promise<void>((resolve) => clock.after(retryMs, resolve));
@@ -258,8 +258,8 @@ export async function publish(options: PublishOptions): Promise<void> {
 }
 
 /**
- * A member that is published already only makes sure that there is a quorum. A joining one first waits until it holds the
- * state: if the leader's snapshot covered its proposal, the answer would never come.
+ * Makes one attempt to publish. A member that has already published only checks for a quorum. A joining member first waits until it has the
+ * state: if the leader's snapshot included its proposal, the proposal would never get a response.
  */
 async function attempt({ replica, name, clientUrls, signal }: PublishOptions): Promise<void> {
   const { memberId } = replica.status();

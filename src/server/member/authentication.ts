@@ -1,4 +1,4 @@
-/** Passwords and tokens of a member's users, as the flags want them. */
+/** Sets up password hashing and the token provider from the server config. */
 import { JwtTokens } from "../api/jwt-tokens.js";
 import { bcryptCostDefault, isBcryptCost, type Passwords, PasswordThreads } from "../api/passwords.js";
 import { SimpleTokens, TokenBook, type TokenProvider } from "../api/tokens.js";
@@ -10,17 +10,18 @@ import type { Applied } from "../state/types.js";
 
 export interface Authentication {
   readonly passwords: Passwords;
-  /** Has to hear of everything that is applied, and of a state that replaces all of it. */
+  /** Must be notified of every applied batch and every installed snapshot. */
   readonly follower: { applied(batch: readonly Applied[]): void; restored(): void };
   tokens(replica: Replica): TokenProvider;
   close(): Promise<void>;
 }
 
-/** The caller closes what it returns. Rejects if the keys that the flags name cannot be read or do not fit the method. */
+/** The caller must close the result. Rejects if the JWT keys cannot be read or do not suit the signing method. */
 export async function openAuthentication(config: ServerConfig, logger: Logger): Promise<Authentication> {
   const { authToken, authTokenTtlSeconds, bcryptCost } = config;
   const cost = isBcryptCost(bcryptCost) ? bcryptCost : bcryptCostDefault;
-  if (cost !== bcryptCost) logger.warn("--bcrypt-cost is none that bcrypt knows", { given: bcryptCost, used: cost });
+  if (cost !== bcryptCost)
+    logger.warn("--bcrypt-cost is out of range; using the default", { given: bcryptCost, used: cost });
   const book = new TokenBook({ clock: systemClock, ttlMs: authTokenTtlSeconds * 1000 });
   const tokens = await tokensOf(authToken, book);
   const passwords = new PasswordThreads({ cost });

@@ -1,6 +1,6 @@
 /**
- * How a member without data begins: it founds a cluster with others that do the same, or joins one that runs. It asks the
- * other members first, as etcd does; what the answers mean is decided in config/bootstrap-checks.ts.
+ * Bootstraps a new cluster or joins an existing one when the data directory is empty. As in etcd, the member queries its peers first.
+ * config/bootstrap-checks.ts evaluates their responses.
  */
 import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -28,7 +28,7 @@ import { peerAddressesIn } from "../state/rewrite-log.js";
 import type { Member } from "../state/types.js";
 import type { Durable } from "../workers/threaded.js";
 
-/** Asks the member at a peer URL, whose id is not known yet. Rejects if there is no answer within `timeoutMs`. */
+/** Sends a request to a peer URL whose member id is not known yet. Rejects if there is no response within `timeoutMs`. */
 export type AskStranger = (
   peerUrl: string,
   question: Question,
@@ -40,18 +40,18 @@ export interface BootstrapOptions {
   readonly logger: Logger;
   readonly clock: Clock;
   readonly ask: AskStranger;
-  /** Default: the machine's own resolver. */
+  /** Default: the system resolver. */
   readonly names?: NameService;
-  /** Aborts the start: all waiting rejects with its reason. */
+  /** Aborts the start: every wait rejects with the signal's reason. */
   readonly signal: AbortSignal;
 }
 
-/** What a member without data writes before anything else. */
+/** The initial data that a new member writes to its data directory. */
 export interface BootstrapPlan {
   readonly bootstrap: Bootstrap;
-  /** The members that a joiner talks to until it has learnt the membership; none for a founder. */
+  /** The peers that a joining member connects to until it has the membership. Empty for an initial member. */
   readonly firstPeers: readonly FirstPeer[];
-  /** The origin of the cluster that a joiner enters, if a member reported one. */
+  /** The origin of the cluster being joined, if a member reported one. */
   readonly origin?: string | undefined;
 }
 
@@ -60,30 +60,30 @@ export interface FirstPeer {
   readonly peerUrls: readonly string[];
 }
 
-/** The flags let this member neither found a cluster nor join one, or the cluster does not let it. */
+/** The member can neither bootstrap nor join a cluster, because its flags are invalid or the cluster rejects it. */
 export class BootstrapRefused extends Error {
   override readonly name = "BootstrapRefused";
   readonly reason = "bootstrap";
 }
 
-/** Files that exist before the identity is written: the log's own. The sentinel and the state come after it. */
+/** Files of the Raft log, which exist before the identity is written. The sentinel and the state are created afterwards. */
 const unfinishedLog = /^raft\.db(-wal|-shm|-journal)?$/;
 
-/** A founder only asks whether it has been a member before, and goes on without an answer; a joiner needs one. */
+/** An initial member only checks whether it was a member before, and continues without a response. A joining member needs one. */
 const founderAskMs = 1000;
 const joinerAskMs = 5000;
-/** Once one member accepts a joiner, the others have this long to object that it was a member before. */
+/** After one peer accepts a joining member, the other peers have this long to report that it was a member before. */
 const objectionMs = 1000;
 
 /**
- * A member with data takes its identity from there, and the flags about the cluster have no effect. A start that was cut off
- * before the identity was written leaves only a log: such a member has no data yet.
+ * Whether the directory holds a member's data. If so, the identity comes from disk and the cluster flags have no effect. A start that was
+ * interrupted before the identity was written leaves only the log files, which do not count as data.
  */
 export function hasData(memberDir: string): boolean {
   return existsSync(memberDir) && readdirSync(memberDir).some((name) => !unfinishedLog.test(name));
 }
 
-/** How a member without data begins. Rejects with BootstrapRefused and DiscoveryFailed. */
+/** Plans the bootstrap or join of a member without data. Rejects with BootstrapRefused or DiscoveryFailed. */
 export async function bootstrapMember(given: BootstrapOptions): Promise<BootstrapPlan> {
   const options = { ...given, config: await withFounders(given.config, given) };
   const problem = bootstrapProblem(options.config);
@@ -96,7 +96,7 @@ export async function bootstrapMember(given: BootstrapOptions): Promise<Bootstra
   }
 }
 
-/** All founders write the same, so it does not matter which of them are up. */
+/** Plans a new cluster. All initial members write the same initial data, so the others do not need to be running. */
 async function found(options: BootstrapOptions): Promise<BootstrapPlan> {
   const { config, clock } = options;
   for await (const view of views(options, { timeoutMs: founderAskMs })) {
@@ -119,7 +119,7 @@ async function found(options: BootstrapOptions): Promise<BootstrapPlan> {
   };
 }
 
-/** One member that knows the joiner is enough, unless another one objects. */
+/** Plans a join. One peer that lists this member is enough, unless another peer reports that it was a member before. */
 async function join(options: BootstrapOptions): Promise<BootstrapPlan> {
   const seen: ClusterView[] = [];
   const decide = () => joiningIdentity(options.config, seen, memberVersion);
@@ -137,7 +137,7 @@ async function join(options: BootstrapOptions): Promise<BootstrapPlan> {
   return { bootstrap, firstPeers: othersIn(seen, identity.memberId), origin };
 }
 
-/** The other members, according to all views that have this one. */
+/** Returns the other members from all views that include this member. */
 function othersIn(seen: readonly ClusterView[], memberId: bigint): readonly FirstPeer[] {
   const knowing = seen.filter(({ members }) => members.some(({ id }) => id === memberId));
   const byId = new Map(knowing.flatMap(({ members }) => members).map((member) => [member.id, member]));
@@ -145,9 +145,9 @@ function othersIn(seen: readonly ClusterView[], memberId: bigint): readonly Firs
   return [...byId.values()];
 }
 
-/** First peers of a member that joined earlier, and stopped before it had learnt the membership. */
+/** Finds the first peers again for a member that joined earlier, but stopped before it received the membership. */
 export async function firstPeersOf(options: BootstrapOptions, memberId: bigint): Promise<readonly FirstPeer[]> {
-  // Only founders use a discovery service.
+  // Only initial members use a discovery service.
   if (options.config.discovery.kind === "service") return [];
   const config = await withFounders(options.config, options);
   for await (const view of views({ ...options, config }, { timeoutMs: joinerAskMs })) {
@@ -159,20 +159,20 @@ export async function firstPeersOf(options: BootstrapOptions, memberId: bigint):
 
 interface AskLimits {
   readonly timeoutMs: number;
-  /** Checked after each answer; once true, the missing answers have {@link objectionMs} left. */
+  /** Checked after each response. Once it returns true, the remaining peers have {@link objectionMs} to respond. */
   readonly enough?: () => boolean;
-  /** Called for each peer URL at which an etcd responds. */
+  /** Called for each peer URL at which an etcd server responds. */
   readonly onEtcd?: (error: PeerIsEtcd) => void;
 }
 
-/** What a peer URL answered, or why it did not. */
+/** The response or error from one peer URL. */
 interface Reply {
   readonly url: string;
   readonly answer: Answer | undefined;
   readonly error: unknown;
 }
 
-/** The cluster as each other member sees it, in the order of their answers; a member that does not answer is left out. */
+/** Yields each peer's view of the cluster as the responses arrive. Peers that do not respond are skipped. */
 async function* views(options: BootstrapOptions, limits: AskLimits): AsyncGenerator<ClusterView> {
   const { timeoutMs, enough, onEtcd } = limits;
   const { logger, clock, signal } = options;
@@ -192,7 +192,8 @@ async function* views(options: BootstrapOptions, limits: AskLimits): AsyncGenera
       else if (error instanceof PeerIsEtcd) {
         logger.warn("a member of --initial-cluster runs etcd", { "peer-url": url, error });
         onEtcd?.(error);
-      } else logger.info("failed to get the cluster's members", { "peer-url": url, error: describe(answer, error) });
+      } else
+        logger.info("failed to get the member list from a peer", { "peer-url": url, error: describe(answer, error) });
     }
   } finally {
     cancel?.();
@@ -212,7 +213,7 @@ function askAll({ config, ask }: BootstrapOptions, timeoutMs: number): Map<strin
   );
 }
 
-/** The result of the work; undefined as soon as the signal aborts. */
+/** Resolves with the result of `work`, or with undefined as soon as the signal aborts. */
 export function orUndefined<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     const stopListening = onAbort(signal, () => resolve(undefined));
@@ -222,7 +223,7 @@ export function orUndefined<T>(work: Promise<T>, signal: AbortSignal): Promise<T
 
 function describe(answer: Answer | undefined, error: unknown): string {
   if (answer?.kind?.$case === "failure") return answer.kind.value.message;
-  return error instanceof Error ? error.message : "an answer to another question";
+  return error instanceof Error ? error.message : "unexpected response type";
 }
 
 function foundersOf({ initialCluster, initialClusterToken }: ServerConfig): readonly Member[] {
@@ -239,7 +240,7 @@ function nowSeconds(clock: Clock): number {
   return Math.floor(clock.wallMs() / 1000);
 }
 
-/** For a member with data. Call this before the core takes over the log's entries. */
+/** Logs a warning for each flag that contradicts the stored data. Call this before the core takes ownership of the log's entries. */
 export function warnOfContradictedFlags(config: ServerConfig, logger: Logger, { initial, state }: Durable): void {
   const warnings = contradictedFlags(config, {
     ...initial.identity,

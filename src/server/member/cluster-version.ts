@@ -1,7 +1,7 @@
 /**
- * The version that all members of a cluster understand: the leader asks every member for its own and writes the lowest into
- * the log. During a downgrade it writes the target first, so that older members may join, and ends the downgrade when all members
- * run the target. All versions here are those of members (`memberVersion`), not what clients hear of them.
+ * Maintains the cluster version, the highest version that all members support. The leader queries each member's version and writes the
+ * lowest to the Raft log. During a downgrade, the leader first writes the target version, so that older members can join, and finishes the
+ * downgrade once all members run the target. All versions here are member versions (`memberVersion`), not the versions reported to clients.
  */
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/abort.js";
@@ -16,17 +16,20 @@ export interface ClusterVersionOptions {
   readonly peers: Pick<Peers, "ask">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** This member's. */
+  /** This member's version. */
   readonly memberVersion: string;
-  /** How long a new cluster may wait for its version, milliseconds; half of it for founders that do not answer yet. */
+  /** Maximum wait for a new cluster's version, in ms. Up to half of it is spent waiting for initial members that have not responded. */
   readonly foundingMs: number;
-  /** Between checks of a downgrade, milliseconds; 0: never. */
+  /** Interval between downgrade checks, in ms; 0 disables them. */
   readonly downgradeCheckMs: number;
-  /** Called when the cluster's version has changed. */
+  /** Called when the cluster version changes. */
   readonly onVersion: (version: string) => void;
 }
 
-/** Between reviews, milliseconds: a new cluster waits for a version before it serves, and one that has ours cannot rise. */
+/**
+ * Intervals between version checks, in ms. Short while the version is unknown, since a new cluster waits for it before serving. Long once
+ * the version equals this member's, since it cannot increase further.
+ */
 const reviewMs = { unknown: 10, older: 500, ours: 4000 } as const;
 const askTimeoutMs = 1000;
 
@@ -34,9 +37,9 @@ export class ClusterVersion {
   private readonly options: ClusterVersionOptions;
   private readonly ended = new AbortController();
   private announced: string | undefined;
-  /** When this member first looked for the version of a new cluster, on the monotonic clock. */
+  /** Monotonic time at which this member first tried to determine a new cluster's version. */
   private foundingSinceMs: number | undefined;
-  /** The target of a downgrade that the last check saw. */
+  /** The downgrade target seen by the previous check. */
   private seenTarget: string | undefined;
   private readonly waiting: (() => void)[] = [];
 
@@ -44,7 +47,7 @@ export class ClusterVersion {
     this.options = options;
   }
 
-  /** Reviews the version at once and at intervals, until {@link stop}. */
+  /** Checks the version immediately and then periodically, until {@link stop}. */
   start(): void {
     const { clock, downgradeCheckMs } = this.options;
     this.repeat(
@@ -61,7 +64,7 @@ export class ClusterVersion {
     onAbort(this.ended.signal, cancel);
   }
 
-  /** Resolves when the cluster has a version, or after `foundingMs`: a member serves without one, too. */
+  /** Resolves when the cluster has a version, or after `foundingMs`, since a member can serve without one. */
   known(): Promise<void> {
     if (this.announced !== undefined) return Promise.resolve();
     return new Promise((resolve) => {
@@ -74,7 +77,7 @@ export class ClusterVersion {
     this.ended.abort();
   }
 
-  /** Repeats work while this member leads. What fails is logged, and tried again at the next interval. */
+  /** Runs `work` periodically while this member is the leader. A failure is logged and retried at the next interval. */
   private repeat(work: () => Promise<void>, intervalMs: () => number): void {
     const { signal } = this.ended;
     const { replica, clock, logger } = this.options;
@@ -83,9 +86,9 @@ export class ClusterVersion {
         const { leader, memberId } = replica.status();
         if (leader === memberId) await work();
       } catch (error) {
-        // A proposal fails when leadership or the quorum is lost. A broken invariant must end the member instead.
+        // A proposal fails when leadership or the quorum is lost. An invariant violation must stop the member instead.
         if (error instanceof InvariantError) throw error;
-        if (!signal.aborted) logger.warn("failed to update the cluster's version", { error });
+        if (!signal.aborted) logger.warn("failed to update the cluster version", { error });
       }
       if (signal.aborted) return;
       this.announce();
@@ -106,7 +109,7 @@ export class ClusterVersion {
 
   private async decide(): Promise<void> {
     const { state } = this.options.replica;
-    // During a downgrade the version must not rise.
+    // The version must not increase during a downgrade.
     if (state.downgradeTarget() !== undefined && state.clusterVersion() !== undefined) return;
     const versions = await this.versions();
     if (state.clusterVersion() === undefined && versions.includes(undefined) && this.mayWait()) return;
@@ -114,14 +117,14 @@ export class ClusterVersion {
     if (next !== undefined) await this.set(next);
   }
 
-  /** Founders seldom start at the same moment. */
+  /** Whether to keep waiting for initial members, which rarely start at the same time. */
   private mayWait(): boolean {
     const { clock, foundingMs } = this.options;
     this.foundingSinceMs ??= clock.monotonicMs();
     return clock.monotonicMs() - this.foundingSinceMs < foundingMs / 2;
   }
 
-  /** Acts only on a target that two checks in a row have seen: a downgrade canceled in between changes nothing. */
+  /** Acts only on a target seen by two consecutive checks, so a downgrade that is canceled in between has no effect. */
   private async checkDowngrade(): Promise<void> {
     const { replica, logger } = this.options;
     const target = replica.state.downgradeTarget();
@@ -135,7 +138,7 @@ export class ClusterVersion {
     logger.info("the cluster has been downgraded", { "member-version": target });
   }
 
-  /** Proposes as leader alone: a member deposed while it asked must not overwrite the decision of its successor. */
+  /** Proposes only as the leader: a member that lost leadership during its queries must not overwrite the new leader's decision. */
   private async set(version: string): Promise<void> {
     const { replica, logger } = this.options;
     const from = replica.state.clusterVersion() ?? "";
@@ -144,7 +147,7 @@ export class ClusterVersion {
     logger.info("set the cluster's member version", { from, to: version });
   }
 
-  /** The version of each member; undefined for one that does not answer. */
+  /** Returns each member's version, or undefined for a member that does not respond. */
   private async versions(): Promise<readonly (string | undefined)[]> {
     const { replica, peers, memberVersion } = this.options;
     const { memberId } = replica.status();
@@ -152,14 +155,14 @@ export class ClusterVersion {
       replica.state.members().map(async ({ id }) => {
         if (id === memberId) return memberVersion;
         const question = { kind: { $case: "clusterView", value: {} } } as const;
-        // `ask` rejects when the member is unreachable or too slow; it is asked again at the next interval.
+        // The request fails if the member is unreachable or too slow. It is repeated at the next interval.
         const answer = await peers.ask(id, question, { timeoutMs: askTimeoutMs }).catch(() => undefined);
         return answer?.kind?.$case === "clusterView" ? answer.kind.value.serverVersion : undefined;
       }),
     );
   }
 
-  /** Passes a changed version on to `onVersion` and to what waits in {@link known}. */
+  /** Reports a changed version to `onVersion`, and resolves the callers of {@link known}. */
   private announce(): void {
     const version = this.options.replica.state.clusterVersion();
     if (version === undefined || version === this.announced) return;
@@ -169,7 +172,7 @@ export class ClusterVersion {
   }
 }
 
-/** The versions of this member and its cluster are too far apart; the message says what to do. */
+/** This member's version is incompatible with the cluster version. The message includes the fix. */
 export class VersionRefused extends Error {
   override readonly name = "VersionRefused";
   readonly reason = "version";
@@ -182,16 +185,16 @@ export class VersionRefused extends Error {
   }
 }
 
-/** Why this member must not run in a cluster of this version, with etcd's texts where it has some; undefined if it may. */
+/** Returns an error if this member must not run in a cluster of this version, otherwise undefined. Uses etcd's text where possible. */
 export function versionRefusal(ours: string, clusterVersion: string | undefined): VersionRefused | undefined {
-  const versions = `the cluster's member version is ${clusterVersion}, this litecd's ${ours}`;
+  const versions = `the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
   switch (fit(ours, clusterVersion ?? ours)) {
     case "fits":
       return undefined;
     case "tooOld": {
       const what = "invalid downgrade; server version is lower than determined cluster version";
       return new VersionRefused(
-        `${what}: ${versions}; run the newer one and let it prepare the way (litectl downgrade enable)`,
+        `${what}: ${versions}; start the newer litecd and run 'litectl downgrade enable' first`,
         true,
       );
     }
@@ -201,9 +204,9 @@ export function versionRefusal(ours: string, clusterVersion: string | undefined)
 }
 
 /**
- * What the cluster's version has to become, as x.y.0; undefined if it stays. A new cluster takes the lowest version, and leaves room
- * for an older founder where one is unknown. After that it only rises, and only when all are known. `versions` has x.y.z of each
- * member, undefined where it is unknown.
+ * Returns the next cluster version as x.y.0, or undefined if it does not change. `versions` holds each member's x.y.z, or undefined if
+ * unknown. A new cluster takes the lowest version; if a version is unknown, it allows for a member one minor version older than the newest.
+ * Afterwards the version only increases, and only when all members' versions are known.
  */
 export function nextVersion(
   current: string | undefined,
@@ -219,7 +222,7 @@ export function nextVersion(
   return fullVersion(areAllKnown || compareMinors(lowest, older) < 0 ? lowest : older);
 }
 
-/** Whether every member runs the target of a downgrade. */
+/** Whether every member runs the downgrade's target version. */
 export function haveReached(target: string, versions: readonly (string | undefined)[]): boolean {
   const known = minorsOf(versions);
   return known.length === versions.length && known.every((version) => fullVersion(version) === target);

@@ -1,7 +1,4 @@
-/**
- * Opens a member's data directory: its log and its state, in threads of their own for a server, inline for tests that run from
- * source.
- */
+/** Opens the log and the state in a member's data directory: on worker threads for a server, or inline for tests that run from source. */
 import { openLogStore } from "../raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -14,9 +11,9 @@ import { type Durable, openThreads, SpawnedThreads } from "../workers/threaded.j
 import type { WorkObserver } from "../workers/types.js";
 
 export interface DurableOptions {
-  /** The member's own directory inside the data directory. */
+  /** The `member` directory inside the data directory. */
   readonly dir: string;
-  /** What a member without data writes first; undefined if it has data. */
+  /** The initial data of a new member; undefined if the member already has data. */
   readonly bootstrap: Bootstrap | undefined;
   readonly unsafeNoFsync: boolean;
   readonly clock: Clock;
@@ -24,18 +21,15 @@ export interface DurableOptions {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Opens a data directory, once. */
+/** Opens a data directory. Can be used only once. */
 export interface DurableOpener {
-  /**
-   * The caller closes what it returns ({@link closeDurable}). Rejects with StorageRefused or StorageFailure, and then holds
-   * nothing.
-   */
+  /** The caller must close the result with {@link closeDurable}. Rejects with StorageRefused or StorageFailure, leaving nothing open. */
   open(options: DurableOptions): Promise<Durable>;
-  /** Ends what was started for {@link open}, when it is not going to be called. */
+  /** Releases the resources prepared for {@link open}, if it will not be called. */
   abandon(): Promise<void>;
 }
 
-/** Starts what `mode` needs: threads load their code while the caller still finds out what to open. */
+/** Prepares an opener. Worker threads start right away, so that they load their code while the caller decides what to open. */
 export function prepareDurable(mode: DurableMode): DurableOpener {
   switch (mode) {
     case "inline":
@@ -51,7 +45,7 @@ export function prepareDurable(mode: DurableMode): DurableOpener {
   }
 }
 
-/** Closes both, the log first: the state never holds what the log does not. */
+/** Closes the log and then the state, so that the state is never ahead of the log. */
 export async function closeDurable({ log, state }: Durable): Promise<void> {
   await new Promise<void>((resolve) => log.close(resolve));
   await new Promise<void>((resolve) => state.close(resolve));
@@ -68,7 +62,7 @@ interface Stores {
   readonly state: State;
 }
 
-/** Opens log and state in this thread; the caller closes both. Throws StorageRefused or StorageFailure. */
+/** Opens the log and the state on this thread. The caller must close both. Throws StorageRefused or StorageFailure. */
 export function openStores(options: DurableOptions): Stores {
   const log = openLogStore(options);
   try {
@@ -79,7 +73,7 @@ export function openStores(options: DurableOptions): Stores {
   }
 }
 
-/** As long as the log still has its first entry, a state file that is missing or empty is rebuilt from it. */
+/** A missing or empty state file is rebuilt from the log, as long as the log still has its first entry. */
 function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialState): Omit<StateOptions, "onFailure"> {
   removeStrayStateFiles(dir, initial.stateFile);
   return {

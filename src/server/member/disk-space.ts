@@ -1,7 +1,7 @@
 /**
- * Watches the space of a member. The quota concerns the cluster: a state that has outgrown it raises the NOSPACE alarm,
- * whichever member took the writes. A disk that is nearly full concerns this member alone, and is reported to its replica.
- * Also keeps a ballast file, which is deleted to make room when the disk is full.
+ * Monitors the space quota and the free disk space. Exceeding the quota raises the cluster-wide NOSPACE alarm, regardless of which member
+ * received the writes. A nearly full disk affects only this member, and is reported to its replica. Also maintains the ballast file, which
+ * is deleted to free space when the disk is full.
  */
 import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -27,31 +27,31 @@ import type { Applied } from "../state/types.js";
 export interface SpaceWatchOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Below 0: no quota. */
+  /** A negative value disables the quota. */
   readonly quotaBytes: number;
-  /** Where the member writes. Empty if its data may be lost, in development and tests: then only the quota is watched. */
+  /** Directories that the member writes to. Empty if the data is disposable (development and tests); then only the quota is checked. */
   readonly dirs: readonly string[];
-  /** Free bytes in the state file from which a start defragments it; 0: never. */
+  /** Defragment after startup if the state file has at least this many free bytes; 0 disables it. */
   readonly defragBytesMin: number;
   readonly measure?: (dir: string) => Promise<DiskSpace>;
   /** Called with every measurement, for metrics. */
   readonly onMeasured?: (dir: string, disk: DiskShortage) => void;
-  /** Called with an error that a later check cannot cure, such as a storage failure. */
+  /** Called with an error that a retry cannot fix, such as a storage failure. */
   readonly onFatal: (error: unknown) => void;
 }
 
 const intervalMs = 500;
-/** The allowance until the next measurement limits write throughput, so a small one is renewed more often. */
+/** The bytes that may be written until the next measurement limit write throughput, so a small allowance is renewed more often. */
 const smallAllowance = { bytes: 128 * 1024 * 1024, intervalMs: 50 } as const;
-/** A shorter write-ahead log is not worth truncating. */
+/** A smaller WAL is not worth truncating. */
 const walBytesMin = 1024 * 1024;
-/** The ballast is written late: a start has other things to write, and short-lived members need none. */
+/** Delay before the ballast is written, so that it does not slow down startup. Short-lived members do not need one. */
 const ballastAfterMs = 10_000;
 
 type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
 type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitStateWal">;
 type MeasuredDisk = DiskSpace & DiskShortage;
-/** They run apart: raising an alarm may wait for seconds, in which a disk can fill. */
+/** The two checks run independently: raising an alarm can take seconds, during which a disk can fill up. */
 type CheckName = "quota" | "disks";
 
 export class SpaceWatch {
@@ -70,27 +70,24 @@ export class SpaceWatch {
     this.startedMs = options.clock.monotonicMs();
   }
 
-  /**
-   * Has to hear of what is applied. Only a put makes the state grow, so a disarmed alarm stays off until the next one, as in
-   * etcd.
-   */
+  /** Must be called for every applied batch. Only a put grows the state, so a disarmed alarm stays off until the next put, as in etcd. */
   applied(batch: readonly Applied[]): void {
     this.grown ||= batch.some(({ changes }) => changes !== undefined && changes.counts.puts > 0);
   }
 
-  /** Has to hear when another state has replaced all of it. */
+  /** Must be called when a snapshot has replaced the state. */
   restored(): void {
     this.grown = true;
   }
 
-  /** Measures the disks now, before the member takes any entries, and then at intervals until {@link stop}. */
+  /** Measures the disks immediately, before the member accepts any entries, and then periodically until {@link stop}. */
   async watchDisks(replica: DiskListener): Promise<void> {
     if (this.options.dirs.length === 0) return;
     await this.checkDisks(replica);
     this.repeat("disks", () => this.checkDisks(replica));
   }
 
-  /** Defragments if that is worth it, and checks the quota at intervals until {@link stop}. */
+  /** Defragments if the threshold is reached, and checks the quota periodically until {@link stop}. */
   start(replica: WatchedReplica): void {
     this.defragmenting = this.defragment(replica);
     this.repeat("quota", () => this.checkQuota(replica));
@@ -103,35 +100,35 @@ export class SpaceWatch {
     });
   }
 
-  /** Resolves when nothing writes to the disk for it. */
+  /** Stops the checks, and resolves when their disk writes have finished. */
   async stop(): Promise<void> {
     for (const cancel of Object.values(this.cancels)) cancel();
     this.ended.abort();
     await Promise.all([...Object.values(this.checking), this.defragmenting]);
   }
 
-  /** Never rejects. The member serves meanwhile; etcd defragments before it starts. */
+  /** Never rejects. Unlike etcd, which defragments before it starts, the member keeps serving meanwhile. */
   private async defragment({ state, maintenance }: WatchedReplica): Promise<void> {
     const { defragBytesMin, logger } = this.options;
     const { allocatedBytes, inUseBytes } = state.size();
     const freeBytes = allocatedBytes - inUseBytes;
     if (defragBytesMin === 0 || freeBytes < defragBytesMin) return;
-    logger.info("defragmenting after the start", { "free-bytes": freeBytes });
+    logger.info("defragmenting after startup", { "free-bytes": freeBytes });
     try {
       await maintenance.defragment();
     } catch (error) {
-      this.report(error, "failed to defragment after the start");
+      this.report(error, "failed to defragment after startup");
     }
   }
 
-  /** Logs a refused request (no quorum, no space for a copy) or a failed system call. Any other error ends the member. */
+  /** Logs a rejected request (no quorum, no space for a copy) or a failed system call. Any other error is fatal. */
   private report(error: unknown, message: string): void {
     if (this.ended.signal.aborted) return;
     if (error instanceof WireError || isSystemError(error)) this.options.logger.warn(message, { error });
     else this.options.onFatal(error);
   }
 
-  /** Never rejects: what fails is tried again at the next check. */
+  /** Never rejects: a failure is retried at the next check. */
   private async checkQuota(replica: WatchedReplica): Promise<void> {
     const { quotaBytes, logger } = this.options;
     if (quotaBytes < 0 || !this.grown) return;
@@ -139,17 +136,17 @@ export class SpaceWatch {
       const sizeBytes = countedBytes(replica.state.size());
       this.grown = sizeBytes >= quotaBytes && !isSpaceAlarmRaised(replica);
       const { leader, paused } = replica.status();
-      // Without a leader no alarm is needed: nothing can be written.
+      // Without a leader, nothing can be written, so no alarm is needed.
       if (!this.grown || leader === undefined || paused === true) return;
       const fields = { "size-bytes": sizeBytes, "quota-bytes": quotaBytes };
-      logger.warn("the state has outgrown its quota, raising the NOSPACE alarm", fields);
+      logger.warn("the database size exceeds the quota, raising the NOSPACE alarm", fields);
       await raiseSpaceAlarm(replica, this.ended.signal);
     } catch (error) {
       this.report(error, "failed to check the quota");
     }
   }
 
-  /** Never rejects: if a disk cannot be measured, the last measurement stands. */
+  /** Never rejects: if a disk cannot be measured, the previous measurement stays in effect. */
   private async checkDisks(replica: DiskListener): Promise<void> {
     try {
       const disks = await Promise.all(this.options.dirs.map((dir) => this.measure(dir)));
@@ -159,14 +156,14 @@ export class SpaceWatch {
       const allowanceBytes = lowest === undefined ? Math.min(...disks.map(reserveBytes)) : Number.POSITIVE_INFINITY;
       replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) }, allowanceBytes);
       this.intervalsMs.disks = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
-      // On a small disk the write-ahead log alone could cause a shortage, and would never shrink while writes are refused.
+      // On a small disk, the WAL alone could cause a shortage, and would never shrink while writes are rejected.
       const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
       replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
       if (lowest === undefined) for (const disk of disks) await this.keepBallast(disk);
     } catch (error) {
       this.report(error, "failed to check the free disk space");
       this.intervalsMs.disks = intervalMs;
-      // An allowance that is never renewed would end all writes.
+      // Lift the limit: an allowance that is never renewed would eventually block all writes.
       if (this.lowDirs.size === 0) replica.diskMeasured(undefined);
     }
   }
@@ -178,7 +175,7 @@ export class SpaceWatch {
     const isLow = space.freeBytes < (wasLow ? resumeBytes(space) : freeBytesMin(space));
     if (needsBallastSpace(space) && dropBallast(dir)) {
       logger.warn("the disk is almost full: deleted the ballast file to keep working", { dir });
-      // Whether the shortage is over is left to the next check.
+      // The next check decides whether the shortage is over.
       space = { ...space, freeBytes: Math.min((await measure(dir)).freeBytes, resumeBytes(space) - 1) };
     }
     const neededBytes = isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space));

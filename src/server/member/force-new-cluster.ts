@@ -1,6 +1,6 @@
 /**
- * `--force-new-cluster` and its guards: the flag takes effect once, and never while the other members have a quorum. The log itself is
- * rewritten in state/rewrite-log.ts.
+ * `--force-new-cluster` and its safety checks: the flag takes effect once, and never while the other members have a quorum. The log itself
+ * is rewritten in state/rewrite-log.ts.
  */
 import type { ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
 import { otherPeerUrls } from "../config/bootstrap-checks.js";
@@ -20,20 +20,20 @@ import type { Durable } from "../workers/threaded.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 
-/** Lost members may not respond at all, and each round of requests then delays the recovery by this long. */
+/** Lost members may not respond at all, in which case each round of requests delays the recovery by this timeout. */
 const askTimeoutMs = 2000;
 
-/** The other members still form a cluster. Nothing was changed. */
+/** The other members still have a quorum. Nothing was changed. */
 export class ForceRefused extends Error {
   override readonly name = "ForceRefused";
   readonly reason = "forceRefused";
-  /** The systemd unit does not restart on this code. A restart loop would force at the first moment without a quorum. */
+  /** The systemd unit does not restart on this code. A restart loop would force a new cluster as soon as the quorum was briefly lost. */
   readonly exitCode = 2;
 }
 
 /**
- * Makes this member the only one of its cluster, unless the previous start had the flag too. Rejects with ForceRefused,
- * StorageRefused, StorageFailure or the signal's reason.
+ * Makes this member the only member of its cluster, unless the previous start also had the flag. Rejects with ForceRefused, StorageRefused,
+ * StorageFailure or the signal's reason.
  */
 export async function forceOnce(options: BootstrapOptions, durable: DurableOptions): Promise<void> {
   const { logger, config } = options;
@@ -49,16 +49,16 @@ export async function forceOnce(options: BootstrapOptions, durable: DurableOptio
     const known = [...state.reader.members(), ...peerAddressesIn(entries)];
     await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...otherPeerUrls(config)]);
     const forgotten = forceNewCluster(log, state.reader);
-    // After the log: a new origin without the forced entries would lock this member out of its cluster.
+    // Write the origin after the log: a new origin without the forced entries would lock this member out of its cluster.
     writeOriginRecord(durable.dir, { origin: forcedOrigin(systemRandom.below(2 ** 32)), forceFlagUsed: true });
-    logger.warn("this member is the only one of its cluster from now on", { "forgotten-members": forgotten });
+    logger.warn("forced a new cluster with this member as its only member", { "forgotten-members": forgotten });
   } finally {
     state.close();
     log.close();
   }
 }
 
-/** Records whether this start has the flag, and returns the current record. The caller holds the directory's lock. */
+/** Records whether this start has the flag, and returns the current record. The caller must hold the directory's lock. */
 export function recordForceFlag(dir: string, isSet: boolean): OriginRecord {
   const stored = readOriginRecord(dir);
   if ((stored.forceFlagUsed === true) === isSet) return stored;
@@ -67,12 +67,12 @@ export function recordForceFlag(dir: string, isSet: boolean): OriginRecord {
   return record;
 }
 
-/** Views of the cluster by the peer URL that returned them. */
+/** Views of the cluster, keyed by the peer URL that returned them. */
 type Views = ReadonlyMap<string, ClusterViewAnswer>;
 
 async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<void> {
   const first = await viewsAt(options, identity, urls);
-  // Members may have been added or moved while this one was down.
+  // Members may have been added or changed their URLs while this member was down.
   const listed = [...first.values()].flatMap(({ members }) => peerUrlsExcept(identity, members));
   const unasked = listed.filter((url) => !urls.includes(url));
   const views: Views = new Map([...first, ...(await viewsAt(options, identity, unasked))]);
@@ -90,14 +90,14 @@ async function assertNoQuorum(options: BootstrapOptions, identity: Identity, url
   }
   if (views.size === 0) return;
   options.logger.warn(
-    "--force-new-cluster removes members that are still running, and writes that only they have are lost",
+    "--force-new-cluster is removing members that are still running; writes that only they have will be lost",
     {
       "peer-urls": [...views.keys()],
     },
   );
 }
 
-/** Leaves out URLs that do not respond, as is expected of lost members, and those where another cluster responds. */
+/** Queries the URLs. Skips those that do not respond, as expected of lost members, and those that belong to another cluster. */
 async function viewsAt(options: BootstrapOptions, { clusterId }: Identity, urls: readonly string[]): Promise<Views> {
   const { ask, logger, signal } = options;
   const question: Question = { kind: { $case: "clusterView", value: {} } };
@@ -107,7 +107,7 @@ async function viewsAt(options: BootstrapOptions, { clusterId }: Identity, urls:
       const { kind } = await ask(url, question, { timeoutMs: askTimeoutMs });
       if (kind?.$case === "clusterView" && kind.value.clusterId === clusterId) views.set(url, kind.value);
     } catch (error) {
-      logger.info("a former member does not respond", { "peer-url": url, error });
+      logger.info("a former member did not respond", { "peer-url": url, error });
     }
   });
   await orUndefined(Promise.all(asked), signal);
@@ -123,9 +123,10 @@ function peerUrlsExcept(
 }
 
 /**
- * A forced member's log has diverged from the logs of the members that it left, yet counts as committed. Any Raft message between
- * them can break an invariant on either side. So they are cut off from the first moment, before the state has applied their removal,
- * and without the grace period of an ordinary removal. Call this before the core takes over the log's entries.
+ * Returns the options that block peers from before a `--force-new-cluster`. The forced member's log has diverged from theirs but counts as
+ * committed, so any Raft message between them can violate an invariant on either side. They are therefore blocked from startup, before
+ * their removal has been applied, and without the grace period of a normal removal. Call this before the core takes ownership of the log's
+ * entries.
  */
 export function peerAdmission(
   { initial, state }: Durable,
@@ -134,8 +135,8 @@ export function peerAdmission(
   return {
     origin,
     forgotten: new Set(forgottenIn(initial.entries)),
-    // The old cluster may have added members that this one never saw. A sole voter takes part in every change, so it knows all
-    // members of its own cluster.
+    // The old cluster may have added members that this member never saw. A sole voter takes part in every membership change, so any id that
+    // is missing from its state belongs to the old cluster.
     isStranger: (id) => {
       if (!isForcedOrigin(origin)) return false;
       const members = state.reader.members();

@@ -1,6 +1,6 @@
 /**
- * One member without its client ports: its data directory, its links to other members, its Raft core, replica and watch hub,
- * opened in order and closed in reverse.
+ * A member without its client ports: the data directory, peer connections, Raft core, replica and watch hub. They are opened in that order
+ * and closed in reverse.
  */
 import { join } from "node:path";
 import { memberVersion } from "../../base/versions.js";
@@ -51,14 +51,14 @@ export interface MemberOptions {
   readonly onFatal: (error: unknown) => void;
   readonly metrics: Metrics;
   readonly durable: DurableMode;
-  /** Called with each applied batch of entries, before the calls that wait for it are answered. */
+  /** Called with each applied batch of entries, before the waiting calls get their responses. */
   readonly onBatch?: ((batch: AppliedBatch) => void) | undefined;
-  /** Hears of what is applied, and of a state that replaces all of it, before the calls that wait for it are answered. */
+  /** Notified of each applied batch and each installed snapshot, before the waiting calls get their responses. */
   readonly follower?: AppliedListener;
   readonly security: Security;
-  /** Turns connections away that would take the files that the member needs; without it all are let in. */
+  /** Rejects connections that would use up the member's reserved file descriptors. If absent, all connections are accepted. */
   readonly reserve?: FileReserve;
-  /** Aborts the wait for the other members' answers. */
+  /** Aborts the wait for responses from other members. */
   readonly signal: AbortSignal;
 }
 
@@ -72,16 +72,16 @@ export interface Member {
   readonly hub: WatchHub;
   readonly peers: PeerNetwork;
   readonly clock: Clock;
-  /** Resolves when the cluster has removed this member; it has to be closed then. */
+  /** Resolves when this member has been removed from the cluster. The caller must then close it. */
   readonly removed: Promise<void>;
   /** Starts taking part in the cluster. */
   start(): void;
-  /** Hands leadership over if there is another member to take it. Call it while clients are still served. */
+  /** Transfers leadership if another member can take over. Call this while clients are still being served. */
   handOver(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** The cluster has removed this member, which can never rejoin with its data. The program ends without an error. */
+/** This member was removed from the cluster, and can never rejoin with its data. The process exits with code 0. */
 export class MemberRemoved extends Error {
   override readonly name = "MemberRemoved";
   readonly reason = "memberRemoved";
@@ -89,8 +89,8 @@ export class MemberRemoved extends Error {
 }
 
 /**
- * Opens the data directory, or founds or joins a cluster in it, and listens for the other members. Rejects with
- * BootstrapRefused, ForceRefused, StorageRefused, StorageFailure, PeerUrlError, the system's error for a port in use, or the signal's reason.
+ * Opens the data directory, bootstrapping or joining a cluster if it is empty, and listens for peers. Rejects with BootstrapRefused,
+ * ForceRefused, StorageRefused, StorageFailure, PeerUrlError, the system error for a port in use, or the signal's reason.
  */
 export async function openMember(given: MemberOptions): Promise<Member> {
   const options = { ...given, onFatal: freeingBallast(given) };
@@ -114,20 +114,20 @@ export async function openMember(given: MemberOptions): Promise<Member> {
 }
 
 /**
- * A member that knows of its removal starts all the same, and ends when another member says so: if it were the only one that
- * knows, the others could not elect a leader without its vote.
+ * A member that has applied its own removal still starts, and stops once a peer confirms the removal. If no other member had applied the
+ * removal yet, they might need its vote to elect a leader.
  */
 function warnIfRemoved({ logger }: MemberOptions, { initial, state }: Durable): void {
   const { memberId } = initial.identity;
   if (!state.reader.isRemoved(memberId)) return;
-  logger.warn("this member was removed from the cluster, and ends when another one knows", {
+  logger.warn("this member was removed from the cluster, and will stop once another member confirms the removal", {
     "local-member-id": memberId,
   });
 }
 
 /**
- * A single member may start with any newer version: there are no peers to disagree with. An older one may not, since it may
- * not understand its own log.
+ * The only member of a cluster may start with any newer version, since it has no peers to be incompatible with. An older version must not
+ * start, since it may not be able to read the log.
  */
 function assertVersion({ state: { reader } }: Durable): void {
   const refusal = versionRefusal(memberVersion, reader.clusterVersion());
@@ -140,37 +140,36 @@ function settleOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }:
   return memberOrigin(recordForceFlag(dir, config.forceNewCluster), durable.initial);
 }
 
-/** Which members are turned away because they were removed. */
+/** Identifies removed members, whose connections are rejected. */
 interface Removals {
   isRemoved: (id: bigint) => boolean;
 }
 
-/** Asks the state until the replica exists. */
+/** Reads removals from the state, until the replica has been created. */
 function removalsOf({ state }: Durable): Removals {
   return { isRemoved: (id) => state.reader.isRemoved(id) };
 }
 
-/** Where a member keeps its log and its state. */
+/** Returns the directory that holds a member's log and state. */
 export function memberDirectory({ dataDir }: Pick<ServerConfig, "dataDir">): string {
   return join(dataDir, "member");
 }
 
-/** The directories that a member writes to; they may be on different disks. */
+/** Returns the directories that a member writes to, which may be on different disks. */
 export function disksOf(config: Pick<ServerConfig, "dataDir" | "walDir">): readonly string[] {
   return [memberDirectory(config), ...(config.walDir === undefined ? [] : [config.walDir])];
 }
 
-const ballastFreed =
-  "the disk is full: what was set aside for this is free now; delete, compact, or make the disk larger";
+const ballastFreed = "the disk is full: deleted the ballast file; delete keys and compact, or enlarge the disk";
 
-/** Deletes the ballast file on each disk; false if there was none. */
+/** Deletes the ballast file on each disk. Returns false if there was none. */
 function freeBallast({ config, logger }: MemberOptions): boolean {
   const dropped = disksOf(config).filter(dropBallast).length > 0;
   if (dropped) logger.warn(ballastFreed);
   return dropped;
 }
 
-/** A full disk ends the member; the freed ballast lets it start again. */
+/** Wraps `onFatal` to delete the ballast when a full disk stops the member, so that the member can restart. */
 function freeingBallast(options: MemberOptions): (error: unknown) => void {
   return (error) => {
     if (isDiskFull(error)) freeBallast(options);
@@ -178,7 +177,7 @@ function freeingBallast(options: MemberOptions): (error: unknown) => void {
   };
 }
 
-/** A start that fails on a full disk is tried once more if there was ballast to free. */
+/** Opens the data directory. If the disk is full, deletes the ballast, if any, and retries once. */
 async function openDespiteFullDisk(options: MemberOptions): Promise<Opened> {
   try {
     return await openDirectory(options);
@@ -190,11 +189,11 @@ async function openDespiteFullDisk(options: MemberOptions): Promise<Opened> {
 
 interface Opened {
   readonly durable: Durable;
-  /** {@link memberDirectory}. */
+  /** The result of {@link memberDirectory}. */
   readonly dir: string;
-  /** The members that a joiner talks to until it has learnt the membership. */
+  /** The peers that a joining member connects to until it has the membership. */
   readonly firstPeers: readonly FirstPeer[];
-  /** The origin of the cluster that this member joins with this start. */
+  /** The origin of the cluster, if the member joined it during this start. */
   readonly joinedOrigin?: string | undefined;
 }
 
@@ -203,7 +202,7 @@ async function openDirectory(options: MemberOptions): Promise<Opened> {
   const dir = memberDirectory(options.config);
   for (const path of [options.config.dataDir, ...disksOf(options.config)]) {
     const error = permissionProblem(path);
-    // Only warned of, as in etcd: a directory that others may read is not changed behind its owner's back.
+    // As in etcd, only warn about a directory that other users can read, and leave its permissions unchanged.
     if (error !== undefined) options.logger.warn("check file permission", { error });
   }
   try {
@@ -216,17 +215,17 @@ async function openDirectory(options: MemberOptions): Promise<Opened> {
   }
 }
 
-/** Opens a directory with data. The identity comes from the disk, whatever the flags say. */
+/** Opens a directory that has data. The identity comes from disk, regardless of the flags. */
 async function reopen(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
   if (options.config.forceNewCluster) await forceOnce(bootstrapOptions(options), durableOptions(options, dir));
   const durable = await opener.open(durableOptions(options, dir));
-  // A member that joined and stopped before it had learnt the membership has to ask for it again.
+  // A member that joined but stopped before it received the membership must request it again.
   const knowsMembers = durable.state.reader.members().length > 0;
   const { memberId } = durable.initial.identity;
   return { durable, dir, firstPeers: knowsMembers ? [] : await firstPeersOf(bootstrapOptions(options), memberId) };
 }
 
-/** Founds a cluster or joins one, and creates the data. */
+/** Bootstraps or joins a cluster, and creates the data files. */
 async function begin(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
   const { bootstrap, firstPeers, origin: joinedOrigin } = await bootstrapMember(bootstrapOptions(options));
   return { durable: await opener.open(durableOptions(options, dir, bootstrap)), dir, firstPeers, joinedOrigin };
@@ -249,7 +248,7 @@ function durableOptions(
 
 const mebibyte = 1024 * 1024;
 
-/** A frame from another member holds one request of the largest size, and what goes with it. */
+/** A peer frame must be able to hold the largest request, plus overhead. */
 const frameBytesMin = 64 * mebibyte;
 const frameOverheadBytes = mebibyte;
 
@@ -261,7 +260,7 @@ function listenForPeers(
 ): Promise<PeerNetwork> {
   const { initial, state } = durable;
   const { memberId } = initial.identity;
-  // A joining member is not in its own state before its first snapshot.
+  // A joining member does not appear in its own state until it installs its first snapshot.
   const ownRecord = () => state.reader.members().find(({ id }) => id === memberId);
   return startPeers({
     ...initial.identity,
@@ -290,7 +289,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
     files,
     revisionHistory,
     peers,
-    // Before the state is closed: members that connect are checked against it.
+    // Peers must be closed before the state, which is used to check incoming connections.
     closePeers: () => peers.close(),
     onRemoved: removal.resolve,
   });
@@ -312,7 +311,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
     handOver: async () => {
       if (replica.status().role !== "leader") return;
       await replica.handOver();
-      if (replica.status().role === "leader") return; // no other member can take it
+      if (replica.status().role === "leader") return; // no other member can take over
       shutdownGrace = pause(systemClock, graceHeartbeats * options.config.heartbeatIntervalMs);
     },
     close: async () => {
@@ -322,15 +321,15 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
       await assembled.close();
       await peers.close();
       await Promise.all([files.settled(), revisionHistory.settled()]);
-      // Any version that may take part in the cluster must be able to start from the data.
+      // Leave the files in a format that every version allowed in the cluster can open.
       if (clusterVersion !== undefined) leaveTo(clusterVersion, opened.dir);
     },
   };
 }
 
 /**
- * How long a member stays after it has handed leadership over: it returns the proposals that other members still send it, so
- * that they can send them to the new leader.
+ * Heartbeat intervals that a member keeps running after a leadership transfer. Meanwhile it returns proposals that peers still forward to
+ * it, so that they can resend them to the new leader.
  */
 const graceHeartbeats = 2;
 
@@ -339,7 +338,7 @@ function electionOptions({ config }: MemberOptions, replica: LocalReplica, peers
   return { replica, peers, clock: systemClock, heartbeatMs: heartbeatIntervalMs, electionMs: electionTimeoutMs };
 }
 
-/** All that a member is assembled from, except its files and the links to other members. */
+/** Returns the dependencies of `assembleMember`, except the files and the peer connections. */
 function worldOf({ config, logger, onFatal, metrics, follower }: MemberOptions, { durable, dir, firstPeers }: Opened) {
   const { initial } = durable;
   const appliedIndex = durable.state.reader.appliedIndex();
@@ -385,14 +384,14 @@ function damageChecks({ corruptCheckIntervalMs, compactHashCheckIntervalMs, scru
   return { corruptCheckIntervalMs, compactHashCheckIntervalMs, scrubIntervalMs };
 }
 
-/** `Promise.withResolvers`, which Node 20 does not have. */
+/** Replacement for `Promise.withResolvers`, which Node 20 does not have. */
 function deferred(): { readonly promise: Promise<void>; readonly resolve: () => void } {
   let settle: (() => void) | undefined;
   const promise = new Promise<void>((resolve) => (settle = resolve));
   return { promise, resolve: () => settle?.() };
 }
 
-/** A request may take this long beyond two elections. */
+/** The request timeout is this value plus two election timeouts. */
 const requestTimeoutBaseMs = 5000;
 
 function replicaLimits(config: ServerConfig): ReplicaLimits {

@@ -1,4 +1,4 @@
-/** Feeds a member's metrics: gauges are read at the scrape, counters move as things happen. */
+/** Updates a member's metrics. Gauges are read at scrape time, and counters are incremented as events occur. */
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { parseMinor, serverVersion, versionForClients } from "../../base/versions.js";
 import type { CountedCall } from "../api/dependencies.js";
@@ -10,7 +10,7 @@ import type { PeerObserver } from "../peer/types.js";
 import type { Applied, StateReader } from "../state/types.js";
 import type { Member } from "./member.js";
 
-/** Counts what passes between this member and the others. */
+/** Returns an observer that records peer traffic and connection state. */
 export function observePeers(metrics: Metrics, memberId: bigint): PeerObserver {
   const Local = memberId.toString(16);
   const sent = perMember((To) => metrics.networkPeerSentBytes.labels({ To }));
@@ -30,7 +30,7 @@ export function observePeers(metrics: Metrics, memberId: bigint): PeerObserver {
   };
 }
 
-/** One instrument for each member, made when it is first needed. Finding it again costs no text for the label. */
+/** Lazily creates one instrument per member. Cached by id, so that later lookups do not format the label. */
 function perMember<Instrument>(create: (id: string) => Instrument): (id: bigint) => Instrument {
   const known = new Map<bigint, Instrument>();
   return (id) => {
@@ -40,7 +40,7 @@ function perMember<Instrument>(create: (id: string) => Instrument): (id: bigint)
   };
 }
 
-/** Counts what was applied, whichever member the request came to. */
+/** Counts applied changes, regardless of which member received the request. */
 export function countApplied(metrics: Metrics, batch: readonly Applied[]): void {
   for (const { changes, leases } of batch) {
     if (changes !== undefined) {
@@ -84,7 +84,7 @@ function flag(on: boolean): number {
   return on ? 1 : 0;
 }
 
-/** Gauges that describe this member at the moment of a scrape. */
+/** Registers the gauges that are read at scrape time. */
 export function readMetricsFrom(metrics: Metrics, member: Member, config: ServerConfig): void {
   const { replica, hub } = member;
   const { state } = replica;
@@ -123,7 +123,7 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
     metrics.serverFeatureEnabled.labels({ name, stage }).set(flag(enabled));
   }
   metrics.beforeScrape(() => {
-    // A snapshot that does not fit needs more than the threshold that was set with the last measurement.
+    // A snapshot that does not fit on the disk needs more space than the threshold from the last measurement.
     const { diskShortage: short } = replica.status();
     if (short !== undefined) metrics.diskNeededBytes.labels({ dir: short.dir }).set(short.neededBytes);
   });
@@ -132,7 +132,10 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
   metrics.beforeScrape(showing(metrics.networkKnownPeers, () => peerLabels(replica)));
 }
 
-/** Sets gauges to 1 for what exists and to 0 for what existed before: a series that vanishes would not show the change. */
+/**
+ * Returns a function that sets gauges to 1 for current label sets and to 0 for former ones. A series that simply disappeared would not show
+ * the change.
+ */
 function showing<Name extends string>(
   family: Family<Name, Gauge>,
   present: () => readonly Readonly<Record<Name, string>>[],
@@ -154,7 +157,7 @@ function peerLabels(replica: Member["replica"]) {
   return replica.state.members().map(({ id }) => ({ Local, Remote: id.toString(16) }));
 }
 
-/** None until the cluster has a version. */
+/** Returns no labels until the cluster has a version. */
 function versionLabels({ state }: Member["replica"]) {
   const version = parseMinor(versionForClients(state.clusterVersion()) ?? "");
   return version === undefined ? [] : [{ cluster_version: `${version.major}.${version.minor}` }];
@@ -164,12 +167,12 @@ const fromZeroByte = new Uint8Array(1);
 const countOfAllKeys = RangeRequest.fromPartial({ key: fromZeroByte, rangeEnd: fromZeroByte, countOnly: true });
 
 /**
- * How many keys exist. Counted at the first scrape and then updated with what is applied: a count takes longer the more keys
- * there are, and holds up all other calls.
+ * The number of keys. Counted at the first scrape and then updated from applied entries, because a full count takes time proportional to
+ * the number of keys and blocks all other calls.
  */
 export class KeyCount {
   private readonly state: Pick<StateReader, "range">;
-  /** What was applied up to `revision` is in the count, even if {@link applied} hears of it later. */
+  /** The count includes all changes up to `revision`, even those that are passed to {@link applied} later. */
   private known: { count: number; readonly revision: number } | undefined;
 
   constructor(state: Pick<StateReader, "range">) {
@@ -184,7 +187,7 @@ export class KeyCount {
     }
   }
 
-  /** Another state has replaced all of it. */
+  /** Called when a snapshot has replaced the state. */
   restored(): void {
     this.known = undefined;
   }

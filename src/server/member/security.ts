@@ -1,4 +1,4 @@
-/** Reads and checks everything about TLS before anything else is opened, so that a bad file stops the start. */
+/** Loads and validates the TLS files before anything else is opened, so that a bad file fails the start early. */
 import { join } from "node:path";
 import { withoutZone } from "../../base/zones.js";
 import type { ServerConfig } from "../config/config.js";
@@ -11,7 +11,7 @@ import type { TlsDialer } from "../tls/dialer.js";
 import { defaultDialer, type OpenTlsOptions, openTls } from "../tls/open.js";
 
 export interface Security {
-  /** Which clients may connect over TLS; undefined if no client URL has it. */
+  /** TLS settings for accepting clients; undefined if no client URL uses TLS. */
   readonly clients: Admission | undefined;
   readonly peers: {
     readonly admission: Admission | undefined;
@@ -32,7 +32,7 @@ export async function clientAdmissionOf(config: ServerConfig, logger: Logger): P
   return (await openTls(clientTls, surroundingsOf(config, { side: "client", hosts, logger }))).admission;
 }
 
-/** A member without a certificate of its own may still connect to others that have one. */
+/** A member without its own certificate can still connect to peers that use TLS. */
 async function peersOf(config: ServerConfig, logger: Logger): Promise<Security["peers"]> {
   const { peerTls, listenPeerUrls, initialAdvertisePeerUrls } = config;
   const { identity, callerIdentity, trustedCaFile, crlFile } = peerTls;
@@ -46,21 +46,21 @@ interface SideOptions extends Omit<OpenTlsOptions, "directory"> {
   readonly side: string;
 }
 
-/** Certificates that a member makes for itself go where etcd has them. */
+/** Self-signed certificates are stored at the same path as in etcd. */
 function surroundingsOf({ dataDir }: ServerConfig, { side, hosts, logger }: SideOptions): OpenTlsOptions {
   return { directory: join(dataDir, "fixtures", side), hosts, logger };
 }
 
 const loopback = ["localhost", "127.0.0.1", "::1"];
 
-/** The hosts of the URLs; if one of them is this machine, also the names that local clients use for it. */
+/** Returns the hosts of the URLs, plus all loopback names if any host is a loopback or wildcard address. */
 function hostsOf(urls: readonly string[]): readonly string[] {
   const hosts = urls.map((url) => withoutZone(hostOf(url) ?? "localhost")).filter((host) => host !== "");
   const isLocal = hosts.some((host) => [...loopback, "0.0.0.0", "::"].includes(host));
   return [...new Set([...hosts, ...(isLocal ? loopback : [])])];
 }
 
-/** TLS for the ports of clients. Rejected connections are logged. */
+/** Returns the TLS options for the client listeners. Rejected connections are logged. */
 export function portSecurityOf(
   admission: Admission | undefined,
   logger: Logger,

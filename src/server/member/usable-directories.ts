@@ -1,4 +1,4 @@
-/** Looks at the directories of a member before anything is opened, so that one line says what is wrong with them. */
+/** Checks the data and WAL directories before anything is opened, so that a problem is reported as one clear error. */
 import { accessSync, constants, existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { ServerConfig } from "../config/config.js";
@@ -12,7 +12,7 @@ interface Named {
   readonly directory: string;
 }
 
-/** The system does not let a member work in the directory of this flag. */
+/** The directory given in this flag is not accessible. */
 export class DirectoryRefused extends StorageRefused {
   readonly flag: Named["flag"];
 
@@ -23,7 +23,7 @@ export class DirectoryRefused extends StorageRefused {
   }
 }
 
-/** Changes nothing. Throws {@link DirectoryRefused}, and OfflineRefused for what somebody else has put there. */
+/** Changes nothing on disk. Throws {@link DirectoryRefused}, or OfflineRefused if a directory holds data of another program. */
 export function assertUsable(config: ServerConfig): void {
   const { dataDir, walDir } = config;
   looking({ flag: "--data-dir", directory: dataDir }, () => {
@@ -41,14 +41,14 @@ function looking(named: Named, look: () => void): void {
   }
 }
 
-/** What a member writes to. Other files in its directory are none of its business. */
+/** Matches the files that a member writes. Other files in the directory are not checked. */
 const written = /^(?:raft\.|state-\d+\.db)/;
 
 const { R_OK, W_OK, X_OK } = constants;
 
 /**
- * Throws the system's error if files cannot be made in this directory, or if those of a member that are there cannot be
- * written. A directory that is missing is as good, if it can be made. Nothing is changed.
+ * Throws the system error if files cannot be created in the directory, or if the member's existing files are not writable. A missing
+ * directory passes if it can be created. Changes nothing on disk.
  */
 function assertWritable(dir: string): void {
   const path = resolve(dir);
@@ -57,7 +57,7 @@ function assertWritable(dir: string): void {
   accessSync(nearest, W_OK | X_OK);
   for (const name of names) {
     const file = join(path, name);
-    // A link that leads nowhere is a log whose disk is missing, which has an answer of its own.
+    // A dangling symlink means that the log's disk is missing, which is reported elsewhere with its own error.
     if (written.test(name) && existsSync(file)) accessSync(file, R_OK | W_OK);
   }
 }

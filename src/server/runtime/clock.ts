@@ -3,11 +3,11 @@ import { randomBytes, randomInt } from "node:crypto";
 import { after } from "../../base/timers.js";
 
 export interface Clock {
-  /** Wall clock, milliseconds since 1970. For ids, log lines and the times of revisions only, never for deadlines. */
+  /** Wall-clock time in ms since the Unix epoch. Only for ids, log lines and revision timestamps, never for deadlines. */
   wallMs(): number;
-  /** Monotonic milliseconds; all deadlines are counted in these. */
+  /** Monotonic time in ms, used for all deadlines. */
   monotonicMs(): number;
-  /** Calls back after `delayMs`, never earlier; the returned function cancels. Does not keep the process alive. */
+  /** Runs the callback after at least `delayMs`. Returns a function that cancels the timer. Does not keep the process alive. */
   after(delayMs: number, callback: () => void): () => void;
 }
 

@@ -1,33 +1,33 @@
 /**
- * Keeps a part of the files that the process may open for the member itself: for its log and state, its threads, certificates,
- * snapshots and the other members. Without it, clients that are too many would take what the next write needs.
+ * Reserves file descriptors for the member's own use: its log and state, threads, certificates, snapshots and peer connections. Without the
+ * reserve, too many clients could use up the descriptors that the next write needs.
  */
 import type { Socket } from "node:net";
 import { openFilesMax } from "./process.js";
 
-/** "visits": there is room for a short visit only, as for a question about health. */
+/** The decision about a new connection. "visits" allows only a short-lived connection, such as a health check. */
 export type Entry = "stays" | "visits" | "refused";
 
 export interface FileReserveOptions {
-  /** Undefined if it is not known; then nobody is refused. */
+  /** The open file limit. If undefined, no connection is refused. */
   readonly openFilesMax: number | undefined;
-  /** Called for each connection that may not stay. */
+  /** Called for each connection that is refused or limited to a short visit. */
   readonly onExcess: () => void;
-  /** Called when connections begin to be too many, and not again before they have been few enough for a while. */
+  /** Called when the limit is first reached, and again only after a minute without excess connections. */
   readonly onFull: (limits: { readonly openFilesMax: number; readonly kept: number }) => void;
   readonly nowMs?: () => number;
 }
 
-/** Of all files: as in etcd, and less of a small limit, so that some clients are served in any case. */
+/** Size of the reserve: 150 descriptors as in etcd, but at most a third of the limit, so that some clients can always connect. */
 const keptMax = 150;
 const keptShare = 1 / 3;
-/** The share of the reserve that short visits may take. They are counted, since the member's own use of it comes and goes. */
+/** Share of the reserve that short-lived connections may use. They are counted, because the member's own usage varies. */
 const visitsShare = 1 / 5;
-/** The shares of the reserve that must still be free after a visit, and after a connection from another member. */
+/** Shares of the reserve that must remain free after accepting a short-lived connection and a peer connection, respectively. */
 const afterVisitsShare = 1 / 2;
 const afterPeersShare = 1 / 3;
 
-/** Without an excess for so long, the next one is news again. */
+/** After this long without an excess connection, the next one is reported again. */
 const quietMs = 60_000;
 
 export class FileReserve {
@@ -43,7 +43,7 @@ export class FileReserve {
     this.kept = Math.floor(Math.min(keptMax, this.filesMax * keptShare));
   }
 
-  /** Whether a client that has just connected may stay. */
+  /** Decides whether to accept a new client connection. */
   client(socket: Socket): Entry {
     const entry = this.entry(socket, { stays: this.kept, visits: this.kept * afterVisitsShare });
     if (entry !== "visits") return entry;
@@ -53,13 +53,13 @@ export class FileReserve {
     return entry;
   }
 
-  /** The same for a connection from another member, which may go further into the reserve. */
+  /** Decides whether to accept a new peer connection. Peers may use more of the reserve than clients. */
   peer(socket: Socket): Entry {
     const left = this.kept * afterPeersShare;
     return this.entry(socket, { stays: left, visits: left });
   }
 
-  /** `left` says how many files have to be left over. */
+  /** `left` is the number of descriptors that must remain free for each outcome. */
   private entry(socket: Socket, left: Readonly<Record<"stays" | "visits", number>>): Entry {
     const number = fileNumber(socket);
     if (number < this.filesMax - left.stays) return "stays";
@@ -76,15 +76,15 @@ export class FileReserve {
   }
 }
 
-/** A reserve within the limit that the process has now. */
+/** Creates a reserve based on the process's current open file limit. */
 export function fileReserve(options: Omit<FileReserveOptions, "openFilesMax">): FileReserve {
   return new FileReserve({ ...options, openFilesMax: openFilesMax() });
 }
 
 /**
- * The number of a connection's file. The system gives the lowest that is free, so all below it are taken: by whatever this
- * process does, and without counting. 0 if Node does not tell, which it does on every system with such numbers; the tests of a
- * full member fail with a version of Node that does not.
+ * Returns a socket's file descriptor. The OS assigns the lowest free descriptor, so the number shows how many are in use without counting
+ * them. Returns 0 if Node does not expose the descriptor. Node exposes it on every system that has file descriptors, and the tests of the
+ * connection limit fail if that changes.
  */
 function fileNumber(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, "_handle");

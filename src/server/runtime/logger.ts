@@ -1,39 +1,39 @@
-/** Log lines in etcd's form: JSON with level, ts, caller and msg, one a line. */
+/** Structured logger in etcd's format: one JSON object per line, with level, ts, caller and msg. */
 
-/** From "debug", which says everything, to "fatal". */
+/** Log levels, from the most verbose ("debug") to the least ("fatal"). */
 export type LogLevel = "debug" | "info" | "warn" | "error" | "panic" | "fatal";
-/** What a line is about, by name. */
+/** Structured fields of a log line. */
 export type LogFields = Readonly<Record<string, unknown>>;
 
-/** Takes lines for the log. */
+/** A structured logger. */
 export interface Logger {
-  /** `fields` may be a function if they are expensive: it is called only if the line is written. */
+  /** Logs at debug level. Pass a function for fields that are expensive to compute: it is called only if the line is written. */
   debug(message: string, fields?: LogFields | (() => LogFields)): void;
-  /** Something that is worth knowing. */
+  /** Logs a normal event. */
   info(message: string, fields?: LogFields): void;
-  /** Something that may become a failure. */
+  /** Logs a condition that may lead to a failure. */
   warn(message: string, fields?: LogFields): void;
-  /** Something that has failed. */
+  /** Logs a failure. */
   error(message: string, fields?: LogFields): void;
-  /** A logger whose lines have this name as caller. */
+  /** Returns a logger that uses this name as the `caller` field. */
   in(room: string): Logger;
 }
 
 const levels: readonly LogLevel[] = ["debug", "info", "warn", "error", "panic", "fatal"];
 
-/** What `createLogger` takes. */
+/** Options of `createLogger`. */
 export interface LoggerOptions {
-  /** A function if the level may change while the logger is in use. */
+  /** Minimum level that is logged. Pass a function if the level can change at runtime. */
   readonly level: LogLevel | (() => LogLevel);
-  /** "json" writes an object a line, as etcd does; "console" is for people. */
+  /** "json" writes one object per line, as etcd does. "console" writes human-readable text. */
   readonly format: "json" | "console";
-  /** Receives whole lines, newline included. */
+  /** Called with each complete line, including the newline. */
   readonly write: (line: string) => void;
-  /** The time that lines have. */
+  /** Returns the timestamp for a line. */
   readonly now: () => Date;
 }
 
-/** Makes a logger. `caller` says in each line who speaks. */
+/** Creates a logger. `caller` is the component name that appears in each line. */
 export function createLogger(options: LoggerOptions, caller = "server"): Logger {
   const emit = (level: LogLevel, message: string, given: LogFields | (() => LogFields) = {}): void => {
     const lowest = typeof options.level === "function" ? options.level() : options.level;
@@ -51,7 +51,7 @@ export function createLogger(options: LoggerOptions, caller = "server"): Logger 
   };
 }
 
-/** A logger that says nothing; for tests and for servers inside an application. */
+/** A logger that discards everything, for tests and embedded servers. */
 export const silentLogger: Logger = {
   debug: () => undefined,
   info: () => undefined,
@@ -68,7 +68,7 @@ function consoleLine(head: { level: string; ts: string; caller: string; msg: str
 /** Characters that JSON leaves unescaped, but that break a line or control a terminal. */
 const unsafeCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
-/** JSON with bigints as hex, since they are ids, and errors as their message. */
+/** Serializes to JSON. Bigints are ids and are written in hex; errors are written as their message. */
 function toJson(value: unknown): string {
   const json = JSON.stringify(value, (_key, part: unknown) => {
     if (typeof part === "bigint") return part.toString(16);

@@ -1,16 +1,19 @@
 /**
- * How much memory V8 gives to new objects. Node 24 lets it grow to 128 MB, which no processor's cache holds: a server under load is
- * slower then, and keeps the memory. Node 20 stops at the bound that is set here.
+ * Limits the size of V8's young generation (new space). Node 24 lets it grow to 128 MB, which does not fit in a CPU cache, so a loaded
+ * server runs slower and retains the memory. The limit here is the one that Node 20 uses.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 
 const newSpaceBytesMax = 32 * 1024 * 1024;
 
-/** Lets the space of this thread grow to the bound, if the process runs on V8. For a program: the flag holds for the whole process. */
+/**
+ * Stops the growth of new space once this thread reaches the limit. Does nothing on Bun. Call only from a program's entry point, since the
+ * V8 flag affects the whole process.
+ */
 export function boundNewSpace(): void {
   if (process.versions["bun"] !== undefined) return;
-  // The size itself can only be given to a process that starts; how it grows is looked at each time.
+  // The maximum size can be set only at process start, but V8 reads the growth factor each time it grows the space.
   const observer = new PerformanceObserver(() => {
     if (newSpaceBytes() < newSpaceBytesMax) return;
     setFlagsFromString("--semi-space-growth-factor=1");
@@ -19,7 +22,7 @@ export function boundNewSpace(): void {
   observer.observe({ entryTypes: ["gc"] });
 }
 
-/** What V8 has set aside for new objects of this thread. */
+/** Returns the size of this thread's new space. */
 export function newSpaceBytes(): number {
   return getHeapSpaceStatistics().find(({ space_name: name }) => name === "new_space")?.space_size ?? 0;
 }

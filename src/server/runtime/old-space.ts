@@ -1,16 +1,20 @@
 /**
- * When V8 runs a full garbage collection. It derives the limit from the size of the JavaScript heap, but counts new buffers against it
- * too. A member has a small heap and, during large writes, a hundred megabytes of buffers, so it would collect several times a second.
+ * Makes V8's full garbage collections less frequent. V8 derives the threshold from the size of the JavaScript heap, but also counts new
+ * buffers against it. A member has a small heap and, during large writes, about 100 MB of buffers, so V8 would collect several times a
+ * second.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 
-/** With fewer bytes in buffers, V8 decides alone. */
+/** With less buffer memory than this, V8's default applies. */
 const bufferBytesMin = 24 * 1024 * 1024;
-/** V8 collects after this many bytes of new buffers in any case. */
+/** V8 always collects after this many bytes of new buffers. */
 const growthBytes = 64 * 1024 * 1024;
 
-/** Raises the limit while buffers outweigh the heap, if the process runs on V8. For a program: the flag holds for the whole process. */
+/**
+ * Raises the GC threshold while buffers are larger than the heap. Does nothing on Bun. Call only from a program's entry point, since the V8
+ * flag affects the whole process.
+ */
 export function growOldSpaceWithBuffers(): void {
   if (process.versions["bun"] !== undefined) return;
   let percent = 0;
@@ -22,7 +26,7 @@ export function growOldSpaceWithBuffers(): void {
   }).observe({ entryTypes: ["gc"] });
 }
 
-/** By how much the heap may grow until the next full collection, in whole hundreds; 0 leaves it to V8. */
+/** Returns the heap growth allowed before the next full collection, in percent, as a multiple of 100. 0 means V8's default. */
 export function growthPercent(heapBytes: number, bufferBytes: number): number {
   return bufferBytes < Math.max(bufferBytesMin, heapBytes) ? 0 : 100 * Math.floor(growthBytes / heapBytes);
 }

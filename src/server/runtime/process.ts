@@ -1,4 +1,4 @@
-/** What the server asks of its process and its machine: service manager, limits, addresses, outputs, working directory. */
+/** Process and OS integration: systemd notification, the open file limit, the default address, stdio, and the working directory. */
 import { spawn } from "node:child_process";
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { networkInterfaces } from "node:os";
@@ -6,13 +6,13 @@ import type { Logger } from "./logger.js";
 
 const newsOf = {
   ready: ["READY=1", "STATUS=serving clients"],
-  stopping: ["STOPPING=1", "STATUS=finishing the calls under way"],
+  stopping: ["STOPPING=1", "STATUS=finishing calls in flight"],
 } as const;
 
 /**
- * Tells systemd that the member serves or is ending, if the unit asks for it (`Type=notify`). Node cannot write to systemd's kind
- * of socket, so `systemd-notify` does it. The unit must allow that with `NotifyAccess=all`; the log says so, since systemd does not
- * tell whether it has listened. Resolves also after a failure, which is logged.
+ * Notifies systemd that the member is ready or stopping, if the unit has `Type=notify`. Node cannot write to Unix datagram sockets, so this
+ * runs `systemd-notify`, which requires `NotifyAccess=all`. The log line mentions that setting, because systemd does not report an ignored
+ * notification. Never rejects; failures are logged.
  */
 export function tellServiceManager(
   news: keyof typeof newsOf,
@@ -22,18 +22,18 @@ export function tellServiceManager(
   return new Promise((resolve) => {
     const program = spawn("systemd-notify", newsOf[news], { env, stdio: "ignore" });
     const settle = (problem?: string): void => {
-      if (problem !== undefined) logger.warn("systemd could not be told how far this member is", { news, problem });
-      else logger.info("told systemd, which listens if the unit has NotifyAccess=all", { news });
+      if (problem !== undefined) logger.warn("failed to notify systemd", { news, problem });
+      else logger.info("notified systemd; the unit must have NotifyAccess=all", { news });
       resolve();
     };
     program.once("error", (error) => settle(error.message));
     program.once("exit", (code, signal) =>
-      settle(code === 0 ? undefined : `systemd-notify ended with ${code ?? signal}`),
+      settle(code === 0 ? undefined : `systemd-notify exited with ${code ?? signal}`),
     );
   });
 }
 
-/** How many files this process may have open: Infinity without a limit, undefined where there is no Linux or no /proc. */
+/** Returns the process's open file limit: Infinity if unlimited, or undefined without Linux's /proc. */
 export function openFilesMax(): number | undefined {
   if (!existsSync("/proc/self/limits")) return undefined;
   const limit = /^Max open files\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1];
@@ -44,8 +44,8 @@ export function openFilesMax(): number | undefined {
 const upAndGateway = 0x3;
 
 /**
- * The IPv4 address at which other machines most likely reach this one: that of the interface with the default route. Undefined
- * without such a route, and on systems other than Linux.
+ * Returns the IPv4 address of the interface with the default route, which other machines can most likely reach. Returns undefined if there
+ * is no default route, or on systems other than Linux.
  */
 export function defaultHost(): string | undefined {
   const name = defaultInterface();
@@ -62,15 +62,15 @@ function defaultInterface(): string | undefined {
     });
     return found?.[0];
   } catch {
-    // No Linux, or no permission to read the routes.
+    // Not Linux, or no permission to read the routing table.
     return undefined;
   }
 }
 
-/** Where log and state are written. The type is here, so that the server's public types do not depend on the database. */
+/** Whether the log and the state run on worker threads or inline. Declared here so that the public types do not depend on the database. */
 export type DurableMode = "threads" | "inline";
 
-/** `process.stdout` or `process.stderr`, or a stand-in. */
+/** `process.stdout`, `process.stderr`, or a test double. */
 export interface StandardOutput {
   readonly isTTY?: boolean;
   write(text: string): unknown;
@@ -78,9 +78,9 @@ export interface StandardOutput {
 }
 
 /**
- * Aborts when the reader of an output is gone (`litecd 2>&1 | head`). Other programs end by SIGPIPE then, which Node ignores. Any
- * other failure, such as a full disk behind `2>log`, costs only the text; it is caught here, since an unhandled error event would
- * end the process.
+ * Returns a signal that aborts on a broken pipe (`litecd 2>&1 | head`). Other programs are killed by SIGPIPE in that case, but Node ignores
+ * it. Any other write error, such as a full disk with `2>log`, only loses the output. Such errors are caught here, since an unhandled error
+ * event would crash the process.
  */
 export function readerGone(outputs: readonly StandardOutput[]): AbortSignal {
   const gone = new AbortController();
@@ -93,8 +93,8 @@ export function readerGone(outputs: readonly StandardOutput[]): AbortSignal {
 }
 
 /**
- * Changes to the root directory if the working directory is gone, as after an update that replaced it: without one Node cannot
- * start threads. Call it before starting one. Paths that are used later have to be absolute.
+ * Changes to the root directory if the working directory has been deleted, for example by an upgrade: Node cannot start threads without
+ * one. Call this before starting a thread. Paths that are used afterwards must be absolute.
  */
 export function ensureWorkingDirectory(): void {
   try {

@@ -1,6 +1,6 @@
 /**
- * Servers for tests: members in this process on ports and in directories of their own, or an etcd that runs already. Many of
- * them live beside each other.
+ * Servers for tests: in-process members with their own ports and directories, or an existing etcd cluster. Many test servers can run at the
+ * same time.
  *
  * @module litecd/testing
  */
@@ -14,7 +14,7 @@ import type { TestServer, TestServerOptions } from "./types.js";
 export { type Flow, startTcpProxy, type TcpProxy } from "./proxy.js";
 export type { Faults, TestCertificates, TestMember, TestServer, TestServerOptions } from "./types.js";
 
-/** The login of root. It needs no secret password in a test. */
+/** Credentials of the root user. The password does not need to be secret in a test. */
 const rootLogin = { username: "root", password: "root" };
 
 const known = optionNames<TestServerOptions>()("startTestServer()", [
@@ -29,8 +29,8 @@ const known = optionNames<TestServerOptions>()("startTestServer()", [
 ]);
 
 /**
- * Starts a server and resolves when it serves, or when a running etcd has answered. From then on, all of litecd's servers and clients in
- * this process ignore fake timers.
+ * Starts a test server and resolves when it is ready. With `endpoint`, resolves when the existing etcd has responded. After this call, all
+ * litecd servers and clients in the process ignore fake timers.
  */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
   known.check(options);
@@ -84,7 +84,7 @@ async function resetLocal({ members, faults }: LocalServer, server: TestServer):
   await wipe(client);
 }
 
-/** Uses an etcd that runs already and may have other users: all keys of the test get a prefix of their own. */
+/** Uses an existing etcd, which may be shared. All keys of the test get a unique prefix. */
 async function joinRunning(options: TestServerOptions, running: readonly string[]): Promise<TestServer> {
   const faults = options.faults === true ? await ProxyFaults.open(running.length) : undefined;
   running.forEach((endpoint, at) => faults?.proxy(at).forwardTo(urlOf(endpoint)));
@@ -120,7 +120,7 @@ async function joinRunning(options: TestServerOptions, running: readonly string[
       try {
         await removeKeys();
       } finally {
-        // Also if the etcd is gone by now: open proxies would keep the process alive.
+        // Close the proxies even if etcd is unreachable, or they would keep the process alive.
         await faults?.close();
       }
     },
@@ -129,15 +129,15 @@ async function joinRunning(options: TestServerOptions, running: readonly string[
   return server;
 }
 
-/** A running etcd has to answer in this time. */
+/** Timeout for the first response from an existing etcd. */
 const readyMsMax = 5_000;
 
-/** Without a scheme an endpoint is plain HTTP, as for the client. */
+/** An endpoint without a scheme uses plain HTTP, as in the SDK. */
 function urlOf(endpoint: string): string {
   return endpoint.includes("://") ? endpoint : `http://${endpoint}`;
 }
 
-/** The clients that a test asked for; they are closed with the server. */
+/** The clients created for a test, which are closed with the server. */
 class Clients {
   private readonly defaults: ClientOptions;
   private readonly made = new Set<EtcdClient>();

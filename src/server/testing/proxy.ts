@@ -1,38 +1,38 @@
-/** A TCP proxy that breaks connections on demand, and the faults of a test server, which are made of one proxy a member. */
+/** A TCP proxy for fault injection, and the test server's `Faults`, which use one proxy per member. */
 import { connect, createServer, type Socket } from "node:net";
 import type { Faults } from "./types.js";
 
-/** What happens to bytes on their way. "swallow" drops them, as a network does that has gone away without a word. */
+/** How the proxy treats data: "pass" forwards it, "hold" buffers it, and "swallow" drops it silently, like a network partition. */
 export type Flow = "pass" | "hold" | "swallow";
 
-/** A proxy between a client and a server, which breaks connections as it is told. */
+/** A TCP proxy between clients and a server that injects network faults on demand. */
 export interface TcpProxy extends AsyncDisposable {
-  /** `http://127.0.0.1:port` */
+  /** URL of the proxy: `http://127.0.0.1:port`. */
   readonly endpoint: string;
-  /** Connections that are open now. */
+  /** Number of open connections. */
   readonly connectionCount: number;
-  /** Whether bytes are being swallowed in either direction, or new connections left without an answer. */
+  /** Whether data is being dropped in either direction, or new connections get no response. */
   readonly swallows: boolean;
-  /** Bytes that servers sent and clients got, over all connections. */
+  /** Total bytes forwarded from the server to clients, over all connections. */
   readonly repliedBytes: number;
-  /** Where connections to come are forwarded: a URL with host and port. */
+  /** Sets the target for new connections: a URL with a host and a port. */
   forwardTo(target: string): void;
-  /** Breaks every connection at once. */
+  /** Resets all open connections. */
   cut(): void;
-  /** Whether new connections are let through, refused, or accepted and left without an answer. */
+  /** Sets whether new connections are forwarded ("all"), reset ("refuse"), or accepted without any response ("silent"). */
   admit(mode: "all" | "refuse" | "silent"): void;
-  /** Sets what happens to bytes of connections there are and to come. Held bytes flow when set to "pass". */
+  /** Sets how data is treated on current and future connections. Switching to "pass" delivers any held data. */
   flow(direction: {
-    /** From clients to the server; as before if absent. */
+    /** Data from clients to the server. Unchanged if omitted. */
     readonly requests?: Flow | undefined;
-    /** From the server to clients; as before if absent. */
+    /** Data from the server to clients. Unchanged if omitted. */
     readonly replies?: Flow | undefined;
   }): void;
-  /** Milliseconds that every byte takes longer from now on, in each direction. */
+  /** Sets the latency added in each direction, in ms. */
   delay(ms: number): void;
-  /** Cuts every connection as soon as the clients have got this many more bytes. */
+  /** Resets all connections once clients have received this many more bytes, and then resolves. */
   cutAfterReplies(bytes: number): Promise<void>;
-  /** Breaks every connection, and listens no more. */
+  /** Resets all connections and stops listening. */
   stop(): Promise<void>;
 }
 
@@ -44,7 +44,7 @@ interface Pair {
   readonly delayed: { readonly requests: DelayedBytes; readonly replies: DelayedBytes };
 }
 
-/** Delays the bytes of one direction, and keeps them in order when the delay changes. */
+/** Delays the data of one direction, preserving its order when the delay changes. */
 class DelayedBytes {
   private readonly waiting: { readonly dueMs: number; readonly deliver: () => void }[] = [];
   private timer: NodeJS.Timeout | undefined;
@@ -69,7 +69,7 @@ class DelayedBytes {
   }
 }
 
-/** Listens on a free port and forwards to `target`, a URL with host and port. The caller stops it. */
+/** Starts a proxy on a free port that forwards to `target`, a URL with a host and a port. The caller must stop it. */
 export async function startTcpProxy(target?: string): Promise<TcpProxy> {
   const proxy = new BreakableProxy();
   if (target !== undefined) proxy.forwardTo(target);
@@ -108,7 +108,7 @@ class BreakableProxy implements TcpProxy {
       this.server.listen(0, "127.0.0.1", resolve);
     });
     const address = this.server.address();
-    if (address === null || typeof address === "string") throw new Error("no port was given");
+    if (address === null || typeof address === "string") throw new Error("the proxy is not bound to a TCP port");
     this.endpoint = `http://127.0.0.1:${address.port}`;
   }
 
@@ -209,7 +209,7 @@ class BreakableProxy implements TcpProxy {
   }
 }
 
-/** Faults between clients and members, by a proxy in front of each member. The opener closes them. */
+/** Injects faults between clients and members, with a proxy in front of each member. The creator must close it. */
 export class ProxyFaults implements Faults {
   private readonly proxies: readonly TcpProxy[];
 
@@ -217,7 +217,7 @@ export class ProxyFaults implements Faults {
     this.proxies = proxies;
   }
 
-  /** Starts `count` proxies. Each has to be told the address of its member. */
+  /** Starts `count` proxies. The caller must set each proxy's target with `forwardTo`. */
   static async open(count: number): Promise<ProxyFaults> {
     return new ProxyFaults(await Promise.all(Array.from({ length: count }, () => startTcpProxy())));
   }
@@ -260,7 +260,9 @@ export class ProxyFaults implements Faults {
   proxy(member: number): TcpProxy {
     const proxy = this.proxies[member];
     if (proxy !== undefined) return proxy;
-    throw new RangeError(`there is no member ${member}: there are ${this.proxies.length}, counted from 0`);
+    throw new RangeError(
+      `invalid member index ${member}: the member count is ${this.proxies.length}, and indexes start at 0`,
+    );
   }
 
   async close(): Promise<void> {
@@ -276,7 +278,7 @@ function unavailable(): never {
   throw new TypeError("the server was started without faults: use startTestServer({ faults: true })");
 }
 
-/** The faults of a server without proxies: everything but healing throws. */
+/** `Faults` of a server without proxies: every method except `heal` throws. */
 export const noFaults: Faults = {
   cut: unavailable,
   refuse: unavailable,

@@ -1,4 +1,4 @@
-/** Members in this process: one, or a cluster of three, in a temporary directory that goes away with them. */
+/** Runs one or three members in this process, in a temporary directory that is deleted on close. */
 import { webcrypto } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -23,10 +23,10 @@ export interface LocalServer {
   close(): Promise<void>;
 }
 
-/** Another test may take a port between its choice and its use; then others are chosen. */
+/** Another test may bind a port after it was chosen but before it is used. The start is then retried with new ports. */
 const attemptsMax = 5;
 
-/** Starts the members and resolves when they serve. */
+/** Starts the members and resolves when they are ready. */
 export async function startLocalServer(options: TestServerOptions): Promise<LocalServer> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -92,7 +92,7 @@ async function configsOf(options: TestServerOptions, setup: ServerSetup): Promis
       initialCluster: peers,
       listenClientUrls: [`${scheme}://127.0.0.1:0`],
       advertiseClientUrls: [proxied ?? `${scheme}://127.0.0.1:0`],
-      // Passwords of tests are no secrets, so logins may be cheap.
+      // Test passwords are not secret, so use the cheapest hash.
       bcryptCost: 4,
       ...tlsOf(options, setup.certificates),
       ...options.config,
@@ -100,7 +100,7 @@ async function configsOf(options: TestServerOptions, setup: ServerSetup): Promis
   });
 }
 
-/** The members need each other's addresses before the first of them starts. */
+/** Chooses the peer URLs in advance, since every member needs all of them at startup. */
 async function peersOf(count: number): Promise<InitialMember[]> {
   if (count === 1) return defaultConfig().initialCluster.map((member) => member);
   const ports = await choosePorts(count);
@@ -125,11 +125,11 @@ function tlsOf(
 interface LocalMemberOptions {
   readonly config: ServerConfig;
   readonly logger: Logger;
-  /** The proxy in front of the member, if faults were asked for. */
+  /** The proxy in front of the member, if faults are enabled. */
   readonly proxy: TcpProxy | undefined;
 }
 
-/** One member in this process. It keeps its data and its addresses when it is stopped and started again. */
+/** An in-process member. It keeps its data and addresses across restarts. */
 class LocalMember implements TestMember {
   private readonly options: LocalMemberOptions;
   private config: ServerConfig;
@@ -157,7 +157,7 @@ class LocalMember implements TestMember {
     return new URL(this.endpointUrl).host;
   }
 
-  /** The URL for clients: that of the proxy, if there is one. */
+  /** The URL for clients, which is the proxy's URL if there is a proxy. */
   get endpointUrl(): string {
     const { proxy } = this.options;
     if (proxy === undefined) return this.url;
@@ -165,14 +165,14 @@ class LocalMember implements TestMember {
     return proxy.endpoint.replace("http:", protocol);
   }
 
-  /** Resolves when it serves, which takes a quorum. */
+  /** Resolves when the member is ready, which requires a quorum. */
   async start(): Promise<void> {
     if (this.server !== undefined) return;
     const { logger, proxy } = this.options;
-    // Data is not forced to disk, so the log needs no thread: a test has no power cut to survive.
+    // Storage runs inline: tests skip fsync, so the log does not need its own thread.
     this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline");
     [this.url = ""] = this.server.clientUrls;
-    // The port that was chosen stays the member's own.
+    // Reuse the same port after a restart.
     this.config = { ...this.config, listenClientUrls: [this.url] };
     if (proxy === undefined) this.config = { ...this.config, advertiseClientUrls: [this.url] };
     proxy?.forwardTo(this.url);
@@ -212,7 +212,7 @@ interface Authority {
 
 const ownerOnly = { mode: 0o600 };
 
-/** Makes an authority and the certificates it signs, valid for a day, and writes the server's files into the directory. */
+/** Generates a CA, and server and client certificates that are valid for a day. Writes the server's files to the directory. */
 export async function makeCertificates(directory: string): Promise<ServerCertificates> {
   const authority = await makeAuthority();
   const [server, root] = await Promise.all([issue(authority, "litecd-test"), issue(authority, "root")]);
@@ -270,18 +270,18 @@ function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
   return webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
 }
 
-/** From an hour ago, since clocks differ. OpenSSL checks against the real time, and a test may have faked `Date.now`. */
+/** The validity starts an hour ago, to allow for clock skew. Avoids `Date.now`, which a test may fake, while OpenSSL uses real time. */
 function validity(): { notBefore: Date; notAfter: Date } {
   const nowMs = performance.timeOrigin + performance.now();
   return { notBefore: new Date(nowMs - hourMs), notAfter: new Date(nowMs + 24 * hourMs) };
 }
 
-/** Prepares a server for the next test: removes keys, leases, alarms, and all users and roles but root. The revision stays. */
+/** Prepares a server for the next test: removes keys, leases, alarms, and all users and roles except root. The revision is not reset. */
 export async function wipe(client: EtcdClient): Promise<void> {
   await Promise.all([wipeKeys(client), wipeUsers(client)]);
 }
 
-/** Alarms go as well: one about space would refuse the puts of the next test. */
+/** Also disarms alarms, since a NOSPACE alarm would reject the next test's puts. */
 async function wipeKeys(client: EtcdClient): Promise<void> {
   await client.maintenance.disarm(await client.maintenance.alarms());
   const leases = await client.leases.list();
@@ -289,7 +289,7 @@ async function wipeKeys(client: EtcdClient): Promise<void> {
   await client.delete({ all: true });
 }
 
-/** A lease may expire by itself meanwhile. */
+/** The lease may have expired since it was listed. */
 async function revokeIfThere(client: EtcdClient, id: bigint): Promise<void> {
   try {
     await client.leases.revoke(id);
@@ -304,7 +304,7 @@ async function wipeUsers({ auth }: EtcdClient): Promise<void> {
   await Promise.all(roles.filter((name) => name !== "root").map((name) => auth.roles.delete(name)));
 }
 
-/** Removes the keys under a prefix; leases run out by themselves. */
+/** Deletes the keys under a prefix. Leases are left to expire. */
 export async function wipePrefix(client: EtcdClient, prefix: string): Promise<void> {
   await client.delete({ prefix });
 }

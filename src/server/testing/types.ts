@@ -1,43 +1,43 @@
-/** The types of the test kit. */
+/** Public types of `litecd/testing`. */
 import type { ClientOptions, EtcdClient } from "../../client/index.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Logger } from "../runtime/logger.js";
 import type { TcpProxy } from "./proxy.js";
 
-/** What `startTestServer` takes. Without any, it starts one member, without TLS and authentication. */
+/** Options of `startTestServer`. By default, it starts one member without TLS or authentication. */
 export interface TestServerOptions {
-  /** In this process: one member, or a cluster of three. One if absent. */
+  /** Number of in-process members. Default: 1. */
   readonly members?: 1 | 3 | undefined;
-  /** `true`: the server has a certificate. "mutual": clients need one as well. The kit makes them. No TLS if absent. */
+  /** `true` enables TLS, and "mutual" also requires client certificates. The certificates are generated. Default: no TLS. */
   readonly tls?: boolean | "mutual" | undefined;
-  /** Authentication is on, and there is a user root; off if absent. */
+  /** Whether to enable authentication and create the user root. Default: false. */
   readonly auth?: boolean | undefined;
-  /** Clients go through a proxy that can break, see `fault`; they do not if absent. */
+  /** Whether clients connect through fault-injecting proxies; see `TestServer.fault`. Default: false. */
   readonly faults?: boolean | undefined;
-  /** Settings of the members that differ; addresses and directories are chosen if not given. */
+  /** Overrides of the members' config. Addresses and directories are chosen automatically unless given here. */
   readonly config?: Partial<ServerConfig> | undefined;
-  /** Gets the members' log; nobody does if absent. */
+  /** Receives the members' log. Default: the log is discarded. */
   readonly logger?: Logger | undefined;
   /**
-   * An etcd that runs already, instead of a server in this process; nothing of the above but `faults` applies then, and
-   * an undefined or empty one counts as absent. Its keys are safe: clients see a namespace that only this test has.
+   * Endpoints of an existing etcd to use instead of in-process members. Of the options above, only `faults` then applies. An undefined or
+   * empty value is ignored. Existing keys are safe, because clients use a namespace that is unique to this test server.
    */
   readonly endpoint?: string | readonly string[] | undefined;
-  /** How to get into an etcd that runs already: TLS and authentication. */
+  /** TLS and authentication options for connecting to the existing etcd. */
   readonly access?: Pick<ClientOptions, "tls" | "auth"> | undefined;
 }
 
-/** A server for a test. Disposing of it closes its clients, ends its members and removes their directories. */
+/** A server for a test. Disposing of it closes its clients, stops its members and deletes their directories. */
 export interface TestServer extends AsyncDisposable {
   /** `host:port` of the first endpoint. */
   readonly endpoint: string;
-  /** URLs, one a member. */
+  /** Client URLs, one per member. */
   readonly endpoints: readonly string[];
-  /** The members in this process; none if the server ran already. */
+  /** The in-process members. Empty when an existing etcd is used. */
   readonly members: readonly TestMember[];
-  /** What other clients need for TLS; undefined without. */
+  /** Certificates for clients that you create yourself; undefined without TLS. */
   readonly tls: TestCertificates | undefined;
-  /** The login for other clients; undefined without authentication. */
+  /** Credentials for clients that you create yourself; undefined without authentication. */
   readonly auth:
     | {
         /** Always "root". */
@@ -46,59 +46,59 @@ export interface TestServer extends AsyncDisposable {
         readonly password: string;
       }
     | undefined;
-  /** What can go wrong on the way to the members; only with `faults: true`. */
+  /** Injects network faults between clients and members. Requires `faults: true`. */
   readonly fault: Faults;
-  /** A client that can do everything. It is closed with the server, if not before. */
+  /** Creates a client with full permissions. The client is closed when the server is closed. */
   client(options?: Partial<ClientOptions>): EtcdClient;
-  /** Heals all faults, starts members that were stopped, and removes keys, leases, alarms, and all users and roles but root. */
+  /** Heals all faults, restarts stopped members, and removes keys, leases, alarms, and all users and roles except root. */
   reset(): Promise<void>;
-  /** Closes its clients, ends its members, and removes their directories. */
+  /** Closes the server's clients, stops its members and deletes their directories. */
   close(): Promise<void>;
 }
 
-/** A member in this process. */
+/** An in-process member. */
 export interface TestMember {
-  /** The name that the member list has. */
+  /** The member's name, as shown in the member list. */
   readonly name: string;
   /** `host:port` of the member, or of the proxy in front of it. */
   readonly endpoint: string;
-  /** Path of its data directory. */
+  /** Path of the member's data directory. */
   readonly dataDir: string;
   /** False after `stop`, until `start`. */
   readonly running: boolean;
-  /** Ends it; its data stays. Clients see their connections end. */
+  /** Stops the member and keeps its data. Client connections to the member are closed. */
   stop(): Promise<void>;
-  /** Starts it again with the data and the addresses it had. A cluster without a quorum is waited for. */
+  /** Restarts the member with the same data and addresses. Waits until the cluster has a quorum. */
   start(): Promise<void>;
 }
 
-/** PEM texts, for loopback addresses and `localhost`. */
+/** Certificates and key in PEM format, valid for loopback addresses and `localhost`. */
 export interface TestCertificates {
-  /** The certificate of the authority that signed the others. */
+  /** Certificate of the CA that signed the server and client certificates. */
   readonly ca: string;
-  /** A client certificate for root, signed by the same authority. */
+  /** Client certificate for the user root. */
   readonly cert: string;
-  /** The key of `cert`. */
+  /** Private key of `cert`. */
   readonly key: string;
 }
 
 /**
- * What can go wrong between clients and members. Each acts on one member (0 is the first), or on all. Throws a TypeError
- * unless the server was started with `faults: true`.
+ * Network faults between clients and members. Each method acts on one member (0 is the first), or on all members if none is given. Every
+ * method except `heal` throws a TypeError unless the server was started with `faults: true`.
  */
 export interface Faults {
-  /** Breaks the connections there are; new ones succeed. */
+  /** Resets the open connections. New connections succeed. */
   cut(member?: number): void;
-  /** Breaks the connections there are, and new ones, until healed. */
+  /** Resets the open connections, and refuses new ones until `heal` is called. */
   refuse(member?: number): void;
-  /** Swallows every byte both ways, as a network that has gone away without a word. */
+  /** Silently drops all data in both directions, like a network partition. */
   blackHole(member?: number): void;
-  /** Lets requests through and swallows the replies: what was asked happens, and no client learns of it. */
+  /** Forwards requests but drops responses, so a request takes effect without the client getting its result. */
   loseReplies(member?: number): void;
-  /** Delays every byte in both directions by so many milliseconds. */
+  /** Adds `ms` milliseconds of latency in both directions. */
   delay(ms: number, member?: number): void;
-  /** Ends all faults. Connections whose bytes were swallowed are broken, since they could never be right again. */
+  /** Removes all faults. Connections that may have lost data are reset, since their streams cannot recover. */
   heal(member?: number): void;
-  /** The proxy in front of a member, for finer faults. */
+  /** Returns the proxy in front of a member, for finer control. */
   proxy(member: number): TcpProxy;
 }
