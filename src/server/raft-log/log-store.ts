@@ -1,6 +1,6 @@
 /**
- * raft.db: the log, the hard state and the pointer to the state file. What this file says is the truth. It is apart from the state
- * because in one file the checkpoints of the large state would stand in the way of the log's commits.
+ * The Raft log store, raft.db: log entries, the hard state, and the pointer to the current state file. It is the source of truth. It is
+ * separate from the state file so that checkpoints of a large state do not block log commits.
  */
 import { join } from "node:path";
 import { invariant } from "../../base/invariant.js";
@@ -27,7 +27,7 @@ import {
 import { type Ballot, type LogPosition, Sentinel, type SentinelRecord } from "./sentinel.js";
 import type { Bootstrap, InitialState, LogBatch, PipelinedLogStore } from "./types.js";
 
-/** Name of the log in a member's directory. */
+/** File name of the log in the data directory. */
 export const logFile = "raft.db";
 export const sentinelFile = "raft.sentinel";
 const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
@@ -36,17 +36,17 @@ const kinds: readonly EntryKind[] = ["noop", "command", "change"];
 export interface LogStoreOptions {
   /** The member's data directory; created if it is missing. */
   readonly dir: string;
-  /** Written if the directory holds no member yet, ignored otherwise. */
+  /** Written if the directory has no member data yet, ignored otherwise. */
   readonly bootstrap?: Bootstrap | undefined;
-  /** Only {@link PipelinedLogStore.sync} and `syncAside` wait for the disk after a `write`; otherwise each does. */
+  /** If true, `write` does not fsync, and the caller uses {@link PipelinedLogStore.sync} or `syncAside`. Otherwise every write fsyncs. */
   readonly syncsApart?: boolean | undefined;
-  /** Never waits for the disk: an acknowledged write may be lost in a power cut. For tests. */
+  /** Disables fsync, so a power failure can lose acknowledged writes. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
 }
 
 /**
- * Opens a member's log, checks all of it and counts the start. The directory stays locked until close.
- * Throws StorageRefused (`inUse`, `notInitialized`, `unsupportedVersion`) and StorageFailure (`corrupt`, `lostTail`, `io`).
+ * Opens the log, verifies all of it and increments the boot count. The directory stays locked until the store is closed. Throws
+ * StorageRefused (`inUse`, `notInitialized`, `unsupportedVersion`) or StorageFailure (`corrupt`, `lostTail`, `io`).
  */
 export function openLogStore(
   options: LogStoreOptions,
@@ -60,7 +60,7 @@ export function openLogStore(
   }
 }
 
-/** Opens raft.db and so locks the directory, for work that precedes {@link openLogStore}. The store takes the database over. */
+/** Opens raft.db, which locks the directory, for work that must precede {@link openLogStore}. The store then takes ownership of it. */
 export function openLogDatabase({ dir, syncsApart, unsafeNoFsync }: LogStoreOptions): Database {
   createDirectory(dir);
   try {
@@ -86,7 +86,7 @@ export function directoryInUse(dir: string, cause?: unknown): StorageRefused {
   return new StorageRefused("inUse", `data directory ${dir} is in use by another litecd process: ${holder}`, { cause });
 }
 
-/** The end of a log, and the latest vote. */
+/** The last log position and the latest vote. */
 interface Reached {
   readonly last: LogPosition;
   readonly ballot: Ballot;
@@ -100,18 +100,18 @@ class SqliteLogStore implements PipelinedLogStore {
   #base: LogBase;
   #last: LogPosition;
   #ballot: Ballot;
-  /** How much of `#last` and `#ballot` is on disk: what the sentinel says. */
+  /** The durable values of `#last` and `#ballot`, as recorded in the sentinel. */
   #durable: Reached;
-  /** What the sync under way makes durable; undefined if there is none, or if more is durable already. */
+  /** The state that the fsync in flight will make durable. Undefined if none is in flight or a later state is already durable. */
   #syncing: Reached | undefined;
-  /** How far {@link check} has come. */
+  /** The last index that {@link check} has verified. */
   #checkedTo = 0;
 
   constructor(database: Database, options: LogStoreOptions) {
     this.#database = database;
     this.#statements = prepare(database);
     this.#bootstrap(options);
-    // What the last run left unfinished in the write-ahead log is settled before anything is believed.
+    // Checkpoint the WAL left by the previous run before trusting any of its contents.
     database.checkpoint("TRUNCATE");
     this.#initial = this.#load();
     const { firstIndex, previousTerm, membership, stateFile } = this.#initial;
@@ -153,7 +153,10 @@ class SqliteLogStore implements PipelinedLogStore {
 
   write(batch: LogBatch): void {
     const { install, truncateFrom, hardState: hard } = batch;
-    invariant(install === undefined && truncateFrom === undefined, "what is durable is replaced without a sync");
+    invariant(
+      install === undefined && truncateFrom === undefined,
+      "a write without fsync must not truncate the log or install a snapshot",
+    );
     this.#extend(batch, (work) => this.#database.write(work));
     if (hard !== undefined) this.#ballot = hard;
   }
@@ -202,7 +205,7 @@ class SqliteLogStore implements PipelinedLogStore {
   #extend(batch: LogBatch, commit: (work: () => void) => void): void {
     const { truncateFrom, entries, hardState: hard, compact } = batch;
     const start = this.#appendPoint(batch);
-    // Before the log is shortened, so that the sentinel never leads it.
+    // Lower the sentinel before truncating, so that it is never ahead of the log.
     if (start.index < this.#last.index) this.#sentinel.lower(start, this.#durable.ballot);
     commit(() => {
       if (truncateFrom !== undefined) this.#statements.truncate.run(truncateFrom);
@@ -213,13 +216,13 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 
   /**
-   * The log goes and starts anew after the snapshot, and the pointer moves, all or nothing. What the sentinel says meanwhile
-   * holds for both logs: the old one starts after that position, and for the new one it lies before the snapshot.
+   * Atomically clears the log, restarts it after the snapshot and switches the state file pointer. The sentinel is first lowered to a
+   * position that is valid for both logs: the old log starts right after it, and the snapshot covers it.
    */
   #install({ hardState: hard, ...others }: LogBatch, { index, term, membership, file }: SnapshotMeta): void {
     const { firstIndex, previousTerm } = this.#base;
     const alone = others.entries.length === 0 && others.truncateFrom === undefined && others.compact === undefined;
-    invariant(alone, "an installation is written together with entries", { index });
+    invariant(alone, "a snapshot install was batched with other log changes", { index });
     invariant(index >= firstIndex, "a snapshot is older than the start of the log", { index, firstIndex });
     assertStateFileFollows(file, this.#base.stateFile);
     const base: LogBase = { firstIndex: index + 1, previousTerm: term, membership, stateFile: file };
@@ -233,7 +236,7 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#last = { index, term };
   }
 
-  /** The last entry that stays before new ones are written. */
+  /** Returns the position of the last entry that remains after the batch's truncation. */
   #appendPoint({ truncateFrom }: LogBatch): LogPosition {
     if (truncateFrom === undefined) return this.#last;
     invariant(truncateFrom >= this.#base.firstIndex, "truncation reaches into the compacted log", { truncateFrom });
@@ -258,14 +261,14 @@ class SqliteLogStore implements PipelinedLogStore {
 
   #compact({ to, membership }: LogCompaction): void {
     if (to < this.#base.firstIndex) return;
-    invariant(to <= this.#last.index, "the log is compacted beyond its end", { to, last: this.#last });
+    invariant(to <= this.#last.index, "compaction index is beyond the last log index", { to, last: this.#last });
     const { index, term } = this.#position(to);
     this.#base = { ...this.#base, firstIndex: index + 1, previousTerm: term, membership };
     this.#statements.dropUpTo.run(to);
     this.#statements.putBase.run(baseRow(this.#base));
   }
 
-  /** Index and term of an entry in the log, or of the entry just before it. */
+  /** Returns the index and term of an entry in the log, or of the entry just before the first. */
   #position(index: number): LogPosition {
     if (index === this.#base.firstIndex - 1) return { index, term: this.#base.previousTerm };
     const row = this.#database.read(() => this.#statements.entry.get(index));
@@ -280,7 +283,7 @@ class SqliteLogStore implements PipelinedLogStore {
     if (bootstrap === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} holds no member`);
     const { kind, identity, membership, founders = [], createdSeconds = 0 } = bootstrap;
     const { clusterId, memberId } = identity;
-    // A founder's log starts after entry 1 of term 1, which stands for the founding; a joiner's has nothing before it.
+    // An initial member's log starts after entry 1 of term 1, which represents the bootstrap. A joining member starts at index 0.
     const founding = kind === "found" ? 1 : 0;
     const base: LogBase = { firstIndex: founding + 1, previousTerm: founding, membership, stateFile: firstStateFile };
     this.#database.writeDurably(() => {
@@ -299,10 +302,10 @@ class SqliteLogStore implements PipelinedLogStore {
       const base = this.#statements.base.get();
       const { path } = this.#database;
       if (!singleRowTables.every((table) => this.#database.quickCheckOf(table))) {
-        throw new StorageFailure("corrupt", `the pages of ${path} do not fit together; replace this member`);
+        throw new StorageFailure("corrupt", `${path} failed SQLite's integrity check; replace this member`);
       }
       if (identity === undefined || hard === undefined || base === undefined) {
-        throw new StorageFailure("corrupt", `${path} lacks a row that every member has; replace this member`);
+        throw new StorageFailure("corrupt", `${path} is missing a required metadata row; replace this member`);
       }
       assertIdentity(identity);
       const { firstIndex, previousTerm, membership, stateFile } = logBase(base);
@@ -322,7 +325,7 @@ class SqliteLogStore implements PipelinedLogStore {
 
   #countBoot(): void {
     const identity = this.#statements.identity.get();
-    invariant(identity !== undefined, "a member that starts has no identity");
+    invariant(identity !== undefined, "the member's identity is missing at startup");
     const boot = identity.boot + 1;
     this.#statements.countBoot.run(boot, identityChecksum({ ...identity, boot }));
   }
@@ -354,15 +357,15 @@ class SqliteLogStore implements PipelinedLogStore {
     }
     const kind = kinds[kindCode];
     if (kind === undefined) {
-      const message = `${path}: log entry ${index} is of kind ${kindCode}, which this litecd does not know`;
+      const message = `${path}: log entry ${index} has kind ${kindCode}, which this version of litecd does not support`;
       throw new StorageRefused("unsupportedVersion", message);
     }
     return { index, term, kind, data };
   }
 
   /**
-   * Throws StorageFailure `lostTail` if something is missing that was acknowledged: by damage, or because an old file was put
-   * back.
+   * Throws StorageFailure `lostTail` if acknowledged entries or a vote are missing, because the file is corrupt or was replaced by an older
+   * copy.
    */
   #assertComplete(seen: SentinelRecord | undefined): void {
     const { commit, term, vote } = this.#initial.hardState;
@@ -374,7 +377,7 @@ class SqliteLogStore implements PipelinedLogStore {
     const ballot = seen?.ballot;
     const isForgotten = ballot?.vote !== undefined && ballot.term === term && ballot.vote !== vote;
     if (ballot !== undefined && (ballot.term > term || isForgotten)) {
-      const lost = `has lost what this member promised in term ${ballot.term}`;
+      const lost = `has lost the term or vote that this member recorded in term ${ballot.term}`;
       throw new StorageFailure("lostTail", `${path} ${lost}; replace this member`);
     }
     if (seen === undefined || seen.index < this.#base.firstIndex - 1) return;
@@ -384,7 +387,7 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 }
 
-/** They hold what a member can not start without. */
+/** Tables that a member needs in order to start. */
 const singleRowTables = ["ident", "hard", "base"];
 
 function lastPosition({ entries, firstIndex, previousTerm }: InitialState): LogPosition {
@@ -394,8 +397,8 @@ function lastPosition({ entries, firstIndex, previousTerm }: InitialState): LogP
 }
 
 function assertFollows(next: LogPosition, last: LogPosition): void {
-  invariant(next.index === last.index + 1, "a log entry does not follow the last one", { next, last });
-  invariant(next.term >= last.term, "terms never go backwards", { next, last });
+  invariant(next.index === last.index + 1, "log indexes must be contiguous", { next, last });
+  invariant(next.term >= last.term, "log terms must not decrease", { next, last });
 }
 
 interface Statements {

@@ -1,9 +1,10 @@
 /**
- * origin.json: which history a member's data belongs to. Cluster and member ids depend only on peer URLs and the token, so members
- * with equal ids can still have started from different data, which Raft cannot detect. Members compare origins when they connect.
+ * origin.json identifies the history that a member's data belongs to. Cluster and member ids depend only on peer URLs and the token, so
+ * members with matching ids can still have started from different data, which Raft cannot detect. Members compare origins when they
+ * connect.
  *
- * This is a separate file so that versions without it can run on the same directory. It is not part of the state, because their
- * restore would carry the old origin over to the new cluster.
+ * The origin is a separate file so that older versions can run on the same directory. It is not in the state file, because a restore by an
+ * older version would carry the old origin over to the new cluster.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -19,7 +20,7 @@ const forcedPrefix = "forced-";
 export interface OriginRecord {
   /** Absent for an initial member that started empty, and in data written by a version without this file. */
   readonly origin?: string | undefined;
-  /** The last start had `--force-new-cluster`. */
+  /** Whether the last start used `--force-new-cluster`. */
   readonly forceFlagUsed?: boolean | undefined;
 }
 
@@ -41,7 +42,7 @@ export function isValidOrigin(text: unknown): text is string {
   return typeof text === "string" && originPattern.test(text);
 }
 
-/** Undefined if unknown. Only a member that bootstrapped an empty cluster has the initial members in its log. */
+/** Returns the origin, or undefined if unknown. Only a member that bootstrapped an empty cluster has the initial members in its log. */
 export function memberOrigin({ origin }: OriginRecord, { founders = [] }: InitialState): string | undefined {
   return origin ?? (founders.length > 0 ? "empty" : undefined);
 }

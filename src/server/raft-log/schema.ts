@@ -1,4 +1,4 @@
-/** Tables of raft.db, how older ones are brought up to date, and how its single rows are written and read. */
+/** The schema of raft.db, its migrations, and the encoding of its single-row tables. */
 import type { HardState, MemberId, Membership } from "../raft/types.js";
 import { decodeId, encodeId, fieldsChecksum, rowChecksum } from "../sqlite/checksum.js";
 import { StorageFailure } from "../sqlite/failure.js";
@@ -6,10 +6,11 @@ import type { Migrating, Schema, SchemaStep } from "../sqlite/migrations.js";
 import type { StoredMember } from "./types.js";
 
 /**
- * `log`: one row an entry; kind 0 is the empty entry of a new leader, 1 a command, 2 a change of the membership. `hard`: term,
- * vote (8 bytes or null) and a lower bound of the commit index. `base`: where the log starts, the membership before that
- * entry, and the pointer to the state file. `ident`: who this member is (8-byte ids), the founders of the cluster (JSON, ids
- * in hexadecimal), when it was created (Unix seconds, 0 if unknown), how often it was opened.
+ * - `log`: one row per entry. Kind 0 is a new leader's no-op, 1 a command, 2 a membership change.
+ * - `hard`: the term, the vote (8 bytes or null) and a lower bound on the commit index.
+ * - `base`: the first index, the membership before that entry, and the pointer to the state file.
+ * - `ident`: the cluster and member ids (8 bytes each), the initial members (JSON, with hex ids), the creation time (Unix seconds, 0 if
+ *   unknown) and the boot count.
  */
 const tables = `
   CREATE TABLE log(
@@ -28,7 +29,7 @@ const tables = `
     founders TEXT NOT NULL, created INTEGER NOT NULL, boot INTEGER NOT NULL, crc INTEGER
   ) STRICT`;
 
-/** Version 2 knows the founders of the cluster. Of the builds that wrote version 1 only the last ones did. */
+/** Version 2 adds the initial members. The last builds that wrote version 1 already had the column. */
 const addFounders: SchemaStep = {
   forward: (database) => {
     if (!hasFounders(database)) database.exec("ALTER TABLE ident ADD COLUMN founders TEXT NOT NULL DEFAULT '[]'");
@@ -39,7 +40,7 @@ function hasFounders(database: Migrating): boolean {
   return database.prepare("SELECT 1 FROM pragma_table_info('ident') WHERE name = 'founders'").get() !== undefined;
 }
 
-/** Version 3 has a checksum of who this member is. A row that is there already gets it at the next start. */
+/** Version 3 adds a checksum to `ident`. An existing row gets its checksum at the next start. */
 const addIdentityChecksum: SchemaStep = {
   forward: (database) => database.exec("ALTER TABLE ident ADD COLUMN crc INTEGER"),
 };
@@ -51,7 +52,7 @@ export interface IdentityRow {
   readonly member_id: Buffer;
   readonly founders: string;
   readonly boot: number;
-  /** Null until the first start of a litecd that writes it. */
+  /** Null until the first start of a version that writes this checksum. */
   readonly crc: number | null;
 }
 
@@ -64,7 +65,7 @@ export function identityChecksum({ cluster_id, member_id, founders, boot }: Omit
   return rowChecksum([cluster_id, member_id, founders, boot]);
 }
 
-/** Where the log starts and what it belongs to. */
+/** The start of the log, with the membership at that point and the current state file. */
 export interface LogBase {
   readonly firstIndex: number;
   readonly previousTerm: number;
@@ -120,7 +121,7 @@ function hardChecksum(term: number, vote: Uint8Array | null, commit: number): nu
   return fieldsChecksum([term, vote === null ? null : Buffer.from(vote).toString("hex"), commit]);
 }
 
-/** Ids as hexadecimal text, so that the row can be read with any SQLite tool. */
+/** Encodes ids as hex text, so that the row is readable with any SQLite tool. */
 function encodeMembership({ voters, learners }: Membership): string {
   return JSON.stringify({ voters: voters.map(toHex), learners: learners.map(toHex) });
 }
@@ -149,5 +150,5 @@ function fromHex(hex: string): MemberId {
 
 function assertChecksum(stored: number, computed: number, table: string): void {
   if (stored === computed) return;
-  throw new StorageFailure("corrupt", `the row of table ${table} in raft.db has a wrong checksum; replace this member`);
+  throw new StorageFailure("corrupt", `table ${table} in raft.db has a wrong checksum; replace this member`);
 }

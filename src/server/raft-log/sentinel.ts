@@ -1,7 +1,7 @@
 /**
- * A small file that knows how far the log was written, and for whom this member last voted. SQLite takes a damaged write-ahead
- * log for a torn one and drops its tail in silence; the sentinel notices, because it is written after each append and never
- * leads the log.
+ * The sentinel: a small file that records the last durable log position and this member's latest vote. SQLite treats a corrupt WAL as a
+ * torn write and silently drops its tail. The sentinel detects that loss, because it is written after each append and is never ahead of the
+ * log.
  */
 import { closeSync, constants, fstatSync, openSync, readSync, writeSync } from "node:fs";
 import { syncDescriptor } from "../../base/disk-sync.js";
@@ -10,22 +10,19 @@ import type { HardState } from "../raft/types.js";
 import { crc32, decodeId, encodeId, positionMax } from "../sqlite/checksum.js";
 import { asFailure, StorageFailure } from "../sqlite/failure.js";
 
-/**
- * The position, then the ballot; each with a checksum of its own. An older litecd, which knows no ballots, reads and writes the
- * first part.
- */
+/** File layout: the position, then the ballot, each with its own checksum. Older versions of litecd read and write only the position. */
 const positionBytes = 16;
 const ballotBytes = 18;
 const checksumBytes = 4;
 const termBytes = 6;
 
-/** The last entry of a log. */
+/** The index and term of a log entry. */
 export interface LogPosition {
   readonly index: number;
   readonly term: number;
 }
 
-/** Whom this member voted for in the latest term that it knows of. */
+/** This member's current term and its vote in that term. */
 export type Ballot = Pick<HardState, "term" | "vote">;
 
 export interface SentinelRecord extends LogPosition {
@@ -45,14 +42,14 @@ export class Sentinel {
   constructor(path: string) {
     this.path = path;
     try {
-      // Neither truncated nor appended to: it is written in place.
+      // No O_TRUNC or O_APPEND: the file is overwritten in place.
       this.#descriptor = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600);
     } catch (error) {
       throw asFailure(error, path);
     }
   }
 
-  /** What was recorded; undefined if nothing ever was. Throws StorageFailure if the file is damaged. */
+  /** Returns the record, or undefined if the file is empty. Throws StorageFailure if the file is corrupt. */
   read(): SentinelRecord | undefined {
     const size = fstatSync(this.#descriptor).size;
     if (size === 0) return undefined;
@@ -66,7 +63,7 @@ export class Sentinel {
     return { index, term, ballot: hasBallot ? this.#readBallot() : undefined };
   }
 
-  /** Records what the log has reached. No fsync: after a power cut an older record does no harm. */
+  /** Records the log's position and the ballot. Does not fsync, because an older record after a power failure is harmless. */
   write({ index, term }: LogPosition, ballot: Ballot): void {
     invariant(index < positionMax && term < positionMax, "the log position does not fit the sentinel", { index, term });
     this.#position.writeUIntLE(index, 0, termBytes);
@@ -83,8 +80,8 @@ export class Sentinel {
   }
 
   /**
-   * Records an earlier position, because the log is about to get shorter. On disk when it returns: if a power cut brought
-   * the later position back, a sound log would be taken for one that has lost its tail.
+   * Records an earlier position before the log is truncated, and fsyncs it. If a power failure brought back the later position, an intact
+   * log would appear to have lost its tail.
    */
   lower(position: LogPosition, ballot: Ballot): void {
     this.write(position, ballot);
@@ -105,7 +102,7 @@ export class Sentinel {
   }
 }
 
-/** No member has this id. */
+/** Encodes "no vote". No member has this id. */
 const nobody = 0n;
 
 function isSound(part: Buffer): boolean {

@@ -1,43 +1,43 @@
-/** What a member's log stores, and what it is asked to do. A log works synchronously, in the main thread or in one of its own. */
+/** Interfaces of the Raft log store. The store is synchronous and runs on the main thread or on a worker thread. */
 import type { Entry, HardState, LogCompaction, MemberId, Membership, SnapshotMeta } from "../raft/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 
-/** Who this member is. Fixed at bootstrap, read from disk ever after. */
+/** The cluster and member ids. Set at bootstrap and read from disk on every later start. */
 export interface Identity {
   readonly clusterId: bigint;
   readonly memberId: MemberId;
 }
 
-/** What the log store holds when it is opened. */
+/** The contents of the log store when it is opened. */
 export interface InitialState {
   readonly identity: Identity;
   readonly hardState: HardState;
   readonly firstIndex: number;
   readonly previousTerm: number;
   readonly entries: readonly Entry[];
-  /** As of the entry before `firstIndex`. */
+  /** The membership as of the entry before `firstIndex`. */
   readonly membership: Membership;
-  /** The members that founded the cluster, as the bootstrap gave them; empty for a member that joined. */
+  /** The initial members of the cluster, as given at bootstrap. Empty for a member that joined later. */
   readonly founders?: readonly StoredMember[];
-  /** File name (not a path) of the state file that the pointer row names. */
+  /** Name (not path) of the current state file. */
   readonly stateFile: string;
-  /** Rises by one at every open; makes request ids unique over restarts. */
+  /** Incremented on every open. Makes request ids unique across restarts. */
   readonly bootCount: number;
 }
 
 /**
- * What a new member writes before anything else. A founder starts after entry 1 of term 1, which stands for the founding of
- * the cluster: `membership` and the members in the state file are the snapshot at that index. A joiner starts from
- * nothing (no entry, no membership), so that the leader has to send it a snapshot first.
+ * The first data that a new member writes. An initial member starts after entry 1 of term 1, which represents the bootstrap: `membership`
+ * and the members in the state file are the snapshot at that index. A joining member starts with no entries and no membership, so the
+ * leader has to send it a snapshot first.
  */
 export interface Bootstrap {
   readonly kind: "found" | "join";
   readonly identity: Identity;
-  /** The founders; empty for a joiner. */
+  /** The initial members. Empty for a joining member. */
   readonly membership: Membership;
-  /** The founders with their URLs, so that a state file that is lost early on can be made again whatever the flags say then. */
+  /** The initial members with their URLs, so that a state file lost soon after bootstrap can be rebuilt even if the flags have changed. */
   readonly founders?: readonly StoredMember[];
-  /** Unix seconds, for people who look into the file; 0 if not given. */
+  /** Creation time in Unix seconds, for information only. Default: 0. */
   readonly createdSeconds?: number;
 }
 
@@ -47,38 +47,36 @@ export interface LogBatch {
   readonly truncateFrom: number | undefined;
   readonly entries: readonly Entry[];
   readonly compact: LogCompaction | undefined;
-  /** Empties the log, lets it start after the snapshot, and moves the pointer to `install.file`. */
+  /** Clears the log, restarts it after the snapshot, and switches the state file pointer to `install.file`. */
   readonly install: SnapshotMeta | undefined;
 }
 
 export interface LogStore {
   readonly initial: InitialState;
-  /**
-   * Empties the entries of `initial`, once the core has taken them over: else an entry that the core drops would stay in memory.
-   */
+  /** Drops `initial.entries` once the core has loaded them, so that entries which the core compacts can be garbage-collected. */
   releaseEntries(): void;
-  /** Durable when it returns. Throws only what must end the process. */
+  /** Writes a batch and fsyncs it. Any error is fatal to the process. */
   append(batch: LogBatch): void;
-  /** Points at another state file, in one durable transaction (defrag, restore, snapshot install). */
+  /** Switches the pointer to another state file in one durable transaction (defrag, restore, snapshot install). */
   switchStateFile(stateFile: string): void;
-  /** Reads the next entries again, `rowsMax` at most, and looks at their checksums. Throws StorageFailure `corrupt`. */
+  /** Verifies the checksums of the next `rowsMax` entries at most. Throws StorageFailure `corrupt`. */
   check(rowsMax: number): CheckStep;
   close(): void;
 }
 
-/** A log whose owner can do something else while the disk syncs. */
+/** A log store that separates writes from fsync, so that the caller can continue while the disk syncs. */
 export interface PipelinedLogStore extends LogStore {
-  /** The last entry that is durable. */
+  /** Index of the last durable entry. */
   readonly durableIndex: number;
-  /** Writes a batch that only adds to the log. It is durable after the next sync or `append`. */
+  /** Writes a batch that neither truncates the log nor installs a snapshot. It is durable after the next sync or `append`. */
   write(batch: LogBatch): void;
-  /** What was written so far is durable when it returns. */
+  /** Makes all earlier writes durable. */
   sync(): void;
-  /** The same in another thread, which calls `done` then, or with what went wrong. One at a time. */
+  /** Like `sync`, but on another thread. Calls `done` on completion, with the error if it failed. Only one may be in flight. */
   syncAside(done: (failure?: unknown) => void): void;
 }
 
-/** A member of the cluster as log and state keep it. */
+/** A cluster member as stored in the log and the state. */
 export interface StoredMember {
   readonly id: bigint;
   readonly name: string;

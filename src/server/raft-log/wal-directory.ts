@@ -1,6 +1,6 @@
 /**
- * A log that lives outside of its member's directory (`--wal-dir`), perhaps on a disk of its own. A symbolic link stands in its
- * usual place: so a later start without the flag finds the log, and so do the offline commands.
+ * Support for `--wal-dir`, which stores the log outside the data directory, possibly on its own disk. A symlink at the default path lets
+ * offline commands, and later starts without the flag, find the log.
  */
 import { existsSync, readlinkSync, symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -9,17 +9,17 @@ import { createDirectory, isLink, syncDirectory } from "../sqlite/files.js";
 import { logFile, openLogDatabase } from "./log-store.js";
 
 export interface LogPlace {
-  /** The member's own directory. */
+  /** The data directory. */
   readonly dir: string;
-  /** Where the log is to be; undefined leaves it where it is. */
+  /** The directory for the log. If undefined, the log stays where it is. */
   readonly walDir: string | undefined;
-  /** Whether the directory holds a member already. */
+  /** Whether the data directory already holds member data. */
   readonly hasData: boolean;
 }
 
 /**
- * Makes the link, or sees that it leads to the log. A log is never moved, and never taken for another member's: throws
- * StorageRefused (`misplacedLog`) with what to do instead.
+ * Creates the symlink, or verifies that it points to the log. Never moves a log or adopts another member's log: in those cases it throws
+ * StorageRefused (`misplacedLog`) with instructions.
  */
 export function placeLog({ dir, walDir, hasData }: LogPlace): void {
   const usual = join(dir, logFile);
@@ -30,26 +30,26 @@ export function placeLog({ dir, walDir, hasData }: LogPlace): void {
   if (linked !== undefined && linked !== wanted && existsSync(linked))
     throw misplaced(dirname(linked), dirname(wanted));
   if (hasData && !existsSync(wanted)) {
-    throw refused(`the log of this member should be ${wanted}, which is not there; is its disk mounted?`);
+    throw refused(`this member's log was not found at ${wanted}; is its disk mounted?`);
   }
   if (!hasData && linked !== wanted && existsSync(wanted)) {
     throw refused(
-      `${wanted} is the log of another member, or of one whose data directory is gone; use an empty --wal-dir`,
+      `${wanted} belongs to another member, or to a member whose data directory was deleted; use an empty --wal-dir`,
     );
   }
   if (linked === wanted) return createDirectory(dirname(wanted));
-  // A link that leads nowhere any more, or the empty file of a start that was cut off.
+  // Remove a dangling symlink, or the empty log left by an interrupted start.
   if (linked !== undefined || existsSync(usual)) removeUnusedLog(dir, linked);
   linkLog(dir, dirname(wanted));
 }
 
-/** An empty log may be the lock of a restore that has just begun: taking the lock first throws `inUse` then. */
+/** An empty log may be the lock file of a restore that has just started. Taking the lock first throws `inUse` in that case. */
 function removeUnusedLog(dir: string, linked: string | undefined): void {
   if (linked === undefined) openLogDatabase({ dir }).close();
   unlinkSync(join(dir, logFile));
 }
 
-/** Creates both directories and the link. Throws EEXIST if `dir` has a log or a link already. */
+/** Creates both directories and the symlink. Throws EEXIST if `dir` already has a log or a symlink. */
 export function linkLog(dir: string, walDir: string): void {
   createDirectory(walDir);
   createDirectory(dir);
@@ -57,14 +57,14 @@ export function linkLog(dir: string, walDir: string): void {
   syncDirectory(dir);
 }
 
-/** Where a link leads; undefined if there is none. */
+/** Returns the target of the symlink, or undefined if the path is not a symlink. */
 function linkedPlace(usual: string): string | undefined {
   return isLink(usual) ? resolve(dirname(usual), readlinkSync(usual)) : undefined;
 }
 
 function misplaced(is: string, wanted: string): StorageRefused {
   const advice = `to move it, move ${logFile} and ${logFile}-wal there while the member is stopped`;
-  return refused(`the log of this member is in ${is}, not in the --wal-dir ${wanted}: ${advice}`);
+  return refused(`this member's log is in ${is}, not in --wal-dir ${wanted}: ${advice}`);
 }
 
 function refused(message: string): StorageRefused {

@@ -1,32 +1,31 @@
 /**
- * The Raft core of one member: events in, one {@link Effects} out. It has no I/O, no clock and no randomness of its
- * own, so a run repeats from its events.
+ * The Raft core of one member: a deterministic state machine that takes events and returns {@link Effects}. It has no I/O, no clock and
+ * only seeded randomness, so replaying the events reproduces a run.
  *
- * The driver passes each event to `step` and takes the effects once a turn of its event loop. Until the driver performs
- * them, nothing has happened in the world. It owes the core this:
- * - `send` may leave at any time after `take`, in any order, and may be lost.
- * - Each `append` is performed whole, durably and in order. Then its `sendAfter` may leave, and `durable` is stepped.
- * - Each `apply` is performed in order, then `applied` is stepped.
- * - A failure of any of these ends the process. After a failed fsync nobody knows what is on disk, and a later one that
- *   succeeds proves nothing.
+ * The driver passes each event to `step` and calls `take` in each iteration of its Ready loop. Nothing is externally visible until the
+ * driver performs the effects. The driver's contract:
+ * - Messages in `send` may be sent at any time after `take`, in any order, and may be lost.
+ * - Each `append` is written atomically, durably and in order. Only then does the driver send `sendAfter` and step `durable`.
+ * - Each `apply` is performed in order, and then the driver steps `applied`.
+ * - A failed append or apply terminates the process. After a failed fsync the disk contents are unknown, and a later successful fsync
+ *   proves nothing.
  *
- * What is proposed while a write is under way forms the next one, so that one fsync serves many. A leader sends entries
- * while its own disk still writes them, and counts its disk like any other. A cluster of one member runs the same code.
+ * Proposals that arrive during a write are batched into the next write (group commit). The leader replicates entries in parallel with its
+ * own disk write, and counts itself toward the quorum only once that write is durable. A single-member cluster runs the same code.
  *
- * Where it departs from the papers and from etcd:
- * - A vote request waits for the disk, as a vote does. A candidate that forgot in a crash that it had asked could stand
- *   again in the same term with a shorter log, and win by late answers.
- * - A membership change takes effect when it is committed: not when it is appended, as in the thesis, nor when it is
- *   applied, as in etcd. No member knows of a change that it must not act on yet, and there is nothing to undo when an
- *   entry is overwritten. What makes it safe is that entries are stored together with the commit index known at that
- *   moment: a leader appends change k+1 only after change k is committed, so a member whose log holds k+1 counts votes
- *   by configuration k or a later one, even after a crash. Neighbouring configurations differ by one voter at most, so
- *   their majorities overlap, and a member that is further behind has too old a log to be elected.
- * - A removed member is let go when a majority of the others durably knows of the removal. Until then its vote may be
- *   needed.
- * - A refused proposal was certainly not appended, so the driver may repeat it.
- * - A follower that is told that the leader's process is gone does not wait for its election timeout.
- * - A member whose disk is nearly full takes no entries while the others are a quorum without it (space.ts).
+ * Differences from the Raft paper, the thesis and etcd:
+ * - Vote requests, like votes, are sent only after the hard state and log are durable. Otherwise a candidate could crash, campaign again in
+ *   the same term with a shorter log, and win with delayed votes.
+ * - A membership change takes effect when it is committed, not when it is appended (thesis) or applied (etcd). So nothing has to be rolled
+ *   back when an entry is overwritten. This is safe because entries are always persisted together with the current commit index. A leader
+ *   appends change k+1 only after change k is committed, so a member whose log contains k+1 counts votes with configuration k or later,
+ *   even after a crash. Consecutive configurations differ by at most one voter, so their majorities overlap, and a member that is further
+ *   behind has a log too old to win an election.
+ * - A removed member is released only once a majority of the remaining voters has persisted the commit of its removal. Until then its vote
+ *   may be needed.
+ * - A rejected proposal was definitely not appended, so the driver may retry it.
+ * - A follower that is notified that the leader's process is down does not wait for its election timeout.
+ * - A member whose disk is nearly full accepts no entries while the others form a quorum without it (raft/space.ts).
  */
 import { InvariantError } from "../../base/invariant.js";
 import { campaign, checkQuorum, forgetLeader, onElectionTimeout } from "./election.js";
@@ -64,16 +63,16 @@ import type {
   SnapshotMeta,
 } from "./types.js";
 
-/** What a leader knows of one peer; for status and metrics. */
+/** The leader's view of one peer, for status and metrics. */
 export interface PeerStatus {
   readonly state: ProgressState;
   readonly match: number;
   readonly next: number;
-  /** Heard from since the last check of the quorum. */
+  /** Whether the peer has responded since the last CheckQuorum. */
   readonly active: boolean;
-  /** Ticks since it was last heard, or since it became a peer of this leader. */
+  /** Ticks since the peer's last response, or since this leader started tracking it. */
   readonly lastActiveTicks: number;
-  /** It has reported that its disk is low on space. */
+  /** Whether the peer has reported low disk space. */
   readonly diskLow: boolean;
 }
 
@@ -85,18 +84,18 @@ export class RaftCore {
   readonly #check: StepCheck;
   readonly #appendsInflightMax: number;
   #appendCount = 0;
-  /** Term and vote as last handed to the disk. */
+  /** The hard state most recently handed to the driver for writing. */
   #savedTerm: number;
   #savedVote: MemberId | undefined;
   #savedCommit: number;
-  /** What the writes under way say of the commit index, oldest first. */
+  /** The commit index that each in-flight write persists, oldest first. */
   readonly #commitsInflight: number[] = [];
-  /** Promises to ourselves (our own vote), by the append they wait for. */
+  /** Messages to this member itself (its own vote), keyed by the append that must be durable first. */
   readonly #toSelf = new Map<number, readonly Message[]>();
   #reported: RoleChange;
   #reportedMembership: Membership;
 
-  /** Throws InvariantError if what the disk holds does not fit together. */
+  /** Throws InvariantError if the restored state is inconsistent. */
   constructor(config: RaftConfig, restored: RestoredState) {
     checkRestored(config, restored);
     this.#state = new RaftState(config, restored);
@@ -109,7 +108,7 @@ export class RaftCore {
     this.#reportedMembership = restored.membership;
   }
 
-  /** Takes one event. Nothing happens in the world until {@link take}. Throws InvariantError, which ends the member. */
+  /** Processes one event. The effects are buffered until {@link take}. Throws InvariantError, which is fatal. */
   step(event: RaftEvent): void {
     this.#trace.record(event);
     try {
@@ -120,7 +119,7 @@ export class RaftCore {
     }
   }
 
-  /** What is to be done for all events since the last call; undefined if that is nothing. */
+  /** Returns the effects of all events since the last call, or undefined if there are none. The equivalent of etcd's Ready. */
   take(): Effects | undefined {
     try {
       return this.#collect();
@@ -135,7 +134,7 @@ export class RaftCore {
   get term(): number {
     return this.#state.term;
   }
-  /** The candidate that this member has voted for in its term. */
+  /** The candidate that this member voted for in the current term. */
   get vote(): MemberId | undefined {
     return this.#state.vote;
   }
@@ -152,7 +151,7 @@ export class RaftCore {
   get appliedIndex(): number {
     return this.#state.log.applied;
   }
-  /** The log is durable on this member up to here. */
+  /** Index of the last entry that is durable on this member. */
   get stableIndex(): number {
     return this.#state.log.stable;
   }
@@ -162,23 +161,20 @@ export class RaftCore {
   get lastIndex(): number {
     return this.#state.log.lastIndex;
   }
-  /** Bytes of the entries that are kept in memory. */
+  /** Total size of the entries in memory. */
   get logBytes(): number {
     const { log } = this.#state;
     return log.bytesBetween(log.firstIndex - 1, log.lastIndex);
   }
-  /** Term of the entry at `index`; undefined if it is compacted or not there yet. */
+  /** Returns the term of the entry at `index`, or undefined if it is compacted or beyond the end of the log. */
   termAt(index: number): number | undefined {
     return this.#state.log.term(index);
   }
-  /**
-   * The entries of a range, which must be in the log: firstIndex <= from, to <= lastIndex. Cut where their bytes pass
-   * `bytesMax`, but at least one.
-   */
+  /** Returns the entries in `range`, limited to `bytesMax` but at least one. Requires firstIndex <= from and to <= lastIndex. */
   entries(range: IndexRange, bytesMax = Number.POSITIVE_INFINITY): readonly Entry[] {
     return this.#state.log.slice(range, bytesMax);
   }
-  /** Leader: how far a peer is; undefined for any other id, and on any other member. */
+  /** Returns a peer's progress. Undefined if this member is not the leader or `id` is not one of its peers. */
   peer(id: MemberId): PeerStatus | undefined {
     const peer = this.role === "leader" ? this.#state.peers.get(id) : undefined;
     if (peer === undefined) return undefined;
@@ -186,26 +182,26 @@ export class RaftCore {
     const diskLow = disk === "low" || disk === "paused";
     return { state, match, next, active, lastActiveTicks: this.#state.tickCount - heardAtTick, diskLow };
   }
-  /** A membership change would be refused now because an earlier one, or what a new leader found, is not applied. */
+  /** Whether a membership change would be rejected because an earlier change, or the leader's no-op entry, is not applied yet. */
   get changePending(): boolean {
     return isChangePending(this.#state);
   }
   /**
-   * This member was removed and the others no longer need it: it may stop. A removed leader first makes sure that the
-   * others know, so its applied removal alone is no reason to stop.
+   * Whether this member was removed and may stop because the others no longer need it. Applying the removal is not sufficient: a removed
+   * leader must first make sure that the remaining voters have persisted it.
    */
   get removed(): boolean {
     return this.#state.removed;
   }
-  /** Leadership is being handed over: nothing is appended. */
+  /** Whether a leadership transfer is in progress. No entries are appended during a transfer. */
   get transferring(): boolean {
     return this.#state.handingOver;
   }
-  /** The voter that a `transfer` in progress hands leadership to. */
+  /** The target of the leadership transfer in progress. */
   get transferTarget(): MemberId | undefined {
     return this.#state.transfer?.to;
   }
-  /** Leader: the active voter with the longest log, the best one to transfer leadership to. One with space, if any. */
+  /** Leader only: the best transfer target, which is the active voter with the longest log. Prefers voters with disk space. */
   get transferCandidate(): MemberId | undefined {
     const state = this.#state;
     if (state.role !== "leader") return undefined;
@@ -213,25 +209,25 @@ export class RaftCore {
     const withSpace = active.filter((voter) => this.peer(voter)?.diskLow === false);
     return mostCaughtUp(state, withSpace.length > 0 ? withSpace : active);
   }
-  /** Leader that is low on space while a quorum has enough: the voter that should lead instead. */
+  /** The voter that should take over if this leader is low on disk space while a quorum is not. */
   get successorWithSpace(): MemberId | undefined {
     const state = this.#state;
     if (state.reserveBytes === undefined || this.quorumSpace !== "enough") return undefined;
     return mostCaughtUp(state, votersWithSpace(state));
   }
-  /** Only a leader knows. */
+  /** Always "unknown" on a member that is not the leader. */
   get quorumSpace(): QuorumSpace {
     return this.role === "leader" ? quorumSpace(this.#state) : "unknown";
   }
-  /** This member does not follow the log, for lack of disk space: its state falls behind. */
+  /** Whether this member has paused replication for lack of disk space, so that its state is becoming stale. */
   get paused(): boolean {
     return isPaused(this.#state);
   }
-  /** Whether this member leads, and would not append the command for lack of disk space. */
+  /** Whether this member is the leader and would reject the command for lack of disk space. */
   lacksSpaceFor(data: Uint8Array): boolean {
     return this.role === "leader" && spaceRefusal(this.#state, data) !== undefined;
   }
-  /** Snapshots that were received and are not durable yet, oldest first. The file of any other is not needed. */
+  /** Received snapshots whose install is not durable yet, oldest first. The files of all other received snapshots can be deleted. */
   get installs(): readonly SnapshotMeta[] {
     return this.#state.log.installs;
   }
@@ -309,26 +305,25 @@ export class RaftCore {
   }
 
   /**
-   * The next entries after `index` that are committed as soon as the writes handed out so far are durable, since no
-   * other member has a vote. A driver that applies them right behind those writes has the results when the core asks
-   * for them.
+   * Sole voter only: returns the next entries after `index` that will be committed as soon as the writes in flight are durable. The driver
+   * can apply them right after those writes, so that the results are ready when the core emits the `apply` effect.
    */
   decidedAfter(index: number): readonly Entry[] {
     const { role, isAlone, log, config } = this.#state;
     return role === "leader" && isAlone && log.lastChange <= log.commit ? log.beingWritten(index, config.limits) : [];
   }
 
-  /** The next write, unless enough are under way: then what comes in meanwhile joins the one after. */
+  /** Returns the next write. If too many writes are in flight, returns undefined, so that new entries join a later batch. */
   #takeAppend(): Append | undefined {
     const { log, outbox } = this.#state;
     const voteMoved = this.#savedTerm !== this.term || this.#savedVote !== this.#state.vote;
-    // The commit index need not be written for its own sake: after a restart it is a lower bound. But a configuration
-    // that took effect must not be forgotten.
+    // A new commit index alone needs no write, because the stored value is only a lower bound. The exception is a configuration that has
+    // taken effect, which must survive a restart.
     const hardStateMoved = voteMoved || this.#state.changeIndex > this.#savedCommit;
     const dirty = hardStateMoved || log.dirty;
     if (!dirty && !outbox.hasPromises) return undefined;
     if (!dirty && log.writesInflight === 0) {
-      // All that the answers rest on is durable already.
+      // Everything that these replies depend on is already durable.
       for (const message of outbox.takePromises()) outbox.send(message);
       return undefined;
     }
@@ -346,14 +341,14 @@ export class RaftCore {
     if (toSelf.length > 0) this.#toSelf.set(id, toSelf);
     const sendAfter = toSelf.length > 0 ? promises.filter((message) => message.to !== this.#state.id) : promises;
     const wanted = hardStateMoved || entries.length > 0 || install !== undefined;
-    // What was appended after a snapshot is not on disk with it, however much of it is committed.
+    // Entries that follow a snapshot are not part of its write, so the stored commit index must not exceed the snapshot's index.
     const hardState = wanted ? this.#hardState(install?.index ?? this.commitIndex) : undefined;
     this.#commitsInflight.push(this.#savedCommit);
     const compacted = compactTo === undefined ? undefined : { to: compactTo, membership: this.#state.base };
     return { id, hardState, truncateFrom, entries, compact: compacted, install, sendAfter };
   }
 
-  /** Entries never reach the disk without the commit index known at that moment: membership changes rest on it. */
+  /** Entries are always persisted together with the current commit index. The safety of membership changes depends on this. */
   #hardState(commit: number): HardState {
     this.#savedTerm = this.term;
     this.#savedVote = this.#state.vote;
@@ -376,9 +371,7 @@ export class RaftCore {
     return this.#reported;
   }
 
-  /**
-   * Adds the last events to the numbers of a broken invariant; not to its message, which is the last line of the log.
-   */
+  /** Adds the event trace to the details of an InvariantError. The message stays short, because it is the last line that is logged. */
   #withTrace(error: unknown): unknown {
     if (error instanceof InvariantError) {
       Object.assign(error.details, { events: this.#trace.lines(), prng: this.#state.prng.state });
@@ -387,7 +380,7 @@ export class RaftCore {
   }
 }
 
-/** Time as the core knows it: one tick after the other. */
+/** Advances the core's logical clock by one tick. */
 function onTick(state: RaftState): void {
   state.tickCount += 1;
   state.electionElapsed += 1;

@@ -1,4 +1,4 @@
-/** Elections: timeouts, pre-vote, vote, the check of the quorum and the peer-down hint. Thesis 3.4, 4.2.3, 9.6. */
+/** Leader election: timeouts, PreVote, voting, CheckQuorum and the peer-down hint. Thesis 3.4, 4.2.3, 9.6. */
 import { majority, tally } from "./membership.js";
 import { commitTo } from "./replication.js";
 import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } from "./roles.js";
@@ -8,40 +8,40 @@ import type { CommittedEntry, MemberId, Message } from "./types.js";
 type VoteRequest = Extract<Message, { kind: "preVote" | "vote" }>;
 type VoteReply = Extract<Message, { kind: "preVoteReply" | "voteReply" }>;
 
-/** Stands for election. Only a voter does, and a leader has no need to. */
+/** Starts an election, unless this member is the leader or is not eligible. */
 export function campaign(state: RaftState): void {
   if (state.role === "leader" || !mayStand(state)) return;
   if (state.config.preVote) askForPreVotes(state);
   else askForVotes(state, { forced: false });
 }
 
-/** Stands at once because the leader asked for it: without a pre-vote, and voters that hear the leader take part. */
+/** Starts an election for a leadership transfer. Skips PreVote, and voters respond even if they have a live leader. */
 export function standNow(state: RaftState): void {
   askForVotes(state, { forced: true });
 }
 
-/** Nothing was heard for too long: stand, or at least stop waiting for that leader. */
+/** Campaigns if this member is eligible. Otherwise only forgets the current leader. */
 export function onElectionTimeout(state: RaftState): void {
   if (mayStand(state)) campaign(state);
   else becomeFollower(state, state.term, undefined);
 }
 
-/** A learner or a removed member does not stand, nor does one whose state is being replaced. */
+/** Learners and removed members cannot campaign, nor can a member that is installing a snapshot. */
 export function mayStand(state: RaftState): boolean {
   return state.isVoter && !state.log.installing;
 }
 
 /**
- * Forgets a leader whose process is gone, so that pre-votes are granted at once. Safe because a pre-vote asks a
- * majority, and no read depends on a clock.
+ * Forgets a leader whose process is down, so that this member grants pre-votes immediately. This is safe because PreVote still needs a
+ * majority and reads do not rely on a leader lease.
  */
 export function forgetLeader(state: RaftState): void {
   if (state.role === "follower" && state.leader !== undefined) becomeFollower(state, state.term, undefined);
 }
 
 /**
- * Once per election timeout a leader checks that a majority has answered it, else it steps down: clients of a leader
- * that is cut off must not wait for ever. Thesis 6.2.
+ * CheckQuorum: the leader steps down unless a majority has responded within the last election timeout, so that the clients of a partitioned
+ * leader do not wait forever. Thesis 6.2.
  */
 export function checkQuorum(state: RaftState): void {
   let active = 0;
@@ -52,7 +52,7 @@ export function checkQuorum(state: RaftState): void {
   if (active < majority(state.membership.voters.length)) becomeFollower(state, state.term, undefined);
 }
 
-/** A member that hears from a leader ignores vote requests, and does not even adopt their term. Thesis 4.2.3. */
+/** Leader stickiness: a member with a live leader ignores vote requests and does not adopt their term. Thesis 4.2.3. */
 export function isSticky(state: RaftState): boolean {
   return state.leader !== undefined && state.electionElapsed < state.config.electionTicks;
 }
@@ -64,14 +64,13 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
     state.vote = request.from;
     state.electionElapsed = 0;
   }
-  // A granted pre-vote names the term that was asked for; a refusal names ours, so that a candidate that is behind
-  // learns it.
+  // A granted pre-vote carries the requested term. A rejection carries our term, so that a stale candidate can catch up.
   const term = granted ? request.term : state.term;
   const kind = request.kind === "vote" ? "voteReply" : "preVoteReply";
   state.outbox.promise({ kind, from: state.id, to: request.from, term, granted, committed: committed(state) });
 }
 
-/** Tells a candidate of an older term which term it is. */
+/** Rejects a pre-vote from an older term. The reply carries the current term. */
 export function denyPreVote(state: RaftState, to: MemberId): void {
   const { id: from, term } = state;
   state.outbox.promise({ kind: "preVoteReply", from, to, term, granted: false, committed: committed(state) });
@@ -80,7 +79,7 @@ export function denyPreVote(state: RaftState, to: MemberId): void {
 export function onVoteReply(state: RaftState, reply: VoteReply): void {
   learnCommit(state, reply);
   if (!isAwaited(state, reply)) return;
-  // The first answer of a voter in a round counts.
+  // Only a voter's first reply in a round counts.
   if (!state.votes.has(reply.from)) state.votes.set(reply.from, reply.granted);
   decide(state);
 }
@@ -91,9 +90,9 @@ function committed(state: RaftState): CommittedEntry {
 }
 
 /**
- * The longest log may be held by a member that, as far as it knows, has no vote: it does not stand, and its log keeps
- * others from being elected. So each side of an election tells the other what is committed. The remaining members learn
- * that they need no vote of a removed one, and a learner that it was promoted.
+ * Advances the commit index from a vote request or reply. The member with the longest log may believe that it is not a voter. It then never
+ * campaigns, and its log prevents the others from winning. Exchanging commit positions breaks this deadlock: the remaining members learn
+ * that they do not need a removed member's vote, and a learner learns that it was promoted.
  */
 function learnCommit(state: RaftState, { committed: known }: VoteRequest | VoteReply): void {
   if (known === undefined || state.role === "leader" || state.log.term(known.index) !== known.term) return;
@@ -130,14 +129,15 @@ function askForPreVotes(state: RaftState): void {
     const request = { from, to, term: term + 1, lastIndex, lastTerm, committed: committed(state) };
     state.outbox.send({ kind: "preVote", forced: false, ...request });
   }
-  // Our own pre-vote binds us to nothing, so it need not be durable.
+  // Our own pre-vote is not binding, so it does not have to be durable.
   state.votes.set(from, true);
   decide(state);
 }
 
 /**
- * Requests wait for the disk, as our own vote does. A candidate that lost its term or its last entries in a crash could
- * stand again in the same term, and a late vote for its first, longer log would then elect the shorter one.
+ * Vote requests, like our own vote, wait until the hard state and log are durable. Otherwise a candidate could lose its term or its last
+ * entries in a crash and campaign again in the same term. A delayed vote for its earlier, longer log could then elect it with the shorter
+ * log.
  */
 function askForVotes(state: RaftState, { forced }: { readonly forced: boolean }): void {
   becomeCandidate(state);
@@ -159,7 +159,7 @@ function mayVoteFor(state: RaftState, request: VoteRequest): boolean {
   return state.vote === undefined && state.leader === undefined;
 }
 
-/** The candidate's log ends in a later term, or in the same one and not before ours. Thesis 3.6.1. */
+/** Whether the candidate's last entry has a later term than ours, or the same term and at least our last index. Thesis 3.6.1. */
 function isUpToDate(state: RaftState, request: VoteRequest): boolean {
   if (request.lastTerm !== state.log.lastTerm) return request.lastTerm > state.log.lastTerm;
   return request.lastIndex >= state.log.lastIndex;

@@ -1,7 +1,7 @@
 /**
- * How a leader hands leadership over, on request or because it was removed, and how removed members are let go: when a
- * majority of the remaining ones durably knows of the removal. Before that, a crash could leave no member that knows,
- * and the old configuration might need the vote of a member that is gone.
+ * Leadership transfer, on request or after the leader is removed, and the release of removed members. A removed member is released only
+ * once a majority of the remaining voters has persisted the commit of its removal. Before that, a crash could make every member forget the
+ * commit, and the old configuration might need the removed member's vote.
  */
 import { mayStand, standNow } from "./election.js";
 import { majority } from "./membership.js";
@@ -12,8 +12,8 @@ import type { PendingRemoval, RaftState } from "./state.js";
 import type { MemberId, Message } from "./types.js";
 
 /**
- * End of a leader's turn: lets removed members go once enough others know. If no peer answers, the quorum check ends
- * the wait.
+ * Releases removed members once a majority has persisted the removal. Runs on the leader at the end of each Ready iteration. If no peer
+ * responds, CheckQuorum ends the wait.
  */
 export function flushRemoval(state: RaftState): void {
   const { removal, membership } = state;
@@ -26,24 +26,20 @@ export function flushRemoval(state: RaftState): void {
   else stepDown(state, removal, informed);
 }
 
-/**
- * A peer holds the removal and was not told yet that it is committed: clients should not wait for the next heartbeat.
- */
+/** Whether a peer has the removal entry but was not yet sent its commit. Clients should not have to wait for the next heartbeat. */
 function canTellMore({ peers }: RaftState, removal: PendingRemoval): boolean {
   for (const { match, toldRound } of peers.values()) if (toldRound === undefined && match >= removal.index) return true;
   return false;
 }
 
-/** The voter has the commit of the removal on disk: a peer echoes the heartbeat that told it only then. */
+/** Whether the voter has persisted the commit of the removal. A peer replies to the heartbeat that carried it only after doing so. */
 function isInformed(state: RaftState, removal: PendingRemoval, voter: MemberId): boolean {
   if (voter === state.id) return state.durableCommit >= removal.index;
   const peer = state.peers.get(voter);
   return peer?.toldRound !== undefined && peer.readRound >= peer.toldRound;
 }
 
-/**
- * Removed peers get the remaining entries and the commit index, once, so that they learn of their removal from the log.
- */
+/** Sends removed peers one last append with the remaining entries and the commit index, so that they see their removal in the log. */
 function tellRemovedPeers(state: RaftState): void {
   for (const [id, peer] of state.removedPeers) {
     if (peer.state === "snapshot" || peer.next < state.log.firstIndex) continue;
@@ -55,8 +51,8 @@ function tellRemovedPeers(state: RaftState): void {
 }
 
 /**
- * A removed leader hands over to the most caught-up of the voters that know. It waits up to an election timeout for one
- * that has the whole log.
+ * Makes a removed leader transfer leadership to the most up-to-date voter in `informed`. Waits up to one election timeout for such a voter
+ * to have the whole log.
  */
 function stepDown(state: RaftState, removal: PendingRemoval, informed: readonly MemberId[]): void {
   const target = mostCaughtUp(state, informed);
@@ -68,21 +64,19 @@ function stepDown(state: RaftState, removal: PendingRemoval, informed: readonly 
   becomeFollower(state, state.term, undefined);
 }
 
-/**
- * Starts to hand over to a voter; from here on nothing is appended. Only a leader can, and not to itself. Thesis 3.10.
- */
+/** Starts a leadership transfer to another voter, during which nothing is appended. Ignored unless this member leads. Thesis 3.10. */
 export function onTransfer(state: RaftState, to: MemberId): void {
   if (state.role !== "leader" || to === state.id || !state.isVoter) return;
   if (state.transfer?.to === to || !state.membership.voters.includes(to)) return;
   state.transfer = { to, elapsedTicks: 0, due: true };
 }
 
-/** The leader of our term asks us to take its place: no pre-vote, and the votes are forced. */
+/** Handles TimeoutNow from the current leader by starting a forced election without PreVote. */
 export function onTimeoutNow(state: RaftState, message: Extract<Message, { kind: "timeoutNow" }>): void {
   if (state.role === "follower" && message.from === state.leader && mayStand(state)) standNow(state);
 }
 
-/** A transfer that lasts an election timeout is given up: clients have waited long enough. */
+/** Aborts a transfer after one election timeout, because it blocks writes. */
 export function tickTransfer(state: RaftState): void {
   const { transfer, removal } = state;
   if (removal !== undefined) removal.elapsedTicks += 1;
@@ -91,7 +85,7 @@ export function tickTransfer(state: RaftState): void {
   if (transfer.elapsedTicks >= state.config.electionTicks) state.transfer = undefined;
 }
 
-/** End of a leader's turn: if the target has the whole log, it may campaign. */
+/** Sends TimeoutNow once the target has the whole log. Runs on the leader at the end of each Ready iteration. */
 export function flushTransfer(state: RaftState): void {
   const { transfer } = state;
   if (transfer?.due !== true || state.peers.get(transfer.to)?.match !== state.log.lastIndex) return;
@@ -99,7 +93,7 @@ export function flushTransfer(state: RaftState): void {
   sendTimeoutNow(state, transfer.to);
 }
 
-/** The most caught-up of these voters, apart from ourselves; of equals, the first. */
+/** Returns the voter with the highest match index, excluding this member. The first one wins a tie. */
 export function mostCaughtUp(state: RaftState, voters: readonly MemberId[]): MemberId | undefined {
   let best: MemberId | undefined;
   let bestMatch = -1;

@@ -1,11 +1,11 @@
-/** What must hold after every step, and the trace of events that tells how it was broken. The checks are always on. */
+/** Invariants that are checked after every step, and the event trace for diagnosing a violation. The checks are always enabled. */
 import { InvariantError, invariant } from "../../base/invariant.js";
 import type { RaftState } from "./state.js";
 import type { RaftConfig, RaftEvent, RestoredState } from "./types.js";
 
 const TRACE_LENGTH = 1000;
 
-/** Terms and commit indexes only rise; keeps what they were after the last step. */
+/** Remembers the term and commit index of the previous step, to check that they never decrease. */
 export class StepCheck {
   #term: number;
   #commit: number;
@@ -16,7 +16,7 @@ export class StepCheck {
     this.check(state);
   }
 
-  /** Terms and indexes are in order, no two membership changes are uncommitted, and role, vote and leader agree. */
+  /** Checks that terms and indexes are ordered, at most one membership change is uncommitted, and role, vote and leader agree. */
   check(state: RaftState): void {
     const { log, role, leader, id } = state;
     const sound =
@@ -38,36 +38,50 @@ export class StepCheck {
   }
 }
 
-/** The leader's view of its peers; as often as it sends, not at every step. */
+/** Checks the leader's progress for each peer. Runs whenever the leader sends appends, not on every step. */
 export function checkPeers(state: RaftState): void {
   for (const [peer, { match, next, state: kind }] of state.peers) {
-    invariant(match >= 0 && match < next && match <= state.log.lastIndex, "a peer's progress is out of order", {
-      peer,
-      kind,
-      match,
-      next,
-      lastIndex: state.log.lastIndex,
-    });
+    invariant(
+      match >= 0 && match < next && match <= state.log.lastIndex,
+      "a peer's match and next indexes are inconsistent",
+      {
+        peer,
+        kind,
+        match,
+        next,
+        lastIndex: state.log.lastIndex,
+      },
+    );
   }
 }
 
-/** At boot: what the disk holds fits together. The log itself checks its indexes while it is filled. */
+/** Checks the restored state at startup. `RaftLog` checks the indexes while it loads the entries. */
 export function checkRestored(config: RaftConfig, restored: RestoredState): void {
   const { hardState, entries, previousTerm, membership } = restored;
   const lastTerm = entries.at(-1)?.term ?? previousTerm;
   const { learners, voters } = membership;
-  invariant(hardState.term >= lastTerm, "the log is of a later term than the hard state", { ...hardState, lastTerm });
-  invariant(!voters.some((id) => learners.includes(id)), "a voter is a learner too", { voters, learners });
-  invariant(config.electionTicks > config.heartbeatTicks, "heartbeats are too rare for the election timeout", {
-    electionTicks: config.electionTicks,
-    heartbeatTicks: config.heartbeatTicks,
+  invariant(hardState.term >= lastTerm, "the last log term is greater than the hard state's term", {
+    ...hardState,
+    lastTerm,
   });
+  invariant(!voters.some((id) => learners.includes(id)), "a member is both a voter and a learner", {
+    voters,
+    learners,
+  });
+  invariant(
+    config.electionTicks > config.heartbeatTicks,
+    "the election timeout must be longer than the heartbeat interval",
+    {
+      electionTicks: config.electionTicks,
+      heartbeatTicks: config.heartbeatTicks,
+    },
+  );
 }
 
 function fail(state: RaftState, oldTerm: number, oldCommit: number): never {
   const { log, term, vote, role, leader } = state;
   const { commit, applied, stable, firstIndex, lastIndex, lastTerm } = log;
-  throw new InvariantError("the Raft core is in an impossible state", {
+  throw new InvariantError("the Raft state is inconsistent", {
     term,
     oldTerm,
     vote,
@@ -86,7 +100,7 @@ function fail(state: RaftState, oldTerm: number, oldCommit: number): never {
   });
 }
 
-/** The last events in short, in preallocated slots, so that tracing costs no garbage and keeps no value alive. */
+/** A ring buffer with summaries of recent events. Slots are reused, so tracing creates no garbage and retains no payloads. */
 export class EventTrace {
   readonly #slots: TraceSlot[] = [];
   #count = 0;
@@ -102,7 +116,7 @@ export class EventTrace {
     fill(slot, event);
   }
 
-  /** Oldest first, one line an event. */
+  /** Returns one line per event, oldest first. */
   lines(): readonly string[] {
     const split = this.#count > TRACE_LENGTH ? this.#count % TRACE_LENGTH : 0;
     const inOrder = [...this.#slots.slice(split), ...this.#slots.slice(0, split)];
@@ -115,9 +129,9 @@ interface TraceSlot {
   kind: string;
   from: bigint;
   term: number;
-  /** The index, id or round that the event is about. */
+  /** The index, id or round that the event refers to. */
   index: number;
-  /** Entries in an append, bytes in a proposal or in the reserve (-1: the disk is not low). */
+  /** Number of entries in an append, or bytes in a proposal or in the disk reserve (-1 if the disk is not low on space). */
   size: number;
 }
 

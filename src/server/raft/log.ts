@@ -1,25 +1,26 @@
 /**
- * The tail of the log that is kept in memory, and how far it is written, committed and applied.
- * firstIndex - 1 <= applied <= min(commit, stable), commit <= lastIndex, stable <= lastIndex; while a snapshot is being
- * installed, applied is still that of the old state and lies below firstIndex - 1.
+ * The in-memory tail of the Raft log, with its stable, commit and applied indexes.
+ *
+ * Invariants: firstIndex - 1 <= applied <= min(commit, stable), commit <= lastIndex, stable <= lastIndex. While a snapshot is being
+ * installed, applied still refers to the old state and is below firstIndex - 1.
  */
 import { InvariantError, invariant } from "../../base/invariant.js";
 import type { Apply, Entry, RaftLimits, RestoredState, SnapshotMeta } from "./types.js";
 
-/** A write on its way to disk. `upTo` is the last index of the log *as it is now* that is durable with it. */
+/** An in-flight write. `upTo` is the last index of the *current* log that it makes durable, so truncation can lower it. */
 interface Write {
   readonly id: number;
   upTo: number;
-  /** The snapshot that replaces log and state with this write. */
+  /** The snapshot that replaces the log and the state in this write. */
   readonly install: SnapshotMeta | undefined;
 }
 
-/** What the next durable write must do to the log on disk. */
+/** The changes that the next durable write makes to the log on disk. */
 export interface LogWrite {
   readonly truncateFrom: number | undefined;
   readonly entries: readonly Entry[];
   readonly compactTo: number | undefined;
-  /** Replace the log by this snapshot; then the rest is empty. */
+  /** A snapshot that replaces the log. If set, the other fields are empty. */
   readonly install: SnapshotMeta | undefined;
 }
 
@@ -33,7 +34,7 @@ export const noEntries: readonly Entry[] = [];
 
 export class RaftLog {
   readonly #entries: Entry[] = [];
-  /** Bytes of all entries ever appended here, through each entry: any range is one subtraction. */
+  /** Cumulative payload size through each entry, so that the size of any range takes one subtraction. */
   readonly #bytesThrough: number[] = [];
   #bytesBefore = 0;
   #firstIndex: number;
@@ -42,17 +43,17 @@ export class RaftLog {
   #applied: number;
   #applying: number | undefined;
   #stable: number;
-  /** First index that was not handed to the disk yet. */
+  /** First index not yet handed to the driver for writing. */
   #unwritten: number;
   #truncateFrom: number | undefined;
   #compactTo: number | undefined;
   readonly #writes: Write[] = [];
   /** Indexes of the membership changes in the log. */
   readonly #changes: number[] = [];
-  /** A snapshot that was not handed to the disk yet. */
+  /** A snapshot not yet handed to the driver for writing. */
   #install: SnapshotMeta | undefined;
   #installsInflight = 0;
-  /** The range that is being applied goes into a state that a snapshot has replaced. */
+  /** Whether the apply in flight targets a state that a snapshot has since replaced. */
   #overtaken = false;
 
   constructor(restored: RestoredState) {
@@ -62,12 +63,12 @@ export class RaftLog {
     for (const entry of restored.entries) this.append(entry);
     this.#stable = this.lastIndex;
     this.#unwritten = this.lastIndex + 1;
-    // The stored commit is a lower bound: the state file may have seen a later one.
+    // The stored commit index is a lower bound: the state file may have applied later entries.
     this.#commit = Math.max(restored.hardState.commit, restored.applied, restored.firstIndex - 1);
     this.#applied = restored.applied;
-    this.#must(this.#applied >= this.#firstIndex - 1, "the log is compacted past what is applied", this.#applied);
-    this.#must(this.#applied <= this.lastIndex, "more is applied than the log holds", this.#applied);
-    this.#must(this.#commit <= this.lastIndex, "more was committed than the log holds", this.#commit);
+    this.#must(this.#applied >= this.#firstIndex - 1, "the log is compacted beyond the applied index", this.#applied);
+    this.#must(this.#applied <= this.lastIndex, "the applied index is beyond the last log index", this.#applied);
+    this.#must(this.#commit <= this.lastIndex, "the stored commit index is beyond the last log index", this.#commit);
   }
 
   get firstIndex(): number {
@@ -85,14 +86,14 @@ export class RaftLog {
   get applied(): number {
     return this.#applied;
   }
-  /** The log is durable on this member up to here. */
+  /** Index of the last entry that is durable on this member. */
   get stable(): number {
     return this.#stable;
   }
   get writesInflight(): number {
     return this.#writes.length;
   }
-  /** A snapshot takes the place of log and state, and is not durable yet: nothing is applied meanwhile. */
+  /** Whether a snapshot install is pending or in flight. No entries are applied until it is durable. */
   get installing(): boolean {
     return this.#install !== undefined || this.#installsInflight > 0;
   }
@@ -105,7 +106,7 @@ export class RaftLog {
   get lastChange(): number {
     return this.#changes.at(-1) ?? 0;
   }
-  /** Whether two membership changes are above the commit index. Must never be: a leader appends one at a time. */
+  /** Whether two membership changes are uncommitted. Must always be false, because a leader appends one at a time. */
   get changesOverlap(): boolean {
     return (this.#changes.at(-2) ?? 0) > this.#commit;
   }
@@ -117,7 +118,7 @@ export class RaftLog {
     return indexes.map((index) => this.#entries[index - this.#firstIndex] as Entry);
   }
 
-  /** Term of the entry at `index`; undefined if it is compacted or not there yet. */
+  /** Returns the term of the entry at `index`, or undefined if it is compacted or beyond the end of the log. */
   term(index: number): number | undefined {
     if (index === this.#firstIndex - 1) return this.#previousTerm;
     return this.#entries[index - this.#firstIndex]?.term;
@@ -128,12 +129,10 @@ export class RaftLog {
     return this.#bytesAt(through) - this.#bytesAt(after);
   }
 
-  /**
-   * The entries of the range, cut where their bytes pass `bytesMax`, but at least one. The range must be in the log.
-   */
+  /** Returns the entries in `range`, limited to `bytesMax` but at least one. The range must be in the log. */
   slice(range: IndexRange, bytesMax: number): readonly Entry[] {
-    this.#must(range.from >= this.#firstIndex, "entries are not in the log any more", range.from);
-    this.#must(range.to <= this.lastIndex, "entries are not in the log yet", range.to);
+    this.#must(range.from >= this.#firstIndex, "the requested entries are compacted", range.from);
+    this.#must(range.to <= this.lastIndex, "the requested entries are beyond the last log index", range.to);
     const limit = this.#bytesAt(range.from - 1) + bytesMax;
     let to = range.to;
     if (this.#bytesAt(to) > limit) {
@@ -143,9 +142,7 @@ export class RaftLog {
     return this.#entries.slice(range.from - this.#firstIndex, to - this.#firstIndex + 1);
   }
 
-  /**
-   * The last index at or before `position.index` whose term is not newer than `position.term`. Thesis 3.3, back-off.
-   */
+  /** Returns the last index <= `position.index` whose term is <= `position.term`, like etcd's findConflictByTerm. Thesis 3.3. */
   lastNotNewer(position: { readonly index: number; readonly term: number }): number {
     let index = Math.min(position.index, this.lastIndex);
     while (index >= this.#firstIndex - 1) {
@@ -157,19 +154,19 @@ export class RaftLog {
 
   append(entry: Entry): void {
     this.#must(entry.index === this.lastIndex + 1, "the log has a gap", entry.index);
-    this.#must(entry.term >= this.lastTerm, "terms in the log go backwards", entry.index);
+    this.#must(entry.term >= this.lastTerm, "log terms must not decrease", entry.index);
     this.#bytesThrough.push(this.#bytesAt(this.lastIndex) + entry.data.length);
     this.#entries.push(entry);
     if (entry.kind === "change") this.#changes.push(entry.index);
   }
 
-  /** The first of the leader's entries, as far as this log has them; `entries` itself if that is all of them. */
+  /** Returns the prefix of `entries` that this log already contains. Returns the same array if it contains all of them. */
   held(entries: readonly Entry[]): readonly Entry[] {
     const count = this.#heldCount(entries);
     return count === entries.length ? entries : entries.slice(0, count);
   }
 
-  /** Follower: takes over the leader's entries, replacing what differs. They follow an entry known to match. */
+  /** Appends the leader's entries on a follower, truncating any conflicting suffix. The preceding entry must be known to match. */
   merge(entries: readonly Entry[]): void {
     let position = this.#heldCount(entries);
     const first = entries[position];
@@ -178,21 +175,21 @@ export class RaftLog {
     for (; position < entries.length; position += 1) this.append(entries[position] as Entry);
   }
 
-  /** Raises the commit index; answers whether it moved. */
+  /** Raises the commit index. Returns true if it advanced. */
   commitTo(index: number): boolean {
     if (index <= this.#commit) return false;
-    this.#must(index <= this.lastIndex, "commit is beyond the log", index);
+    this.#must(index <= this.lastIndex, "the commit index is beyond the last log index", index);
     this.#commit = index;
     return true;
   }
 
-  /** Whether the log on disk differs from the log as it is now, apart from writes in flight. */
+  /** Whether the log has changes that no write has picked up yet. */
   get dirty(): boolean {
     if (this.#truncateFrom !== undefined || this.#compactTo !== undefined) return true;
     return this.#install !== undefined || this.#unwritten <= this.lastIndex;
   }
 
-  /** Hands what is not written yet to write `id`; {@link completeWrite} must follow in the same order. */
+  /** Assigns all unwritten changes to write `id`. {@link completeWrite} must be called in the same order. */
   beginWrite(id: number): LogWrite {
     if (this.#install !== undefined) return this.#beginInstall(id, this.#install);
     const lastIndex = this.lastIndex;
@@ -209,7 +206,7 @@ export class RaftLog {
     return write;
   }
 
-  /** A snapshot is a write of its own; what was appended after it comes with the next. */
+  /** A snapshot install is a separate write. Entries appended after the snapshot go in the next write. */
   #beginInstall(id: number, install: SnapshotMeta): LogWrite {
     this.#install = undefined;
     this.#installsInflight += 1;
@@ -217,7 +214,7 @@ export class RaftLog {
     return { truncateFrom: undefined, entries: noEntries, compactTo: undefined, install };
   }
 
-  /** Write `id` is durable. Writes end in the order they began. */
+  /** Marks write `id` as durable. Writes must complete in the order in which they began. */
   completeWrite(id: number): void {
     const write = this.#writes.shift();
     invariant(write?.id === id, "a write became durable out of order", { id, expected: write?.id });
@@ -228,7 +225,7 @@ export class RaftLog {
     this.#overtaken = this.#applying !== undefined;
   }
 
-  /** The next entries for the state machine: committed, durable here, one range at a time. */
+  /** Returns the next entries to apply, which are committed and locally durable. Only one range is in flight at a time. */
   nextApply(limits: RaftLimits): Apply | undefined {
     if (this.#applying !== undefined || this.installing) return undefined;
     const from = this.#applied + 1;
@@ -239,16 +236,20 @@ export class RaftLog {
     return { first: from, last: this.#applying, entries };
   }
 
-  /** The next entries after `index` whose write has begun, of the size of a range that is applied. */
+  /** Returns the next entries after `index` whose write has begun, up to the limits for one apply. */
   beingWritten(index: number, limits: RaftLimits): readonly Entry[] {
     const to = Math.min(this.#unwritten - 1, index + limits.applyEntriesMax);
     return to <= index || this.installing ? noEntries : this.slice({ from: index + 1, to }, limits.applyBytesMax);
   }
 
   appliedTo(index: number): void {
-    this.#must(index <= (this.#applying ?? this.#applied), "applied what was not handed out", index);
+    this.#must(
+      index <= (this.#applying ?? this.#applied),
+      "applied an entry that was not handed to the state machine",
+      index,
+    );
     if (!this.#overtaken) {
-      this.#must(index >= this.#applied, "the applied index went back", index);
+      this.#must(index >= this.#applied, "the applied index decreased", index);
       this.#applied = index;
     }
     if (index !== this.#applying) return;
@@ -257,11 +258,11 @@ export class RaftLog {
   }
 
   /**
-   * Lets a snapshot of committed entries beyond ours take the place of the whole log. On disk, the old log stays until
-   * the write is durable, so of what is there or on its way only the committed part still counts.
+   * Replaces the whole log with a snapshot that is ahead of our commit index. The old log stays on disk until the install is durable. Until
+   * then, only the committed part of what is written or in flight counts as stable.
    */
   install(snapshot: SnapshotMeta): void {
-    this.#must(snapshot.index > this.#commit, "a snapshot would undo what is committed", snapshot.index);
+    this.#must(snapshot.index > this.#commit, "a snapshot must be ahead of the commit index", snapshot.index);
     this.#bytesBefore = this.#bytesAt(this.lastIndex);
     this.#entries.length = 0;
     this.#bytesThrough.length = 0;
@@ -277,10 +278,10 @@ export class RaftLog {
     this.#install = snapshot;
   }
 
-  /** Forgets entries up to `index` here and, with the next write, on disk. */
+  /** Discards entries through `index` from memory. The next write discards them on disk. */
   compact(index: number): void {
     if (index < this.#firstIndex) return;
-    this.#must(index <= this.#applied, "compaction passes what is applied", index);
+    this.#must(index <= this.#applied, "the compaction index is beyond the applied index", index);
     const previousTerm = this.term(index);
     this.#must(previousTerm !== undefined, "the compacted entry has no term", index);
     this.#bytesBefore = this.#bytesAt(index);
@@ -312,7 +313,7 @@ export class RaftLog {
       this.#truncateFrom = Math.min(from, this.#truncateFrom ?? from);
     }
     if (this.#stable >= from) this.#stable = from - 1;
-    // What an older write in flight brings for these indexes is no longer our log, even if equal entries return.
+    // In-flight writes must not mark the truncated indexes as stable, even if identical entries are appended again.
     for (const write of this.#writes) if (write.upTo >= from) write.upTo = from - 1;
   }
 
@@ -320,7 +321,7 @@ export class RaftLog {
     return this.#bytesThrough[index - this.#firstIndex] ?? this.#bytesBefore;
   }
 
-  /** An invariant about `index`; the numbers that prove a failure are gathered only then, for this is the hot path. */
+  /** Asserts an invariant about `index`. This is a hot path, so the details are collected only on failure. */
   #must(condition: boolean, message: string, index: number): asserts condition {
     if (condition) return;
     throw new InvariantError(message, {

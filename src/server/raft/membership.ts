@@ -1,14 +1,10 @@
-/**
- * Configurations: what a single change makes of one, its bytes in the log, and what a majority of the voters has
- * reached or said.
- */
+/** Cluster configurations: single-server membership changes, their encoding in the log, and quorum calculations. */
 import { invariant } from "../../base/invariant.js";
 import type { Entry, MemberId, Membership, MembershipChange } from "./types.js";
 
 /**
- * The configuration after the change; undefined if it does not fit. A member that is added must be new, one that is
- * promoted a learner, one that is removed or updated a member, and a voter must be left. `update` gives back the very
- * same object.
+ * Returns the configuration after the change, or undefined if the change is invalid. An added member must be new, a promoted member must be
+ * a learner, a removed or updated member must exist, and at least one voter must remain. `update` returns the same object.
  */
 export function nextMembership(membership: Membership, { op, member }: MembershipChange): Membership | undefined {
   const { voters, learners } = membership;
@@ -29,11 +25,11 @@ export function nextMembership(membership: Membership, { op, member }: Membershi
   }
 }
 
-/** The configuration after a committed change entry, which was checked before it was appended. */
+/** Returns the configuration after a committed change entry, which was validated before it was appended. */
 export function membershipAfter(membership: Membership, entry: Entry): Membership {
   const { change } = decodeChange(entry.data);
   const next = nextMembership(membership, change);
-  invariant(next !== undefined, "a committed membership change does not fit the configuration", {
+  invariant(next !== undefined, "a committed membership change is invalid for the current configuration", {
     index: entry.index,
     ...change,
     voters: membership.voters,
@@ -53,15 +49,15 @@ function without<T>(members: readonly T[], gone: T): readonly T[] {
 const ops: readonly MembershipChange["op"][] = ["addVoter", "addLearner", "promote", "remove", "update"];
 const headBytes = 9;
 
-/** A `change` entry taken apart. `command` is a view into the entry's data. */
+/** A decoded `change` entry. `command` is a view into the entry's data. */
 export interface DecodedChange {
   readonly change: MembershipChange;
   readonly command: Uint8Array;
 }
 
 /**
- * The data of a `change` entry: what the core needs to know, in front of the command that the state machine applies.
- * One byte for the kind of change, eight for the member (big-endian), then the command.
+ * Encodes a `change` entry: one byte for the operation and eight for the member id (big-endian), which the core reads, followed by the
+ * command for the state machine.
  */
 export function encodeChange(change: MembershipChange, command: Uint8Array): Uint8Array {
   const data = new Uint8Array(headBytes + command.length);
@@ -73,21 +69,21 @@ export function encodeChange(change: MembershipChange, command: Uint8Array): Uin
 
 export function decodeChange(data: Uint8Array): DecodedChange {
   const op = ops[data[0] ?? ops.length];
-  invariant(op !== undefined && data.length >= headBytes, "a membership change in the log cannot be read", {
+  invariant(op !== undefined && data.length >= headBytes, "failed to decode a membership change in the log", {
     bytes: data.length,
   });
   const member = new DataView(data.buffer, data.byteOffset).getBigUint64(1);
   return { change: { op, member }, command: data.subarray(headBytes) };
 }
 
-/** The number of voters that makes a majority of `voterCount`. */
+/** Returns the quorum size for `voterCount` voters. */
 export function majority(voterCount: number): number {
   return Math.floor(voterCount / 2) + 1;
 }
 
 /**
- * The highest number that a majority has reached. `reached` holds one number for each voter (0 if nothing is known
- * of it) and is sorted in place; without voters the answer is 0. Thesis 3.5.
+ * Returns the highest value that a majority has reached, or 0 if there are no voters. `reached` has one value per voter (0 if unknown) and
+ * is sorted in place. Thesis 3.5.
  */
 export function quorumReached(reached: number[]): number {
   reached.sort((a, b) => b - a);
@@ -96,7 +92,7 @@ export function quorumReached(reached: number[]): number {
 
 export type Tally = "won" | "lost" | "open";
 
-/** Counts the votes of `voters`; other members' answers do not count. */
+/** Counts the votes of `voters`. Replies from other members are ignored. */
 export function tally(voters: readonly MemberId[], votes: ReadonlyMap<MemberId, boolean>): Tally {
   let granted = 0;
   let denied = 0;

@@ -1,6 +1,6 @@
 /**
- * What comes in from outside: messages of other members, whose terms are compared here before any handler sees them,
- * and proposals, which a leader appends and a follower forwards.
+ * Inputs of the Raft core: peer messages, whose term is checked here before any handler runs, and proposals, which a leader appends and a
+ * follower forwards.
  */
 import { denyPreVote, isSticky, onVoteReply, onVoteRequest } from "./election.js";
 import { onTimeoutNow } from "./handover.js";
@@ -22,7 +22,7 @@ export function onMessage(state: RaftState, message: Message): void {
   handle(state, message);
 }
 
-/** Two kinds of old messages get an answer, because the sender could not go on without it. */
+/** Ignores a message from an older term, unless its sender needs a reply to make progress: a stale leader or pre-candidate. */
 function answerOlderTerm(state: RaftState, message: Message): void {
   if (message.kind === "append" || message.kind === "heartbeat") answerStaleLeader(state, message.from);
   else if (message.kind === "preVote") {
@@ -30,20 +30,18 @@ function answerOlderTerm(state: RaftState, message: Message): void {
   }
 }
 
-/** A removed member still answers what it was asked. Its later term must not end the leadership. */
+/** A removed member may still reply to earlier messages. Its higher term must not make the leader step down. */
 function isStrangersAnswer(state: RaftState, { kind, from }: Message): boolean {
   return state.role === "leader" && (kind === "appendReply" || kind === "heartbeatReply") && !state.peers.has(from);
 }
 
-/**
- * Follows the sender into its term, unless that is only the term of a pre-vote. Answers whether to handle the message.
- */
+/** Adopts the sender's higher term, unless it is only the prospective term of a pre-vote. Returns whether to handle the message. */
 function enterNewerTerm(state: RaftState, message: Message): boolean {
   switch (message.kind) {
     case "preVote":
       return !isSticky(state);
     case "vote":
-      // A forced vote was asked for by the leader itself.
+      // A forced vote is part of a leadership transfer, which the leader itself requested.
       if (isSticky(state) && !message.forced) return false;
       break;
     case "preVoteReply":
@@ -111,7 +109,7 @@ type ProposeForward = Extract<Message, { kind: "proposeForward" }>;
 type ProposeChange = Extract<RaftEvent, { kind: "proposeChange" }>;
 type ProposeRejected = Extract<Message, { kind: "proposeRejected" }>;
 
-/** Takes a proposal of our own client. What is not refused here may or may not commit; the applied entry tells. */
+/** Handles a local proposal. Unless it is rejected, it may or may not commit. Only applying its entry confirms the outcome. */
 export function onPropose(state: RaftState, requestId: number, data: Uint8Array): void {
   state.proposedAtTick = state.tickCount;
   if (state.role === "leader") {
@@ -128,7 +126,7 @@ export function onPropose(state: RaftState, requestId: number, data: Uint8Array)
   }
 }
 
-/** A membership change from our own replica, which has made all other checks in this very turn. */
+/** Handles a local membership change. The replica has just run all other checks, in the same synchronous call. */
 export function onProposeChange(state: RaftState, { requestId, change, data }: ProposeChange): void {
   const reason = changeRefusal(state, change) ?? pressure(state, data.length);
   if (reason === undefined) append(state, "change", encodeChange(change, data));
@@ -136,8 +134,8 @@ export function onProposeChange(state: RaftState, { requestId, change, data }: P
 }
 
 /**
- * One change at a time. The log that a new leader found may hold one, and until its own empty entry is committed it may
- * not know of a majority elsewhere (Ongaro's note of 2015), so it waits until that entry is applied.
+ * Only one membership change may be pending. A new leader's log may contain a change, and until its no-op entry commits, it may be unaware
+ * of a competing change from an earlier term (Ongaro's note of 2015). So a leader also waits until its no-op entry is applied.
  */
 export function isChangePending(state: RaftState): boolean {
   const { log } = state;
@@ -152,9 +150,9 @@ function changeRefusal(state: RaftState, change: MembershipChange): RejectReason
 }
 
 /**
- * A follower's proposal. Sequences of one member rise, so one that does not is a duplicate or came too late. It is
- * dropped, and so a refusal always means that the proposal was not appended. A member that does not lead says nothing:
- * it cannot know what it appended before a restart.
+ * Handles a proposal forwarded by a follower. Each member's sequence numbers increase, so a proposal that is not newer than the last one is
+ * a duplicate or was reordered. It is dropped without a reply, so that a rejection always means "not appended". A non-leader does not reply
+ * either, because it cannot know what it appended before a restart.
  */
 function onProposeForward(state: RaftState, message: ProposeForward): void {
   if (state.role !== "leader" || !isNew(state, message)) return;
@@ -180,8 +178,8 @@ function append(state: RaftState, kind: EntryKind, data: Uint8Array): void {
 }
 
 /**
- * Why nothing more may be appended now: a leader that cannot commit or apply must not pile up proposals. With nothing
- * uncommitted, one proposal of any size is let in.
+ * Backpressure: returns the reason to reject a proposal if the leader is not committing or applying fast enough. When nothing is
+ * uncommitted, one proposal may exceed the limit on uncommitted bytes.
  */
 function pressure(state: RaftState, bytes: number): RejectReason | undefined {
   if (state.handingOver) return "transferring";

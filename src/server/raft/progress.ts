@@ -1,14 +1,15 @@
-/** What a leader knows of one peer, and how much it may send to it. */
+/** The leader's replication progress and flow control for one peer. */
 import { invariant } from "../../base/invariant.js";
 import type { RaftLimits } from "./types.js";
 
 /**
- * `probe`: where the logs meet is unknown, one message at a time. `replicate`: `next` runs ahead of the acks.
- * `snapshot`: what the peer needs is compacted; nothing is sent until it acknowledges an entry we still know.
+ * - `probe`: the match point is unknown, so the leader sends one append at a time.
+ * - `replicate`: appends are pipelined, so `next` runs ahead of the acks.
+ * - `snapshot`: the entries that the peer needs are compacted. No appends are sent until it acknowledges an entry that is still in the log.
  */
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
-/** Appends on their way to one peer: a ring of last indexes and bytes, bounded by count and by bytes. */
+/** The in-flight appends to one peer: a ring buffer of last indexes and sizes, bounded by count and by bytes. */
 class InflightWindow {
   readonly #lastIndexes: Float64Array;
   readonly #sizes: Float64Array;
@@ -33,8 +34,8 @@ class InflightWindow {
 
   add(lastIndex: number, bytes: number): void {
     const newest = this.#lastIndexes[this.#slot(this.#count - 1)];
-    invariant(!this.full, "an append was sent through a full window", { lastIndex, count: this.#count });
-    invariant(this.#count === 0 || lastIndex > (newest ?? 0), "indexes in flight must rise", { lastIndex, newest });
+    invariant(!this.full, "an append was sent while the in-flight window was full", { lastIndex, count: this.#count });
+    invariant(this.#count === 0 || lastIndex > (newest ?? 0), "in-flight indexes must increase", { lastIndex, newest });
     const slot = this.#slot(this.#count);
     this.#lastIndexes[slot] = lastIndex;
     this.#sizes[slot] = bytes;
@@ -66,33 +67,34 @@ export class Progress {
   state: ProgressState = "probe";
   /** Highest index the peer acknowledged in this term. */
   match = 0;
-  /** First index that was not sent yet; what a probe asks for. */
+  /** Index of the next entry to send. */
   next: number;
-  /** Heard from since the last check of the quorum. */
+  /** Whether the peer has responded since the last CheckQuorum. */
   active = false;
-  /** Probe: the one message is on its way. */
+  /** In the `probe` state: whether the probe is in flight. */
   probing = false;
   /**
-   * A heartbeat left since the last echo was used: at most one repair in a heartbeat interval, however many reads run.
+   * Whether the next heartbeat reply may trigger a retransmission. Set once per heartbeat interval, so that the extra heartbeats for reads
+   * do not cause more retransmissions.
    */
   repairDue = false;
-  /** A heartbeat came back while the peer is behind: send something that shows what was lost. */
+  /** Set when a lagging peer replies to a heartbeat. The leader then sends an append, which reveals any lost entries. */
   nudged = false;
-  /** Highest commit index the peer was told. */
+  /** Highest commit index sent to the peer. */
   toldCommit = 0;
-  /** Highest read round the peer answered. */
+  /** Highest read round that the peer acknowledged. */
   readRound = 0;
-  /** The leader's tick at which the peer was last heard. */
+  /** The leader's tick count at the peer's last response. */
   heardAtTick = 0;
-  /** While a removal is pending: the first heartbeat round that told the peer to commit it. */
+  /** While a removal is pending: the first heartbeat round that carried its commit to the peer. */
   toldRound: number | undefined;
-  /** What its last heartbeat reply reported. Nothing but heartbeats is sent to a peer that is `paused`. */
+  /** Disk state from the peer's last heartbeat reply. A `paused` peer is sent only heartbeats. */
   disk: "unknown" | "enough" | "low" | "paused" = "unknown";
-  /** It has needed a snapshot, and has not followed the log since. */
+  /** Whether the peer needed a snapshot and has not returned to `replicate` since. */
   behindLog = false;
-  /** The driver was asked for a snapshot and has not reported yet, whatever became of the peer meanwhile. */
+  /** Whether the driver was asked to send a snapshot and has not reported the result yet. Independent of `state`. */
   sending = false;
-  /** Snapshot: it reached the peer, whose acknowledgement has been awaited for `#awaitedTicks`. */
+  /** In the `snapshot` state: whether the snapshot was delivered. `#awaitedTicks` counts the ticks spent waiting for its ack. */
   #delivered = false;
   #awaitedTicks = 0;
   readonly window: InflightWindow;
@@ -102,7 +104,7 @@ export class Progress {
     this.window = new InflightWindow(limits);
   }
 
-  /** Entries may be sent now. A full window still lets an empty append through. */
+  /** Whether entries may be sent now. An empty append may be sent even if the window is full. */
   get open(): boolean {
     switch (this.state) {
       case "probe":
@@ -114,7 +116,7 @@ export class Progress {
     }
   }
 
-  /** A heartbeat came back; `lastIndex` is the leader's. */
+  /** Handles a heartbeat reply. `lastIndex` is the leader's last index. */
   echoed(lastIndex: number): void {
     if (!this.repairDue) return;
     this.repairDue = false;
@@ -122,20 +124,20 @@ export class Progress {
     this.nudged = this.match < lastIndex;
   }
 
-  /** The peer was heard, at this tick of the leader. */
+  /** Records a response from the peer at the leader's tick count `tick`. */
   heard(tick: number): void {
     this.active = true;
     this.heardAtTick = tick;
   }
 
-  /** The driver is to be asked for a snapshot. */
+  /** Whether the driver should be asked to send a snapshot. */
   get needsSnapshot(): boolean {
     return this.state === "snapshot" && !this.sending && !this.#delivered;
   }
 
   /**
-   * The driver reports on the snapshot. After a failure the peer is asked again once it answers a heartbeat, from the
-   * leader's `firstIndex` on.
+   * Handles the result of a snapshot transfer. After a failure, probing resumes at the next heartbeat reply, no earlier than the leader's
+   * `firstIndex`.
    */
   snapshotSent(outcome: "delivered" | "failed", firstIndex: number): void {
     this.sending = false;
@@ -149,7 +151,7 @@ export class Progress {
     }
   }
 
-  /** A peer that got a snapshot and does not acknowledge it may have lost it in a crash: ask where it is. */
+  /** Probes a peer that has not acknowledged a delivered snapshot within an election timeout. It may have lost it in a crash. */
   tick(electionTicks: number): void {
     if (this.state !== "snapshot" || !this.#delivered) return;
     this.#awaitedTicks += 1;
@@ -165,7 +167,7 @@ export class Progress {
     }
   }
 
-  /** An append was accepted through `index`. `firstIndex` is the leader's own. */
+  /** Handles an ack through `index`. `firstIndex` is the leader's first index. */
   accepted(index: number, firstIndex: number): void {
     const old = index < this.match;
     const moved = index > this.match;
@@ -176,14 +178,14 @@ export class Progress {
     if (this.state === "probe" || (this.state === "snapshot" && this.match >= firstIndex - 1)) {
       this.#enter("replicate", this.match + 1);
     } else if (this.#delivered && moved) {
-      // It has the snapshot, and what comes next is compacted by now.
+      // The peer has the snapshot, but the entries after it were compacted in the meantime.
       this.probe(this.match + 1);
     }
   }
 
   /**
-   * An append after `index` was rejected; `retry` is where the logs may meet, `firstIndex` the leader's own. If that is
-   * compacted, only a snapshot can help. Old rejections change nothing.
+   * Handles the rejection of an append whose previous index was `index`. `retry` is the last index at which the logs may match. If that is
+   * compacted (`firstIndex` is the leader's), the peer needs a snapshot. Stale rejections are ignored.
    */
   rejected(index: number, retry: number, firstIndex: number): void {
     if (this.state === "snapshot" || index <= this.match) return;
@@ -197,7 +199,7 @@ export class Progress {
     else this.probe(next);
   }
 
-  /** Back to one message at a time, asking for `next`. */
+  /** Enters the `probe` state, starting at `next`. */
   probe(next: number): void {
     this.#enter("probe", next);
     this.toldCommit = Math.min(this.toldCommit, this.match);

@@ -1,14 +1,13 @@
 /**
- * Linearizable reads by read index, in rounds: one exchange with a majority confirms all reads that came before it
- * (thesis 6.4). No read rests on a clock: a leader lease would save the exchange, and break when a process pauses or
- * clocks drift.
+ * Linearizable reads with ReadIndex (thesis 6.4). One round of heartbeats to a majority confirms all reads that arrived before it. Reads
+ * never depend on a clock: a leader lease would save the round trip, but is unsafe when a process pauses or clocks drift.
  */
 import { quorumReached } from "./membership.js";
 import { quorumSpace } from "./space.js";
 import type { RaftState } from "./state.js";
 import type { MemberId, Message } from "./types.js";
 
-/** A read that a leader must confirm; `from` is the member that forwarded it, undefined if it is our own. */
+/** A read that the leader must confirm. `from` is the member that forwarded it, or undefined for a local read. */
 interface PendingRead {
   readonly requestId: number;
   readonly from: MemberId | undefined;
@@ -26,19 +25,19 @@ interface ForwardedReads {
   ageTicks: number;
 }
 
-/** Reads that wait: for a round, in a round, or for the leader's answer. */
+/** Pending reads: waiting for a round, in the current round, or forwarded to the leader. */
 export class ReadQueue {
   waiting: PendingRead[] = [];
   round: ReadRound | undefined;
   roundCount = 0;
-  /** Follower: our own reads of this turn, not asked for yet. */
+  /** Follower only: local reads that have not been forwarded yet. */
   unasked: number[] = [];
-  /** Follower: what the leader was asked, by a number that is used once. */
+  /** Follower only: batches forwarded to the leader, by an id that is never reused. */
   readonly asked = new Map<number, ForwardedReads>();
   askedCount = 0;
 }
 
-/** Takes a read of our own client. Without a leader it is refused; the caller may come back with a new id. */
+/** Handles a local read. It is rejected if there is no leader, and the caller may retry with a new id. */
 export function onRead(state: RaftState, requestId: number): void {
   const { reads, outbox } = state;
   if (state.role === "leader") {
@@ -51,9 +50,7 @@ export function onRead(state: RaftState, requestId: number): void {
   }
 }
 
-/**
- * A follower asks for its clients. A member that does not lead stays silent: the follower will learn of the new leader.
- */
+/** Handles a read forwarded by a follower. A non-leader ignores it, since the follower will learn about the new leader. */
 export function onReadForward(state: RaftState, message: Extract<Message, { kind: "readForward" }>): void {
   if (state.role !== "leader") return;
   state.reads.waiting.push({ requestId: message.requestId, from: message.from, boot: message.boot });
@@ -67,13 +64,13 @@ export function onReadReply(state: RaftState, message: Extract<Message, { kind: 
   for (const requestId of forwarded.requestIds) state.outbox.confirm(requestId, message.index);
 }
 
-/** End of a turn: start the next round, or ask the leader, once for all reads of the turn. */
+/** At the end of a Ready iteration, starts the next round or forwards all new reads to the leader in one message. */
 export function flushReads(state: RaftState): void {
   if (state.role === "leader") startRound(state);
   else askLeader(state);
 }
 
-/** A majority, ourselves included, has answered a round that started after these reads arrived. */
+/** Completes the current round once a majority, including this member, has acknowledged it. The round began after its reads arrived. */
 export function confirmReads(state: RaftState): void {
   const { round } = state.reads;
   if (round === undefined) return;
@@ -85,7 +82,7 @@ export function confirmReads(state: RaftState): void {
   for (const read of round.reads) answer(state, read, round.index);
 }
 
-/** The leader, the term or our role changed: an answer to what was asked before could be stale. */
+/** Rejects all pending reads after a change of leader, term or role, because their read index could be stale. */
 export function abandonReads(state: RaftState): void {
   const { reads, outbox } = state;
   for (const read of [...(reads.round?.reads ?? []), ...reads.waiting]) {
@@ -102,7 +99,7 @@ export function abandonReads(state: RaftState): void {
   reads.asked.clear();
 }
 
-/** A question that stayed unanswered for an election timeout is asked again, under a new number. */
+/** Retries a forwarded batch under a new id after an election timeout without a reply. */
 export function tickReads(state: RaftState): void {
   for (const [number, forwarded] of state.reads.asked) {
     forwarded.ageTicks += 1;
@@ -112,7 +109,7 @@ export function tickReads(state: RaftState): void {
   }
 }
 
-/** Starts a round if reads wait and none is under way. A read that arrives later joins the next one. */
+/** Starts a round if reads are waiting and none is in flight. Reads that arrive later join the next round. */
 function startRound(state: RaftState): void {
   const { reads } = state;
   if (reads.waiting.length === 0 || reads.round !== undefined || !state.committedInTerm) return;
@@ -145,20 +142,17 @@ function answer(state: RaftState, read: PendingRead, index: number): void {
   else state.outbox.send({ kind: "readReply", from: state.id, to, term: state.term, boot, requestId, index });
 }
 
-/**
- * Tells every peer that we lead, and asks for an echo of the newest read round. A peer is told a commit index no higher
- * than what it is known to hold.
- */
+/** Sends every peer a heartbeat with the latest read round. The commit index in it is capped at the peer's match index. */
 export function sendHeartbeats(state: RaftState): void {
   const { id: from, term, log, removal, reads } = state;
-  // While a removal is pending, every heartbeat has a number, so that an echo proves which commit index it brought.
+  // While a removal is pending, each broadcast gets a new round, so that a reply proves which commit index the peer received.
   if (removal !== undefined) reads.roundCount += 1;
   const readRound = reads.roundCount;
   const spaceOfVoters = quorumSpace(state);
   for (const [to, peer] of state.peers) {
     const commit = Math.min(peer.match, log.commit);
     if (removal !== undefined && commit >= removal.index) peer.toldRound ??= readRound;
-    // No quorum needs a learner. The leader decides that: a paused learner would not learn of its promotion.
+    // A quorum never needs a learner. The leader has to decide this, because a paused learner would not see its own promotion.
     const space = state.membership.learners.includes(to) ? "enough" : spaceOfVoters;
     state.outbox.send({ kind: "heartbeat", from, to, term, commit, readRound, space });
   }

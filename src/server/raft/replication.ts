@@ -1,6 +1,6 @@
 /**
- * Replication: what a leader sends and what the answers mean, how a follower takes it over, what is committed, and
- * snapshots for peers that need what the log no longer holds. Thesis 3.5, 3.6.
+ * Log replication: sending and handling appends and heartbeats, advancing the commit index, and snapshots for peers that need compacted
+ * entries. Thesis 3.5, 3.6.
  */
 import { invariant } from "../../base/invariant.js";
 import { noEntries } from "./log.js";
@@ -18,7 +18,7 @@ type Heartbeat = Extract<Message, { kind: "heartbeat" }>;
 type HeartbeatReply = Extract<Message, { kind: "heartbeatReply" }>;
 type SnapshotReceived = Extract<RaftEvent, { kind: "snapshotReceived" }>;
 
-/** About what an entry takes in memory beside its data. */
+/** Approximate memory use of an entry, excluding its payload. */
 const ENTRY_OVERHEAD_BYTES = 256;
 
 export function onAppendReply(state: RaftState, answer: AppendReply): void {
@@ -30,7 +30,7 @@ export function onAppendReply(state: RaftState, answer: AppendReply): void {
     peer.rejected(answer.index, retry, state.log.firstIndex);
     return;
   }
-  invariant(answer.index <= state.log.lastIndex, "a peer acknowledged what we never sent", {
+  invariant(answer.index <= state.log.lastIndex, "a peer acknowledged an index beyond the leader's log", {
     peer: answer.from,
     index: answer.index,
     lastIndex: state.log.lastIndex,
@@ -43,7 +43,7 @@ export function onHeartbeatReply(state: RaftState, answer: HeartbeatReply): void
   const peer = state.peers.get(answer.from);
   if (state.role !== "leader" || peer === undefined) return;
   peer.heard(state.tickCount);
-  // What was in flight when the peer paused is lost.
+  // Appends that were in flight when the peer paused are lost.
   if (answer.disk === "paused" && peer.state === "replicate") peer.probe(peer.match + 1);
   peer.disk = answer.disk ?? "enough";
   peer.echoed(state.log.lastIndex);
@@ -51,16 +51,16 @@ export function onHeartbeatReply(state: RaftState, answer: HeartbeatReply): void
   confirmReads(state);
 }
 
-/** Messages to a peer were dropped: what is in flight is probably lost, so look where the logs meet. */
+/** Messages to the peer were dropped, so its in-flight appends are probably lost. Falls back to probing. */
 export function onPeerUnreachable(state: RaftState, id: MemberId): void {
   const peer = state.peers.get(id);
   if (peer?.state === "replicate") peer.probe(peer.match + 1);
 }
 
 /**
- * Commits what a majority holds durably, if it is of our own term: an entry of an older term may be on a majority and
- * still be overwritten, so it only rides along (thesis 3.6.2). Our own disk counts like any other, while we are a
- * voter.
+ * Commits the highest index that is durable on a majority, if that entry is from the current term. An entry from an older term can be on a
+ * majority and still be overwritten, so it is only committed indirectly (thesis 3.6.2). The leader counts its own stable index only while
+ * it is a voter.
  */
 export function advanceCommit(state: RaftState): void {
   const { log } = state;
@@ -70,12 +70,12 @@ export function advanceCommit(state: RaftState): void {
     if (reached <= log.commit || log.term(reached) !== state.term) return;
     commitTo(state, reached);
     if (state.membership === membership) return;
-    // With one voter less, what is left may be a majority for more, and for reads that wait.
+    // After a removal, the smaller quorum may commit more entries and confirm pending reads.
     confirmReads(state);
   }
 }
 
-/** End of a leader's turn: send each peer what it lacks and may take. */
+/** Sends each peer its missing entries, as far as flow control allows. Runs on the leader at the end of each Ready iteration. */
 export function sendAppends(state: RaftState): void {
   for (const [id, peer] of state.peers) sendTo(state, id, peer);
 }
@@ -83,7 +83,7 @@ export function sendAppends(state: RaftState): void {
 function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
   const { log } = state;
   if (peer.state === "snapshot" || peer.disk === "paused") return;
-  // What comes next may be compacted, yet the peer may hold it: ask from the first entry we have before giving up.
+  // The next entry is compacted, but the peer may already have it. Probe from our first entry before falling back to a snapshot.
   if (peer.next < log.firstIndex) peer.probe(log.firstIndex);
   if (peer.state === "probe") {
     if (peer.open) sendAppend(state, id, peer);
@@ -94,7 +94,7 @@ function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
   else if (peer.open && isCommitNews(state, peer)) sendCommitNews(state, id, peer);
 }
 
-/** The peer may commit more than it was told: its clients should not wait for the next heartbeat. */
+/** Whether the peer can commit more than it was last sent. Its clients should not have to wait for the next heartbeat. */
 function isCommitNews(state: RaftState, peer: Progress): boolean {
   return Math.min(state.log.commit, peer.next - 1) > peer.toldCommit;
 }
@@ -104,19 +104,19 @@ function sendAppend(state: RaftState, to: MemberId, peer: Progress): void {
 }
 
 /**
- * Not to be answered: the peer has acknowledged the entries already, and these answers would be half of all messages of
- * a put.
+ * Sends the commit index in an append that needs no ack. The peer has already acknowledged the entries, and these acks would be half of all
+ * messages for a put.
  */
 function sendCommitNews(state: RaftState, to: MemberId, peer: Progress): void {
   state.outbox.send({ ...nextAppend(state, to, peer), quiet: true });
 }
 
-/** One append from `peer.next` on; without entries if none are left or the window is full. */
+/** Builds an append that starts at `peer.next`. It is empty if there are no more entries or the window is full. */
 export function nextAppend(state: RaftState, to: MemberId, peer: Progress): AppendRequest {
   const { id: from, term, log } = state;
   const previousIndex = peer.next - 1;
   const previousTerm = log.term(previousIndex);
-  invariant(previousTerm !== undefined, "an append would follow an entry we do not have", { to, previousIndex });
+  invariant(previousTerm !== undefined, "the entry before an append is not in the log", { to, previousIndex });
   const range = { from: peer.next, to: log.lastIndex };
   const entries =
     peer.open && range.from <= range.to ? log.slice(range, state.config.limits.messageBytesMax) : noEntries;
@@ -141,17 +141,17 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
     if (request.quiet !== true) acceptThrough(state, request.from, index);
   };
   if (previousIndex < log.commit) {
-    // Old news: all of it that matters is committed here.
+    // The append starts below our commit index. Acknowledge the commit index, through which our log matches the leader's.
     accept(log.commit);
   } else if (log.term(previousIndex) === previousTerm && isConfigured(state)) {
     const taken = lagsTooFar(state) || !takesEntries(state) ? log.held(entries) : entries;
     log.merge(taken);
     spendSpace(state, taken);
     const last = previousIndex + taken.length;
-    // Only what this message covers is known to be the leader's.
+    // Only the entries that this message covers are known to match the leader's log.
     commitTo(state, Math.min(request.commit, last));
     if (state.ownRemovalIndex !== undefined && request.commit >= state.ownRemovalIndex) state.removed = true;
-    // What is left out counts as lost on the way: an answer would only ask for more of it.
+    // If entries were skipped, treat the append as lost. An ack would only make the leader send more.
     if (taken === entries) accept(last);
   } else {
     reply(state, request.from, { index: previousIndex, rejectedTerm: previousTerm });
@@ -160,33 +160,32 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
 
 export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
   follow(state, heartbeat.from);
-  // A leader never names more than we acknowledged, so commitTo fails in a member that lost what it had promised to
-  // keep.
+  // The leader never sends a commit index above what we acknowledged, so `commitTo` throws only if we lost acknowledged entries.
   commitTo(state, heartbeat.commit);
   learnQuorumSpace(state, heartbeat.space);
   const { from: to, readRound } = heartbeat;
   const plain: HeartbeatReply = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
   const disk = takesEntries(state) ? "low" : "paused";
   const echo: HeartbeatReply = state.reserveBytes === undefined ? plain : { ...plain, disk };
-  // A removed leader stops when enough members know of the removal: what the echo says must survive a power loss.
+  // A removed leader stops once a majority has acknowledged its removal, so that commit must be durable before we reply.
   if (state.changeUnsaved) state.outbox.promise(echo);
   else state.outbox.send(echo);
 }
 
 /**
- * Answers a leader of an older term. Members that still hear it ignore our vote requests, so this answer is the only
- * way in which it can learn that the term has moved on.
+ * Replies to a leader from an older term. Members that still follow that leader ignore our vote requests, so this reply is its only way to
+ * learn about the new term.
  */
 export function answerStaleLeader(state: RaftState, to: MemberId): void {
   acceptThrough(state, to, 0);
 }
 
-/** Promises the leader that our log is its own through `index`. */
+/** Acknowledges that our log matches the leader's through `index`. The reply is sent once the log is durable. */
 function acceptThrough(state: RaftState, to: MemberId, index: number): void {
   reply(state, to, { index });
 }
 
-/** A member that sends appends, heartbeats or a snapshot in our term has won it. */
+/** Follows the sender of an append, heartbeat or snapshot in the current term, which must be that term's leader. */
 function follow(state: RaftState, leader: MemberId): void {
   invariant(state.role !== "leader", "two leaders in one term", { term: state.term, leader });
   if (state.role === "follower" && state.leader === leader) {
@@ -197,10 +196,9 @@ function follow(state: RaftState, leader: MemberId): void {
 }
 
 /**
- * A member whose state machine does not keep up would pile up entries that cannot be compacted. So it takes no more
- * until it has caught up, while heartbeats are answered as ever. To the leader that looks like a link that loses
- * entries: it probes with one message a heartbeat. Uncommitted entries have to be taken, or nothing could be committed;
- * the leader bounds them.
+ * Whether the state machine lags so far that unapplied entries, which cannot be compacted, are piling up. The follower then accepts no more
+ * entries until it catches up, but still replies to heartbeats. To the leader this looks like a lossy link, so it sends one probe per
+ * heartbeat. Uncommitted entries do not count, or nothing could ever commit. The leader limits those.
  */
 function lagsTooFar({ log, config: { limits } }: RaftState): boolean {
   const count = log.commit - Math.max(log.applied, log.firstIndex - 1);
@@ -208,14 +206,14 @@ function lagsTooFar({ log, config: { limits } }: RaftState): boolean {
   return bytes > (limits.followerLagBytesMax ?? Infinity);
 }
 
-/** A member that joins knows no configuration until a snapshot brings one; entries alone would be of no use to it. */
+/** A joining member has no configuration until it receives a snapshot, and cannot use entries before that. */
 function isConfigured(state: RaftState): boolean {
   return state.membership.voters.length > 0;
 }
 
 /**
- * Accepts through `index`, or rejects the probe of `index` with the last entry of ours that can match: not newer in
- * term than the probe, so that each term costs the leader one probe at most.
+ * Acknowledges through `index`, or rejects the append after `index`. A rejection carries a hint: our last entry whose term is not above the
+ * rejected term. The leader then needs at most one probe per term.
  */
 function reply(
   state: RaftState,
@@ -238,7 +236,7 @@ function reply(
   });
 }
 
-/** Raises the commit index. Changes up to it take effect before anything else happens. Answers whether it moved. */
+/** Raises the commit index and immediately activates the membership changes that it covers. Returns true if it advanced. */
 export function commitTo(state: RaftState, index: number): boolean {
   const { log } = state;
   const before = log.commit;
@@ -250,7 +248,7 @@ export function commitTo(state: RaftState, index: number): boolean {
   return true;
 }
 
-/** Drops entries that the state file holds; the configuration as of the last of them is kept for the disk. */
+/** Discards entries that the state file holds. Records the configuration as of `index`, to be persisted with the compaction. */
 export function compact(state: RaftState, index: number): void {
   if (index < state.log.firstIndex) return;
   const base = state.membershipAt(index);
@@ -268,7 +266,7 @@ function enterMembership(state: RaftState, membership: Membership, index: number
   if (someoneLeaves) announceRemoval(state, index);
 }
 
-/** A new peer counts as active, else a cluster of one that grows would lose its leader. */
+/** A new peer starts as active. Otherwise the leader of a growing single-member cluster would fail CheckQuorum. */
 function addPeers(state: RaftState): void {
   const { voters, learners } = state.membership;
   for (const members of [voters, learners]) {
@@ -282,8 +280,8 @@ function addPeers(state: RaftState): void {
 }
 
 /**
- * Answers whether a peer was removed. What it forwarded is not forgotten: a duplicate of its last proposal may still be
- * on its way.
+ * Stops replicating to removed peers and returns true if there were any. Their `forwarded` records remain, because a duplicate of a
+ * forwarded proposal may still be in flight.
  */
 function removePeers(state: RaftState): boolean {
   let removed = false;
@@ -296,19 +294,19 @@ function removePeers(state: RaftState): boolean {
   return removed;
 }
 
-/** Lets the others know of the removal at `index`, and finds out when they do. */
+/** Broadcasts the commit of the removal at `index` and starts tracking which voters have persisted it. */
 function announceRemoval(state: RaftState, index: number): void {
   state.removal = { index, elapsedTicks: 0 };
   for (const peer of state.peers.values()) peer.toldRound = undefined;
   sendHeartbeats(state);
 }
 
-/** The driver has sent what `needSnapshot` asked for, or could not. */
+/** Handles the driver's result for a snapshot requested through `needSnapshot`. */
 export function onSnapshotSent(state: RaftState, id: MemberId, ok: boolean): void {
   if (state.role === "leader") state.peers.get(id)?.snapshotSent(ok ? "delivered" : "failed", state.log.firstIndex);
 }
 
-/** Names peers that wait for a snapshot, each once. A peer that does not answer could not take it. */
+/** Asks the driver, once per peer, to send the snapshots that are needed. Skips inactive and paused peers. */
 export function askForSnapshots(state: RaftState): void {
   for (const [id, peer] of state.peers) {
     if (!peer.needsSnapshot || !peer.active || peer.disk === "paused") continue;
@@ -317,7 +315,7 @@ export function askForSnapshots(state: RaftState): void {
   }
 }
 
-/** A snapshot from the leader of `term`: installed if it brings more than what is committed here. */
+/** Handles a snapshot from the leader of `term`. It is installed only if its last entry is neither committed here nor in our log. */
 export function onSnapshotReceived(state: RaftState, { from, term, snapshot }: SnapshotReceived): void {
   if (term < state.term) {
     answerStaleLeader(state, from);
@@ -329,7 +327,7 @@ export function onSnapshotReceived(state: RaftState, { from, term, snapshot }: S
   if (snapshot.index <= log.commit) {
     acceptThrough(state, from, log.commit);
   } else if (log.term(snapshot.index) === snapshot.term) {
-    // The log has all of it; keep what follows, too.
+    // The log already contains everything in the snapshot. Keep the log, including any later entries.
     commitTo(state, snapshot.index);
     acceptThrough(state, from, snapshot.index);
   } else {

@@ -1,4 +1,4 @@
-/** The four roles and what each forgets and starts with. Thesis 3.4, figure 3.3. */
+/** Transitions between the four roles: follower, pre-candidate, candidate and leader. Thesis 3.4, figure 3.3. */
 import { invariant } from "../../base/invariant.js";
 import { abandonReads } from "./reads.js";
 import type { RaftState } from "./state.js";
@@ -6,18 +6,18 @@ import type { MemberId, Role } from "./types.js";
 
 const noData = new Uint8Array(0);
 
-/** Follows `leader`, or waits for one. A higher term takes away the vote of the old one. */
+/** Becomes a follower of `leader`, which may be unknown. A higher term clears the vote. */
 export function becomeFollower(state: RaftState, term: number, leader: MemberId | undefined): void {
   enterTerm(state, term);
   enterRole(state, "follower", leader);
 }
 
-/** Asks whether an election could be won. Nothing durable changes. Thesis 9.6. */
+/** Enters the PreVote phase, which changes no persistent state. Thesis 9.6. */
 export function becomePreCandidate(state: RaftState): void {
   enterRole(state, "preCandidate", undefined);
 }
 
-/** Stands for election in the next term. Our own vote counts once it is durable. */
+/** Becomes a candidate in the next term. Its vote for itself counts once it is durable. */
 export function becomeCandidate(state: RaftState): void {
   enterTerm(state, state.term + 1);
   enterRole(state, "candidate", undefined);
@@ -25,11 +25,11 @@ export function becomeCandidate(state: RaftState): void {
 }
 
 /**
- * Leads. The empty entry lets everything before it commit (thesis 3.6.2) and opens reads (6.4).
- * It is committed when a majority, this member's own disk included, holds it.
+ * Becomes the leader and appends a no-op entry. Once a majority has stored the no-op durably, it commits all earlier entries (thesis 3.6.2)
+ * and enables reads (6.4).
  */
 export function becomeLeader(state: RaftState): void {
-  invariant(state.role === "candidate", "only a candidate becomes leader", { role: state.role });
+  invariant(state.role === "candidate", "only a candidate can become leader", { role: state.role });
   enterRole(state, "leader", state.id);
   state.resetPeers();
   state.needed = true;
@@ -39,7 +39,7 @@ export function becomeLeader(state: RaftState): void {
 
 function enterTerm(state: RaftState, term: number): void {
   if (term === state.term) return;
-  invariant(term > state.term, "the term went back", { term, current: state.term });
+  invariant(term > state.term, "the term decreased", { term, current: state.term });
   state.term = term;
   state.vote = undefined;
   state.outbox.dropPromises();

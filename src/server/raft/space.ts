@@ -1,13 +1,12 @@
 /**
- * What the core does about disks that are nearly full. Safety rests on none of it: a follower that takes no entries
- * looks like a link that loses them, and a refused proposal was never appended.
+ * Handling of nearly full disks in the Raft core. Safety does not depend on any of it: a follower that accepts no entries looks like a
+ * lossy link, and a rejected proposal was never appended.
  *
- * Followers report a shortage in their heartbeat replies, and the leader's heartbeats report whether a quorum has
- * space. While one has, members that are low on space pause. While none has, they write to their reserve, and the leader
- * refuses the commands that make the state grow.
+ * Followers report low space in heartbeat replies, and the leader's heartbeats report whether a quorum has space. If so, members that are
+ * low on space pause replication. If not, they write into their reserve, and the leader rejects commands that grow the state.
  *
- * A burst of writes can fill a small disk between two measurements, so each measurement also limits the bytes that may
- * be written until the next.
+ * A burst of writes can fill a small disk between two measurements, so each measurement also limits the bytes that may be written until the
+ * next one.
  */
 import { majority } from "./membership.js";
 import type { Progress } from "./progress.js";
@@ -16,14 +15,14 @@ import type { Entry, MemberId, QuorumSpace, RaftEvent, RejectReason } from "./ty
 
 export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: "diskSpace" }>): void {
   const { log } = state;
-  // The measurement misses entries on their way to the disk. Those that wait for a commit are not counted: the commit
-  // may need further entries.
+  // The measurement does not include entries that are yet to be written or applied. Durable entries that are waiting for a commit are not
+  // subtracted, because committing them may take further entries.
   const pendingBytes = log.bytesBetween(log.applied, log.commit) + log.bytesBetween(log.stable, log.lastIndex);
   state.reserveBytes = event.reserveBytes;
   state.allowanceBytes = (event.allowanceBytes ?? Number.POSITIVE_INFINITY) - pendingBytes;
 }
 
-/** Leader: whether the voters that respond and have space are a majority. */
+/** Leader only: returns whether the responsive voters with disk space form a majority. */
 export function quorumSpace(state: RaftState): QuorumSpace {
   const counts = { enough: 0, unknown: 0, low: 0, snapshot: 0, silent: 0 };
   for (const voter of state.membership.voters) counts[spaceOfVoter(state, voter)] += 1;
@@ -31,11 +30,11 @@ export function quorumSpace(state: RaftState): QuorumSpace {
   const { enough, unknown, low, snapshot } = counts;
   if (enough >= needed) return "enough";
   if (enough + unknown >= needed || low === 0) return "unknown";
-  // Without a quorum of any kind the leader is about to step down, and space is not the reason.
+  // If no quorum responds at all, the leader is about to step down, and disk space is not the cause.
   return enough + unknown + low + snapshot >= needed ? "short" : "unknown";
 }
 
-/** A peer that needs a snapshot acknowledges nothing until it has one, which may take long or not fit on its disk. */
+/** A peer that needs a snapshot acknowledges nothing until it has one. That can take long, or the snapshot may not fit on its disk. */
 function spaceOfVoter(state: RaftState, voter: MemberId): "enough" | "unknown" | "low" | "snapshot" | "silent" {
   if (voter === state.id) return state.reserveBytes === undefined ? "enough" : "low";
   const peer = state.peers.get(voter);
@@ -48,14 +47,14 @@ function isSilent(state: RaftState, peer: Progress): boolean {
   return state.tickCount - peer.heardAtTick >= state.config.electionTicks;
 }
 
-/** Leader: the other voters that respond, have reported space, and follow the log. */
+/** Leader only: returns the other voters that are responsive, have disk space and do not need a snapshot. */
 export function votersWithSpace(state: RaftState): readonly MemberId[] {
   return state.membership.voters.filter((voter) => voter !== state.id && spaceOfVoter(state, voter) === "enough");
 }
 
 /**
- * Leader: why this command is not appended for lack of space. A leader that is low on space while others may have some
- * is about to hand over, so the command waits for the next leader.
+ * Leader only: returns the reason to reject this command for lack of space, if any. A leader that is low on space while others may have
+ * enough is about to transfer leadership, so the command waits for the next leader.
  */
 export function spaceRefusal(state: RaftState, data: Uint8Array): RejectReason | undefined {
   const isShort = quorumSpace(state) === "short";
@@ -66,14 +65,14 @@ export function spaceRefusal(state: RaftState, data: Uint8Array): RejectReason |
   return isLow ? "transferring" : "tooManyUnapplied";
 }
 
-/** This member is low on space and does not follow the log: it is not needed, or its reserve is used up. */
+/** Whether this member has paused replication: it is low on space, and the quorum does not need it or its reserve is used up. */
 export function isPaused({ role, reserveBytes, needed }: RaftState): boolean {
   return reserveBytes !== undefined && role !== "leader" && (needed === false || reserveBytes <= 0);
 }
 
 /**
- * Follower: whether new entries are written. For an election timeout after its last proposal a member goes on although
- * it is paused, so that its clients get the results of the writes in flight.
+ * Follower only: whether to accept new entries. A paused member keeps accepting them for one election timeout after its last proposal, so
+ * that its clients get the results of their in-flight writes.
  */
 export function takesEntries(state: RaftState): boolean {
   const { reserveBytes, needed, tickCount, proposedAtTick, config } = state;
@@ -81,14 +80,14 @@ export function takesEntries(state: RaftState): boolean {
   return reserveBytes > 0 && (needed === true || tickCount - proposedAtTick < config.electionTicks);
 }
 
-/** Follower: counts entries against the reserve and the allowance, which only the next measurement refills. */
+/** Follower only: charges entries to the reserve and the allowance, which only the next measurement refills. */
 export function spendSpace(state: RaftState, entries: readonly Entry[]): void {
   const bytes = entries.reduce((sum, { data }) => sum + data.length, 0);
   state.allowanceBytes -= bytes;
   if (state.reserveBytes !== undefined) state.reserveBytes -= bytes;
 }
 
-/** Follower: takes the verdict of a heartbeat. A leader of an older version sends none, and may need every voter. */
+/** Follower only: records from a heartbeat whether the quorum needs this member. An older leader omits this and may need every voter. */
 export function learnQuorumSpace(state: RaftState, space: QuorumSpace | undefined): void {
   if (space !== "unknown") state.needed = space !== "enough";
 }

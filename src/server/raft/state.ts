@@ -1,4 +1,4 @@
-/** Everything one member's Raft core remembers between two events; the other files of this folder work on it. */
+/** The mutable state of the Raft core, which the other files in this folder operate on, plus its outbox and PRNG. */
 import { RaftLog } from "./log.js";
 import { isMember, membershipAfter } from "./membership.js";
 import { Progress } from "./progress.js";
@@ -15,17 +15,17 @@ import type {
   Role,
 } from "./types.js";
 
-/** Leadership on its way to another voter. */
+/** A leadership transfer in progress. */
 interface Transfer {
   readonly to: MemberId;
   elapsedTicks: number;
-  /** The target may be told to campaign, as soon as it has the whole log. */
+  /** Whether to send TimeoutNow as soon as the target has the whole log. */
   due: boolean;
 }
 
-/** Members were removed, and wait until a majority of the others durably knows of it. */
+/** A committed removal that a majority of the remaining voters has not persisted yet. */
 export interface PendingRemoval {
-  /** Of the newest removal. */
+  /** Index of the latest removal. */
   readonly index: number;
   elapsedTicks: number;
 }
@@ -38,7 +38,7 @@ export class RaftState {
   readonly log: RaftLog;
   readonly outbox = new Outbox();
   readonly reads = new ReadQueue();
-  /** The configuration as of the entry before the log's first; what goes to disk with a compaction. */
+  /** The configuration as of the entry before the first log index. Persisted with each compaction. */
   base: Membership;
   #membership: Membership;
   #isVoter = false;
@@ -49,46 +49,46 @@ export class RaftState {
   role: Role = "follower";
   leader: MemberId | undefined;
 
-  /** All ticks since this member started. */
+  /** Ticks since this member started. */
   tickCount = 0;
-  /** Ticks since we last heard from a leader or voted; at a leader, since the last check of the quorum. */
+  /** Ticks since the last message from the leader or the last vote. On a leader, ticks since the last CheckQuorum. */
   electionElapsed = 0;
   heartbeatElapsed = 0;
-  /** Drawn anew from [E, 2E) at every change of role or term. */
+  /** Randomized in [E, 2E) on every change of role or term. */
   electionTimeout: number;
 
-  /** Candidates: what the voters answered. */
+  /** Candidate and pre-candidate only: the votes received. */
   readonly votes = new Map<MemberId, boolean>();
-  /** Leader: every other voter and learner. */
+  /** Leader only: the progress of every other voter and learner. */
   readonly peers = new Map<MemberId, Progress>();
-  /** Leader: peers that were removed, and are told so when the others know. */
+  /** Leader only: removed peers, which are notified once a majority has persisted their removal. */
   readonly removedPeers = new Map<MemberId, Progress>();
-  /** Leader: the newest forwarded proposal of each member, so that a duplicate is not appended twice. */
+  /** Leader only: the latest forwarded proposal of each member, for deduplication. */
   readonly forwarded = new Map<MemberId, { readonly boot: number; readonly sequence: number }>();
-  /** Leader: index of the empty entry of its term. */
+  /** Leader only: index of the no-op entry of the current term. */
   noopIndex = 0;
   transfer: Transfer | undefined;
   removal: PendingRemoval | undefined;
 
-  /** Index of the newest change that took effect; 0 if the log holds none. */
+  /** Index of the latest membership change that took effect, or 0 if the log has none. */
   changeIndex = 0;
-  /** The commit index as the disk holds it for sure. */
+  /** The highest commit index known to be persisted. */
   durableCommit: number;
   /** Index of the change that removed this member. */
   ownRemovalIndex: number | undefined;
-  /** This member was removed, and the others durably know it: they no longer need its vote. */
+  /** Whether this member was removed and the others have persisted that, so that they no longer need its vote. */
   removed = false;
 
-  /** Follower: proposals forwarded in this boot. */
+  /** Follower only: number of proposals forwarded since startup. */
   forwardCount = 0;
 
-  /** Bytes of entries that may still be written while the disk is low on space; undefined while it is not. */
+  /** Bytes of entries that may still be written while the disk is low on space. Undefined if it has enough space. */
   reserveBytes: number | undefined;
   /** Bytes of entries that may still be written until the next measurement of a disk with enough space. */
   allowanceBytes = Number.POSITIVE_INFINITY;
-  /** Whether the quorum needs this member even if it is low on space; undefined until a leader has reported it. */
+  /** Whether the quorum needs this member even if it is low on space. Undefined until a leader has reported it. */
   needed: boolean | undefined;
-  /** The tick of this member's last own proposal. */
+  /** The tick count at this member's last local proposal. */
   proposedAtTick = Number.NEGATIVE_INFINITY;
 
   constructor(config: RaftConfig, restored: RestoredState) {
@@ -109,7 +109,7 @@ export class RaftState {
     this.electionTimeout = this.drawTimeout();
   }
 
-  /** The committed configuration: the only one that counts, for elections as for commits. */
+  /** The committed configuration. Both elections and commits use only this configuration. */
   get membership(): Membership {
     return this.#membership;
   }
@@ -124,44 +124,44 @@ export class RaftState {
     return this.#isVoter;
   }
 
-  /** The only voter: its own disk is the quorum. */
+  /** Whether this member is the only voter, so that its own disk is the quorum. */
   get isAlone(): boolean {
     return this.#isAlone;
   }
 
-  /** The change at `index` is committed and takes effect. */
+  /** Activates the configuration from the committed change at `index`. */
   enterMembership(membership: Membership, index: number): void {
     if (isMember(this.#membership, this.id) && !isMember(membership, this.id)) this.ownRemovalIndex = index;
     this.membership = membership;
     this.changeIndex = index;
   }
 
-  /** Leadership is on its way to another voter: the next leader needs the whole log, so it does not grow any more. */
+  /** Whether leadership is being transferred. The target needs the whole log, so nothing is appended. */
   get handingOver(): boolean {
     return this.transfer !== undefined || (this.role === "leader" && !this.#isVoter);
   }
 
-  /** A change took effect that this member would not know of after a power loss. */
+  /** Whether a membership change has taken effect but its commit is not durable yet. */
   get changeUnsaved(): boolean {
     return this.changeIndex > this.durableCommit;
   }
 
-  /** The configuration as of a committed entry of the log. */
+  /** Returns the configuration as of the committed entry at `index`. */
   membershipAt(index: number): Membership {
     return this.log.changes(0, index).reduce(membershipAfter, this.base);
   }
 
-  /** Uniform in [E, 2E) ticks. Thesis 3.4. */
+  /** Returns a random election timeout, uniform in [E, 2E) ticks. Thesis 3.4. */
   drawTimeout(): number {
     return this.config.electionTicks + this.prng.below(this.config.electionTicks);
   }
 
-  /** An entry of our own term is committed, so the commit index is at least every older leader's. Thesis 6.4. */
+  /** Whether an entry of the current term is committed. If so, the commit index is at least that of every earlier leader. Thesis 6.4. */
   get committedInTerm(): boolean {
     return this.log.term(this.log.commit) === this.term;
   }
 
-  /** A new leader knows nothing of its peers yet. */
+  /** Resets the progress of all peers for a new leader. */
   resetPeers(): void {
     this.peers.clear();
     this.forwarded.clear();
@@ -178,26 +178,24 @@ export class RaftState {
   }
 }
 
-/** What one turn has produced so far: messages that may leave, answers that wait for the disk, reads, rejections. */
+/** Buffers the output of one Ready iteration: messages, promises (messages that wait for the disk), confirmed reads and rejections. */
 class Outbox {
   #send: Message[] = [];
   #promises: Message[] = [];
-  /**
-   * The first so many promises rest on the snapshot that is to be installed, the others on what was appended after it.
-   */
+  /** Number of leading promises that depend on the pending snapshot install. The rest depend on entries appended after it. */
   #installPromiseCount = 0;
   #reads: ConfirmedRead[] = [];
   #rejected: Rejected[] = [];
   #needSnapshot: MemberId[] = [];
 
-  /** Leaves at any time. */
+  /** Queues a message that may be sent at any time. */
   send(message: Message): void {
     this.#send.push(message);
   }
 
   /**
-   * Leaves once everything written so far is durable: append replies, votes and pre-votes, rejections included. A
-   * candidate's vote for itself is such a promise too, addressed to itself.
+   * Queues a message that may be sent only once all earlier changes are durable, like etcd's msgsAfterAppend. Used for append replies, vote
+   * requests, and vote and pre-vote replies, including rejections. A candidate's own vote is a promise addressed to itself.
    */
   promise(message: Message): void {
     this.#promises.push(message);
@@ -215,12 +213,12 @@ class Outbox {
     this.#needSnapshot.push(peer);
   }
 
-  /** What was promised so far waits for the installation of a snapshot, and what comes later for a later write. */
+  /** Ties the promises queued so far to the snapshot install. Later promises wait for a later write. */
   closeInstall(): void {
     this.#installPromiseCount = this.#promises.length;
   }
 
-  /** The term moved on: answers in an older one are of no use. */
+  /** Drops all queued promises when the term changes, since messages from an older term are useless. */
   dropPromises(): void {
     this.#promises = [];
     this.#installPromiseCount = 0;
@@ -242,7 +240,7 @@ class Outbox {
     return promises.length > 0 ? promises : none;
   }
 
-  /** The promises that leave with the installation of a snapshot. */
+  /** Returns the promises that are sent once the snapshot install is durable. */
   takeInstallPromises(): readonly Message[] {
     const promises = this.#promises.splice(0, this.#installPromiseCount);
     this.#installPromiseCount = 0;
@@ -274,8 +272,8 @@ const WEYL_STEP = 0x9e37_79b9;
 const TWO_POW_32 = 0x1_0000_0000;
 
 /**
- * The core's own random numbers: one seed gives the same draws on every machine and in every run. Not for secrets. 32
- * bits of state: a counter that walks through all values, then two rounds of mixing.
+ * The core's deterministic PRNG: a seed produces the same sequence on every machine. Not cryptographically secure. The state is a 32-bit
+ * Weyl sequence, and the output gets two rounds of mixing.
  */
 export class Prng {
   #state: number;
@@ -291,7 +289,7 @@ export class Prng {
     return Math.floor((mix(this.#state) / TWO_POW_32) * bound);
   }
 
-  /** What the next draw depends on; part of the dump of a broken invariant. */
+  /** The internal state, which is included in the dump of an invariant violation. */
   get state(): number {
     return this.#state;
   }

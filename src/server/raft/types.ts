@@ -1,14 +1,14 @@
 /**
- * What goes into the Raft core and what comes out of it: entries, messages, events and effects.
- * Indexes and terms are safe integers; member ids are unsigned 64-bit numbers.
+ * Input and output types of the Raft core: entries, messages, events and effects. Indexes and terms are safe integers, and member ids are
+ * unsigned 64-bit integers.
  */
 
 /** An unsigned 64-bit member id. */
 export type MemberId = bigint;
 
 /**
- * One log entry. `noop` is the empty entry of a new leader; `command` holds an encoded command; `change` holds a
- * membership change and the command that goes with it (see `encodeChange`).
+ * A log entry. `noop` is a new leader's empty entry. `command` holds an encoded command. `change` holds a membership change and its command
+ * (see `encodeChange`).
  */
 export interface Entry {
   readonly index: number;
@@ -18,7 +18,7 @@ export interface Entry {
 }
 export type EntryKind = "noop" | "command" | "change";
 
-/** What must be durable before a promise that rests on it leaves. `commit` is a lower bound after a restart. */
+/** State that must be durable before any message that depends on it is sent. After a restart, `commit` is only a lower bound. */
 export interface HardState {
   readonly term: number;
   readonly vote: MemberId | undefined;
@@ -32,16 +32,15 @@ export interface Membership {
 }
 
 /**
- * One step from one configuration to the next. Consecutive ones differ by at most one voter, so their majorities
- * overlap. `update` leaves voters and learners alone: it is here so that changes of a member's URLs are ordered with
- * all other changes.
+ * A single-server membership change. Consecutive configurations differ by at most one voter, so their majorities overlap. `update` changes
+ * neither voters nor learners. It exists so that URL changes are ordered with all other membership changes.
  */
 export interface MembershipChange {
   readonly op: "addVoter" | "addLearner" | "promote" | "remove" | "update";
   readonly member: MemberId;
 }
 
-/** A state that replaces the log up to `index`. `file` is the driver's name for it; the core only passes it on. */
+/** A snapshot that replaces the log through `index`. `file` is the driver's name for it and is opaque to the core. */
 export interface SnapshotMeta {
   readonly index: number;
   readonly term: number;
@@ -52,16 +51,16 @@ export interface SnapshotMeta {
 
 export interface RaftConfig {
   readonly id: MemberId;
-  /** Election timeout in ticks (E); the drawn timeout lies in [E, 2E). Thesis 3.4. */
+  /** Election timeout in ticks (E). The randomized timeout is in [E, 2E). Thesis 3.4. */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
   readonly preVote: boolean;
   readonly limits: RaftLimits;
-  /** Whether a command makes the state grow. Pure; only called while disks are low on space. */
+  /** Whether a command grows the state. Must be pure. Only called while disk space is low. */
   readonly grows?: (data: Uint8Array) => boolean;
 }
 
-/** Whether the voters that respond and have disk space are a majority, as the leader sees it. */
+/** Whether the responsive voters with disk space form a majority, in the leader's view. */
 export type QuorumSpace = "enough" | "short" | "unknown";
 
 export interface RaftLimits {
@@ -70,23 +69,18 @@ export interface RaftLimits {
   readonly inflightBytesMax: number;
   readonly uncommittedBytesMax: number;
   readonly appliedLagEntriesMax: number;
-  /** Committed but unapplied bytes above which proposals are refused; 32 MiB if undefined. */
+  /** Committed but unapplied bytes above which proposals are rejected. Default: 32 MiB. */
   readonly appliedLagBytesMax?: number;
-  /**
-   * Committed but unapplied bytes, entries' own memory included, above which a follower takes no more entries; no limit
-   * if undefined.
-   */
+  /** Committed but unapplied bytes, including per-entry overhead, above which a follower accepts no more entries. Default: no limit. */
   readonly followerLagBytesMax?: number;
-  /**
-   * Append effects handed out and not yet durable; 1 if undefined. While it is reached, later entries form one batch.
-   */
+  /** Maximum `append` effects that are not durable yet. At the limit, new entries are batched into one write. Default: 1. */
   readonly appendsInflightMax?: number;
-  /** Entries handed to the state machine in one apply effect. */
+  /** Maximum entries in one `apply` effect. */
   readonly applyEntriesMax: number;
   readonly applyBytesMax: number;
 }
 
-/** What a restarted (or new) member knows before its first event. */
+/** The state that a new or restarted member starts from. */
 export interface RestoredState {
   readonly hardState: HardState;
   /** Index of the first entry in `entries`, or the next index to be written when it is empty. */
@@ -95,58 +89,55 @@ export interface RestoredState {
   readonly previousTerm: number;
   readonly entries: readonly Entry[];
   readonly applied: number;
-  /** The configuration as of the entry before `firstIndex`; changes in the log up to the commit index come on top. */
+  /** The configuration as of the entry before `firstIndex`. Committed changes in the log are applied on top of it. */
   readonly membership: Membership;
-  /** Seeds the core's own generator for election timeouts. */
+  /** Seed of the PRNG for election timeouts. */
   readonly seed: number;
-  /** Rises by one at every start of this member, so that an answer to an earlier life is recognised; 0 if undefined. */
+  /** Incremented on every start, to detect replies to requests from before a restart. Default: 0. */
   readonly bootCount?: number;
 }
 
-/**
- * What the driver tells the core. A request id names one proposal or read of this boot; a retry is a new request with a
- * new id.
- */
+/** An input from the driver. A request id identifies one proposal or read within this boot. A retry must use a new id. */
 export type RaftEvent =
   | { readonly kind: "tick" }
   | { readonly kind: "message"; readonly message: Message }
-  /** Stand for election now; what a single voter does at start. Ignored by a leader or a learner. */
+  /** Starts an election immediately, as a sole voter does at startup. Ignored by a leader or a learner. */
   | { readonly kind: "campaign" }
-  /** `data` belongs to the core from here on: it is kept in the log, so it must not be a view into a larger buffer. */
+  /** The core takes ownership of `data` and retains it in the log, so it must not be a view into a larger buffer. */
   | { readonly kind: "propose"; readonly requestId: number; readonly data: Uint8Array }
   /**
-   * A membership change, for a leader. Refused, and surely not appended, while an earlier change is not applied yet
-   * (`changePending`), on any other member (`noLeader`), and if it does not fit the configuration (`changeInvalid`).
+   * Proposes a membership change on the leader. It is rejected, and definitely not appended, if an earlier change is not applied yet
+   * (`changePending`), this member is not the leader (`noLeader`), or the change is invalid for the configuration (`changeInvalid`).
    */
   | {
       readonly kind: "proposeChange";
       readonly requestId: number;
       readonly change: MembershipChange;
-      /** The command for the state machine; see `propose` for who owns it. */
+      /** The command for the state machine. The core takes ownership, as in `propose`. */
       readonly data: Uint8Array;
     }
   | { readonly kind: "read"; readonly requestId: number }
-  /** Hand leadership to a voter. Ends with a new leader, or is given up after one election timeout. */
+  /** Transfers leadership to a voter. Aborted after one election timeout. */
   | { readonly kind: "transfer"; readonly to: MemberId }
-  /** A snapshot that `needSnapshot` asked for has reached the peer, or could not be sent. */
+  /** The result of sending a snapshot that `needSnapshot` requested. */
   | { readonly kind: "snapshotSent"; readonly peer: MemberId; readonly ok: boolean }
-  /** A complete and verified snapshot has come from the leader of `term`. */
+  /** A complete, verified snapshot arrived from the leader of `term`. */
   | {
       readonly kind: "snapshotReceived";
       readonly from: MemberId;
       readonly term: number;
       readonly snapshot: SnapshotMeta;
     }
-  /** The append effect with this id is on disk. */
+  /** The `append` effect with this id is durable. */
   | { readonly kind: "durable"; readonly appendId: number }
   /** The state machine has applied everything up to this index. */
   | { readonly kind: "applied"; readonly index: number }
-  /** The driver allows log entries up to `index` to be dropped: the state file holds them durably. */
+  /** Allows the core to discard entries through `index`, because the state file holds them durably. */
   | { readonly kind: "compact"; readonly index: number }
   /**
-   * The disk was measured. `reserveBytes` is undefined if it has enough space; otherwise it is the bytes of entries that
-   * a follower may write until the next measurement, if the quorum needs it. `allowanceBytes` is the same limit for a
-   * disk with enough space, and applies to a leader too; no limit if undefined.
+   * A disk space measurement. If space is low, `reserveBytes` is the size of the entries that a follower may write until the next
+   * measurement if the quorum needs it. Otherwise `reserveBytes` is undefined, and `allowanceBytes` is the equivalent limit. That limit
+   * also applies to a leader, and undefined means no limit.
    */
   | {
       readonly kind: "diskSpace";
@@ -156,30 +147,30 @@ export type RaftEvent =
   /** Messages to this peer were dropped. */
   | { readonly kind: "peerUnreachable"; readonly peer: MemberId }
   /**
-   * The leader's host answers and its process is gone. The core forgets the leader, so that it grants pre-votes; the
-   * driver then steps `campaign` after a random 0 to 50 ms, and again with jitter while no leader is known.
+   * The leader's host is up but its process is down. The core forgets the leader, so that it grants pre-votes. The driver then steps
+   * `campaign` after a random 0 to 50 ms, and repeats that with jitter while no leader is known.
    */
   | { readonly kind: "leaderUnreachable" };
 
-/** Everything the driver must do for one turn. What it owes the core in doing so is said in core.ts. */
+/** The work for the driver in one Ready iteration. See core.ts for the driver's contract. */
 export interface Effects {
-  /** May leave at any time, in any order, and may be lost. */
+  /** Messages that may be sent at any time, in any order, and may be lost. */
   readonly send: readonly Message[];
   readonly append: Append | undefined;
   readonly apply: Apply | undefined;
-  /** Reads that may be answered once `index` is applied. */
+  /** Reads that may be served once their `index` is applied. */
   readonly reads: readonly ConfirmedRead[];
   readonly rejected: readonly Rejected[];
   readonly role: RoleChange | undefined;
-  /** Peers that need more than the log still holds. Named once; named again only after `snapshotSent`. */
+  /** Peers that need a snapshot. A peer is listed once, and not again until after `snapshotSent`. */
   readonly needSnapshot: readonly MemberId[];
   /** The committed configuration, if it has changed. */
   readonly membership: Membership | undefined;
 }
 
 /**
- * One durable write, performed whole and in order of `id`; then the driver steps `durable(id)`. It may hold nothing but
- * `sendAfter`: answers that rest on earlier writes, for which the disk need not be touched, only waited for.
+ * One durable write. The driver performs writes atomically in `id` order and steps `durable(id)` after each. A write may contain only
+ * `sendAfter`. It then needs no disk I/O, but must still wait for all earlier writes.
  */
 export interface Append {
   readonly id: number;
@@ -192,13 +183,13 @@ export interface Append {
    */
   readonly compact: LogCompaction | undefined;
   /**
-   * Replace the whole log and the state by this snapshot, whose file is complete and durable: one transaction that
-   * moves the pointer. Nothing else is in the write but `hardState` and `sendAfter`; nothing is applied until it is
-   * durable. `durable(id)` also says that the new state is in place, so that the next range to apply follows the
-   * snapshot. A range of the old state that is under way may be reported before or after that.
+   * Replaces the log and the state with this snapshot, in one transaction that switches the state file pointer. The snapshot file is
+   * already complete and durable. The write contains nothing else except `hardState` and `sendAfter`, and no `apply` is emitted until it is
+   * durable. `durable(id)` also means that the new state is open, so the next `apply` starts after the snapshot. An `apply` in flight on
+   * the old state may be reported before or after that.
    */
   readonly install: SnapshotMeta | undefined;
-  /** Leave only after the write is durable. */
+  /** Messages that may be sent only after the write is durable. */
   readonly sendAfter: readonly Message[];
 }
 
@@ -219,7 +210,7 @@ export interface ConfirmedRead {
   readonly index: number;
 }
 
-/** A proposal or read that was certainly not appended, and why. */
+/** A rejected proposal or read. A rejected proposal was definitely not appended. */
 export interface Rejected {
   readonly requestId: number;
   readonly reason: RejectReason;
@@ -229,9 +220,9 @@ export type RejectReason =
   | "leaderChanged"
   | "tooManyUncommitted"
   | "tooManyUnapplied"
-  /** No quorum has disk space, and the command would make the state grow. */
+  /** No quorum has disk space, and the command would grow the state. */
   | "noSpace"
-  /** Leadership is being handed over. */
+  /** A leadership transfer is in progress. */
   | "transferring"
   | "changePending"
   | "changeInvalid";
@@ -245,9 +236,8 @@ export interface RoleChange {
 }
 
 /**
- * The last entry that the sender knows to be committed. A receiver that has the same entry commits it too, and with it
- * membership changes that it missed: without them it might for ever ask the wrong members for their votes, or not
- * stand.
+ * The last entry that the sender knows to be committed. A receiver with the same entry commits it too, which activates any membership
+ * changes that it missed. Without them it might request votes from the wrong members forever, or never campaign.
  */
 export interface CommittedEntry {
   readonly index: number;
@@ -266,11 +256,11 @@ export type Message = MessageHead &
         readonly kind: "preVote" | "vote";
         readonly lastIndex: number;
         readonly lastTerm: number;
-        /** The leader asked for this election, so a voter that hears from it takes part all the same. */
+        /** Whether the leader requested this election. If so, voters respond even though they have a live leader. */
         readonly forced: boolean;
         readonly committed?: CommittedEntry;
       }
-    /** Campaign now, without a pre-vote: leadership is handed over. */
+    /** Leadership transfer: the receiver campaigns immediately, without PreVote. */
     | { readonly kind: "timeoutNow" }
     | {
         readonly kind: "preVoteReply" | "voteReply";
@@ -283,7 +273,7 @@ export type Message = MessageHead &
         readonly previousTerm: number;
         readonly entries: readonly Entry[];
         readonly commit: number;
-        /** Only a rejection is to be answered: the sender learns nothing from an acceptance. */
+        /** If set, the receiver replies only to reject the append, because an ack would give the leader no new information. */
         readonly quiet?: true;
       }
     | {
@@ -298,22 +288,20 @@ export type Message = MessageHead &
         readonly kind: "heartbeat";
         readonly commit: number;
         readonly readRound: number;
-        /** Absent if the leader is of an older version. */
+        /** Absent if the leader runs an older version. */
         readonly space?: QuorumSpace;
       }
     | {
         readonly kind: "heartbeatReply";
         readonly readRound: number;
-        /** Absent if the sender has enough space. `paused`: it takes no entries. */
+        /** Absent if the sender has enough space. `paused` means that it accepts no entries. */
         readonly disk?: "low" | "paused";
       }
     | { readonly kind: "readForward"; readonly boot: number; readonly requestId: number }
     | { readonly kind: "readReply"; readonly boot: number; readonly requestId: number; readonly index: number }
     | {
         readonly kind: "proposeForward";
-        /**
-         * With `boot`: rises from one forwarded proposal of a member to the next, so that a duplicate is recognised.
-         */
+        /** The pair (`boot`, `sequence`) increases with each proposal that a member forwards, so that the leader can detect duplicates. */
         readonly sequence: number;
         readonly boot: number;
         readonly requestId: number;
