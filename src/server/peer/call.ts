@@ -1,4 +1,4 @@
-/** One gRPC call between members, as the member that is called sees it and as the caller does. */
+/** A gRPC call between peers: the server side (`IncomingCall`) and the client side (`OutgoingCall`). */
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
 import { type Codec, encodeFrame, MessageReader, okStatus, responseFields, statusFields } from "../../grpc/frames.js";
 import type { FieldMap, Head } from "../../http2/headers.js";
@@ -7,10 +7,7 @@ import type { Stream } from "../../http2/stream.js";
 import type { Connection } from "./connection.js";
 import { type CallEnd, callEndIn, type Refusal, refusalFields } from "./handshake.js";
 
-/**
- * So many chunks wait for a reader that is slow before the stream does: a stream that pauses copies what comes next. Each
- * may keep 64 KiB alive.
- */
+/** Maximum chunks buffered for a slow reader before the stream pauses, since a paused stream copies its data. Each can pin 64 KiB. */
 const waitingChunksMax = 256;
 
 export class IncomingCall {
@@ -20,26 +17,26 @@ export class IncomingCall {
   private hasResponded = false;
   private hasFinished = false;
 
-  /** Messages longer than `bytesMax` end the call. */
+  /** A message longer than `bytesMax` fails the call. */
   constructor(stream: Stream, headers: FieldMap, bytesMax: number) {
     this.stream = stream;
     this.headers = headers;
     this.reader = new MessageReader({ encoding: undefined, bytesMax });
-    // A caller that has its status is told not to send the rest.
+    // After sending the status, ask the caller to stop sending.
     stream.refuseRest();
   }
 
-  /** The caller has its status, or is gone. */
+  /** Whether the status was sent or the caller disconnected. */
   get isOver(): boolean {
     return this.hasFinished || this.stream.isOver;
   }
 
-  /** The caller is slow to take what was written. */
+  /** Whether the caller reads more slowly than this side writes. */
   get isBehind(): boolean {
     return this.stream.isBehind;
   }
 
-  /** Lets the call in. */
+  /** Accepts the call by sending the response headers. */
   respond(headers: Readonly<Record<string, string>>): void {
     if (this.hasResponded || this.isOver) return;
     this.hasResponded = true;
@@ -50,31 +47,31 @@ export class IncomingCall {
     if (!this.isOver) this.stream.write(encodeFrame(codec, message));
   }
 
-  /** Sends the only message, and ends the call with success. */
+  /** Sends a single response message and ends the call with status OK. */
   finishWith<Message>(codec: Codec<Message>, message: Message): void {
     this.respond({});
     this.write(codec, message);
     this.finish(okStatus);
   }
 
-  /** Ends the call. One that is over stays as it ended. */
+  /** Ends the call with `status`. Does nothing if the call has already ended. */
   finish(status: WireStatus): void {
     this.end(statusFields(status));
   }
 
-  /** Ends the call of a member that is not let in. */
+  /** Ends the call with a handshake refusal. */
   refuse(refusal: Refusal): void {
     this.end(refusalFields(refusal));
   }
 
   /**
-   * Calls `onMessage` with each message as it comes; it may be a view. Its errors, and a WireError for bad framing, go
-   * to `onFailure`.
+   * Calls `onMessage` for each incoming message, which may be a view into a network buffer. `onFailure` receives the errors that
+   * `onMessage` throws, and a WireError for invalid framing.
    */
   receive(handlers: {
     readonly onMessage: (bytes: Uint8Array) => void;
     readonly onFailure: (error: unknown) => void;
-    /** Nothing more comes: the caller has ended its side, or the call is over. */
+    /** Called when the caller has half-closed the stream or the call has ended. */
     readonly onEnd: () => void;
   }): void {
     this.stream.listen({
@@ -91,14 +88,11 @@ export class IncomingCall {
     });
   }
 
-  /**
-   * The messages, taken as fast as the reader asks for them, but for a few that wait here. Throws WireError for bad
-   * framing, and an Error if the caller leaves early.
-   */
+  /** Yields the incoming messages with backpressure. Throws WireError for invalid framing, and Error if the caller disconnects early. */
   async *messages(): AsyncGenerator<Uint8Array> {
     const { stream, reader } = this;
     const chunks: Buffer[] = [];
-    let end: "all came" | "broken off" | undefined;
+    let end: "complete" | "aborted" | undefined;
     let wake: (() => void) | undefined;
     const ended = (how: typeof end): void => {
       end ??= how;
@@ -110,15 +104,15 @@ export class IncomingCall {
         if (chunks.length >= waitingChunksMax) stream.pause();
         wake?.();
       },
-      onEnd: () => ended("all came"),
+      onEnd: () => ended("complete"),
       onDrain: () => undefined,
-      onClose: () => ended("broken off"),
+      onClose: () => ended("aborted"),
     });
     for (;;) {
       const chunk = chunks.shift();
       if (chunk !== undefined) yield* messagesIn(reader, chunk);
-      else if (end === "all came") return;
-      else if (end === "broken off") throw new Error("the caller left in the middle of the call");
+      else if (end === "complete") return;
+      else if (end === "aborted") throw new Error("the caller left in the middle of the call");
       else {
         const more = new Promise<void>((resolve) => {
           wake = resolve;
@@ -141,22 +135,22 @@ export interface OutgoingCallOptions {
   readonly connection: Connection;
   readonly path: string;
   readonly headers: Readonly<Record<string, string>>;
-  /** Longest message that is taken. */
+  /** Maximum size of a response message. */
   readonly bytesMax: number;
   readonly onMessage: (bytes: Uint8Array) => void;
 }
 
 export class OutgoingCall {
-  /** Resolves once: when the other side lets the call in, or when the call is over before that. */
+  /** Resolves to "open" when the peer accepts the call, or to the final status if the call ends first. */
   readonly opened: Promise<"open" | CallEnd>;
-  /** Resolves when the call is over. */
+  /** Resolves to the final status of the call. */
   readonly ended: Promise<CallEnd>;
   private readonly stream: Stream | undefined;
   private readonly reader: MessageReader;
   private readonly onMessage: (bytes: Uint8Array) => void;
-  /** Why this side ended the call. */
+  /** The reason, if this side ended the call. */
   private failure: CallEnd | undefined;
-  /** How the other side ended it. */
+  /** The status that the peer sent. */
   private status: CallEnd | undefined;
   private isOver = false;
 
@@ -166,7 +160,7 @@ export class OutgoingCall {
     try {
       this.stream = connection.call(path, headers);
     } catch (error) {
-      // The connection has just ended, and its owner has not heard of it yet.
+      // The connection has just closed and its owner has not been notified yet.
       this.failure = unavailable(error instanceof Error ? error.message : String(error));
     }
     let open: (() => void) | undefined;
@@ -177,22 +171,19 @@ export class OutgoingCall {
     this.opened = Promise.race([opened, this.ended]);
   }
 
-  /**
-   * Sends a message in its frame. `written` is called when the system has taken it, which is as fast as the other side
-   * reads.
-   */
+  /** Sends a framed message. Calls `written` once the OS has accepted the bytes, which depends on how fast the peer reads. */
   write(frame: Uint8Array, written: () => void): void {
     this.stream?.write(frame, (outcome) => {
       if (outcome === "sent") written();
     });
   }
 
-  /** Nothing more is written. */
+  /** Half-closes the stream. */
   end(): void {
     this.stream?.end();
   }
 
-  /** Ends the call now, for this reason. */
+  /** Cancels the call immediately. */
   cancel(reason: string): void {
     this.failure ??= { code: Code.CANCELLED, message: reason };
     this.stream?.reset(errorCode.cancel);
@@ -213,7 +204,7 @@ export class OutgoingCall {
         onData: (chunk) => this.receive(chunk),
         onEnd: (trailers) => {
           this.status ??= trailers && callEndIn(trailers);
-          // The other side has ended the call: nothing that this one could still send is wanted.
+          // The peer has ended the call, so there is no point in sending more.
           stream.end();
         },
         onDrain: () => undefined,
@@ -237,7 +228,7 @@ export class OutgoingCall {
 
 const none: readonly Uint8Array[] = [];
 
-/** The messages that are whole with this chunk, as views of what came. Throws a WireError for bad framing. */
+/** Returns the messages that `chunk` completes, as views into the received data. Throws WireError for invalid framing. */
 function messagesIn(reader: MessageReader, chunk: Buffer): readonly Uint8Array[] {
   reader.push(chunk);
   let messages: Uint8Array[] | undefined;
@@ -246,13 +237,13 @@ function messagesIn(reader: MessageReader, chunk: Buffer): readonly Uint8Array[]
   return messages ?? none;
 }
 
-function unavailable(message = "the connection broke"): CallEnd {
+function unavailable(message = "connection lost"): CallEnd {
   return { code: Code.UNAVAILABLE, message };
 }
 
-/** Why a response is not one of gRPC; undefined if it is one. */
+/** Returns a failure status if the response is not gRPC, otherwise undefined. */
 function transportFailure({ headers }: Head): CallEnd | undefined {
   const isGrpc = headers["content-type"]?.startsWith("application/grpc") === true;
   if (headers[":status"] === "200" && isGrpc) return undefined;
-  return unavailable(`it answers with HTTP status ${headers[":status"]} and speaks no gRPC`);
+  return unavailable(`the peer sent a non-gRPC response with HTTP status ${headers[":status"]}`);
 }

@@ -1,6 +1,6 @@
 /**
- * Connections to other members, and single questions over them. They are gRPC straight on HTTP/2: a gRPC library takes
- * twice the processor time for each message, and a put in a cluster is a handful of messages.
+ * Connections to peers, peer URL parsing and unary peer RPCs. gRPC is implemented directly on HTTP/2, because a gRPC library takes twice
+ * the CPU time per message and each replicated put takes several messages.
  */
 import { connect, type Socket } from "node:net";
 import { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -19,16 +19,16 @@ import { helloHeaders } from "./handshake.js";
 
 export const methods = methodsOf(PeerDefinition);
 
-/** Large enough for a line with 100 ms and 40 MB/s; HTTP/2's default of 64 KiB would let 640 KB/s through. */
+/** Enough for a link with 100 ms of latency and 40 MB/s. HTTP/2's default of 64 KiB would limit such a link to 640 KB/s. */
 export const flowControlWindowBytes = 4 * 1024 * 1024;
-/** All headers of a call together. The longest are the URLs of a member. */
+/** Maximum total size of a call's headers. The longest header is the list of peer URLs. */
 export const headerListBytesMax = 64 * 1024;
 
-/** A connection that is open or being opened. Its opener closes it. */
+/** A connection that is open or still connecting. The code that opened it must close it. */
 export interface Connection {
-  /** Begins a call. What is written before the connection is open leaves when it is. Throws if the connection has ended. */
+  /** Starts a call. Writes are buffered until the connection is open. Throws if the connection is closed. */
   call(path: string, headers: Readonly<Record<string, string>>): Stream;
-  /** Ends all calls at once. */
+  /** Closes the connection and aborts all calls. */
   close(): void;
 }
 
@@ -37,7 +37,7 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
     streamWindowBytes: flowControlWindowBytes,
     connectionWindowBytes: flowControlWindowBytes,
     headerListBytesMax,
-    // The calls on the connection report its end.
+    // Each call on the connection reports the close.
     onClose: () => undefined,
   });
   const common = {
@@ -62,7 +62,7 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
 
 function plain({ place }: PeerEndpoint): Socket {
   const socket = connect({ ...place, noDelay: true });
-  // A refused or reset connection also closes the socket, which ends the calls on it. Without a listener, it would end the process.
+  // An unhandled error event would crash the process. A refused or reset connection also closes the socket, which ends its calls.
   socket.on("error", () => undefined);
   return socket;
 }
@@ -81,16 +81,16 @@ function authorityOf({ place }: PeerEndpoint): string {
   return `${place.host.includes(":") ? `[${withoutZone(place.host)}]` : place.host}:${place.port}`;
 }
 
-/** Thrown for a URL that is none of `http://host:port`, `https://host:port`, `unix://path`, `unixs://path`. */
+/** Thrown for a URL that is not `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. */
 export class PeerUrlError extends Error {
   override readonly name = "PeerUrlError";
 }
 
 export interface PeerEndpoint {
   readonly secure: boolean;
-  /** As node:net takes it, an IPv6 address without its brackets. */
+  /** The address in the form that node:net expects. An IPv6 address has no brackets. */
   readonly place: { readonly host: string; readonly port: number } | { readonly path: string };
-  /** The host as the URL has it, which the certificate must be for; the path of a socket in the file system. */
+  /** The host from the URL, which the certificate must match, or the path of a Unix socket. */
   readonly name: string;
 }
 
@@ -105,21 +105,21 @@ export function parsePeerUrl(url: string): PeerEndpoint {
     case "https":
       return { secure: scheme === "https", ...hostAndPort(url, rest) };
   }
-  throw new PeerUrlError(`${url} is no peer URL: its scheme is none of http, https, unix, unixs`);
+  throw new PeerUrlError(`invalid peer URL ${url}: the scheme must be http, https, unix or unixs`);
 }
 
 function hostAndPort(url: string, rest: string): Pick<PeerEndpoint, "place" | "name"> {
   const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/]+)):(\d{1,5})\/?$/.exec(rest) ?? [];
   const host = ipv6 ?? name;
   if (host === undefined || port === undefined || Number(port) > 65_535) {
-    throw new PeerUrlError(`${url} is no peer URL: it is not scheme://host:port`);
+    throw new PeerUrlError(`invalid peer URL ${url}: expected scheme://host:port`);
   }
-  // "localhost" may mean an address of IPv4 or of IPv6. Members must find each other by either name, so it means this one.
+  // "localhost" can resolve to IPv4 or IPv6. Map it to 127.0.0.1, so that listener and dialer always use the same address.
   const place = { host: host === "localhost" ? "127.0.0.1" : hostInUrl(host), port: Number(port) };
   return { place, name: withoutZone(host) };
 }
 
-/** The question did not arrive, or its answer was lost. */
+/** Returns the error for a peer RPC whose request or response was lost. */
 export function peerUnreachable(cause?: unknown): WireError {
   return new WireError({ code: Code.UNAVAILABLE, message: "peer unreachable" }, { cause });
 }
@@ -131,10 +131,10 @@ export interface AskRoute {
   readonly timeoutMs: number;
 }
 
-/** Far above the longest answer, a list of all members. */
+/** Far above the largest response, which is the member list. */
 const answerBytesMax = 4 * 1024 * 1024;
 
-/** Asks another member, once. Rejects with WireError Unavailable. */
+/** Sends a unary RPC to a peer, without retries. Rejects with WireError Unavailable. */
 export async function askOnce(
   question: Question,
   { connection, headers, clock, timeoutMs }: AskRoute,
@@ -151,7 +151,7 @@ export async function askOnce(
   });
   call.write(encodeFrame(Question, question), () => undefined);
   call.end();
-  const cancel = clock.after(timeoutMs, () => call.cancel("no answer in time"));
+  const cancel = clock.after(timeoutMs, () => call.cancel("timed out waiting for a response"));
   const status = await call.ended;
   cancel();
   if (status.code !== Code.OK || answer === undefined) throw peerUnreachable(status);
@@ -163,8 +163,8 @@ export async function askOnce(
 }
 
 /**
- * Asks the member at a peer URL without being one, which is how a server joins: only the cluster view is answered.
- * Rejects with WireError Unavailable or a PeerUrlError.
+ * Sends a unary RPC to a peer URL as a non-member, as a joining server does. Only the cluster view can be requested this way. Rejects with
+ * WireError Unavailable or PeerUrlError.
  */
 export async function askStranger(
   url: string,
@@ -188,7 +188,7 @@ export class PeerIsEtcd extends Error {
   }
 }
 
-/** {@link askStranger} with the dialer filled in. Rejects with {@link PeerIsEtcd} if that is why the request failed. */
+/** Binds {@link askStranger} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server is an etcd. */
 export function peerUrlAsker(dialer: TlsDialer) {
   return async (url: string, question: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> => {
     const endpoint = parsePeerUrl(url);

@@ -2,10 +2,10 @@
 import { get, type IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 
-/** etcd's response has about 70 bytes. */
+/** etcd's response is about 70 bytes. */
 const bodyLengthMax = 4096;
 
-/** The version of the etcd at the other end of a new connection; undefined for anything else. Closes the connection. */
+/** Returns the version of the etcd server at the other end of `socket`, or undefined if it is not etcd. Closes the socket. */
 export async function probeEtcdVersion(socket: Socket, host: string, timeoutMs: number): Promise<string | undefined> {
   const timer = setTimeout(() => socket.destroy(new Error("timed out")), timeoutMs);
   try {
@@ -21,7 +21,7 @@ export async function probeEtcdVersion(socket: Socket, host: string, timeoutMs: 
     const { etcdserver, litecd } = JSON.parse(body) as Readonly<Record<string, unknown>>;
     return typeof etcdserver === "string" && litecd === undefined ? etcdserver : undefined;
   } catch {
-    // No connection, no HTTP/1 or no JSON: the caller reports its own error.
+    // The connection failed, or the response is not HTTP/1 or not JSON. The caller reports its original error.
     return undefined;
   } finally {
     clearTimeout(timer);

@@ -1,9 +1,9 @@
 /**
- * Raft messages as frames on the wire, and back. Whatever arrives is checked here, so that no peer can give the core
- * what the types rule out: numbers beyond 2^53, unknown kinds, entries with gaps or with terms that go backwards.
+ * Encodes Raft messages into wire frames and decodes them. Decoding validates all input, so that a peer cannot pass the core an integer
+ * above 2^53, an unknown kind, or entries with gaps or decreasing terms.
  *
- * The data of entries and proposals is most of what is sent. It travels as the last field of a frame, which is written
- * and read here by hand: at most one copy when a message is made, and one when it is taken apart.
+ * Entry and proposal payloads make up most of the traffic. They go in the last field of a frame, which is written and read by hand so that
+ * a payload is copied at most once when encoding and once when decoding.
  */
 import {
   type AppendRequest as AppendWire,
@@ -21,13 +21,13 @@ import type { CommittedEntry, Entry, EntryKind, MemberId, Message, QuorumSpace, 
 export interface FrameContent {
   readonly to: MemberId;
   readonly messages: readonly Message[];
-  /** The sender's clock, which the receiver sends back as a receipt; 0 if no receipt is wanted. */
+  /** The sender's clock, which the receiver echoes in a receipt. 0 requests no receipt. */
   readonly pingMs: number;
 }
 
-/** The number of `Frame.data`. */
+/** Protobuf field number of `Frame.data`. */
 const dataField = 4;
-/** From this length on, avoiding a copy is worth a separate write or a shared buffer. */
+/** Minimum payload size for which avoiding a copy is worth a separate write or a shared buffer. */
 const largeBytes = 128 * 1024;
 
 type AppendMessage = Extract<Message, { kind: "append" }>;
@@ -62,7 +62,7 @@ const spaceToWire: Readonly<Record<QuorumSpace, QuorumSpaceWire>> = {
 };
 const spaceFromWire = new Map(Object.entries(spaceToWire).map(([space, wire]) => [wire, space as QuorumSpace]));
 
-/** Bytes of entries and proposals in a message, by which the queues are bounded. */
+/** Returns the size of a message's entry or proposal payloads. Send queues are bounded by this size. */
 export function dataBytes(message: Message): number {
   switch (message.kind) {
     case "append":
@@ -85,8 +85,8 @@ export function dataBytes(message: Message): number {
 }
 
 /**
- * A frame of messages to one member, with `room` bytes left free in front of it. If it ends with a large entry or proposal, those
- * bytes are not copied but returned as a second piece.
+ * Encodes a frame for one peer, reserving `headroomBytes` at the start. If the last payload is large, it is returned as a second chunk
+ * instead of being copied.
  */
 export function encodeFramePieces(
   { to, messages, pingMs }: FrameContent,
@@ -101,7 +101,7 @@ export function encodeFramePieces(
   return omitsLast ? [first, last] : [first];
 }
 
-/** The messages of a frame from this member. They hold a view of `bytes` only if they fill most of its memory. Throws {@link FrameError}. */
+/** Decodes a frame sent by `from`. Payloads are views into `bytes` only if they fill most of its buffer. Throws {@link FrameError}. */
 export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
   const { to, messages, pingMs, data } = parse(bytes);
   if (!Number.isFinite(pingMs)) throw new FrameError("its clock is no number");
@@ -111,7 +111,7 @@ export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
   return { to, messages: decoded, pingMs };
 }
 
-/** The parts of a message that travel at the end of the frame. */
+/** Returns the payloads of a message, which go at the end of the frame. */
 function dataOf(message: Message): readonly Uint8Array[] {
   if (message.kind === "append") return message.entries.map((entry) => entry.data);
   return message.kind === "proposeForward" ? [message.data] : [];
@@ -198,7 +198,11 @@ function appendToWire(message: AppendMessage): AppendWire {
   let run: EntryRun | undefined;
   let runTerm = -1;
   for (const [offset, { index, term, kind }] of entries.entries()) {
-    invariant(index === previousIndex + 1 + offset, "entries to be sent have a gap", { previousIndex, index, offset });
+    invariant(index === previousIndex + 1 + offset, "entries to send are not contiguous", {
+      previousIndex,
+      index,
+      offset,
+    });
     const wireKind = kindToWire[kind];
     if (run === undefined || term !== runTerm || run.kind !== wireKind) {
       run = { term: BigInt(term), kind: wireKind, count: 0 };
@@ -325,29 +329,28 @@ function appendFromWire(append: AppendWire, messageTerm: number, reader: DataRea
 
 const nothing = new Uint8Array(0);
 
-/** A number as the core takes it. Throws {@link FrameError} beyond 2^53. */
+/** Converts to a number. Throws {@link FrameError} if the value is not a safe integer. */
 function safe(value: bigint): number {
   const number = Number(value);
   if (!Number.isSafeInteger(number)) throw new FrameError("it holds a number beyond 2^53");
   return number;
 }
 
-/** Bytes that are not a frame, or a frame that no member would send. */
+/** Thrown for a frame that cannot be decoded or that no correct member would send. */
 export class FrameError extends Error {
   override readonly name = "FrameError";
 }
 
-/** A field of bytes and its elements. */
+/** A repeated protobuf `bytes` field. */
 export interface BytesField {
   readonly number: number;
   readonly elements: readonly Uint8Array[];
-  /** The result ends before the bytes of the last element, which the caller sends after it. */
+  /** Whether to omit the content of the last element, which the caller then sends separately. */
   readonly omitsLast?: boolean;
 }
 
 /**
- * Appends a field of bytes to a message that was encoded without it, which protobuf allows. `room` bytes are left free
- * in front.
+ * Appends a repeated `bytes` field to a message that was encoded without it, which protobuf allows. Reserves `headroomBytes` at the start.
  */
 export function withBytes(head: Uint8Array, { number, elements, omitsLast }: BytesField, room: number): Buffer {
   const size = elements.reduce((sum, { length }) => sum + 1 + varintBytes(length) + length, room + head.length);
@@ -355,7 +358,7 @@ export function withBytes(head: Uint8Array, { number, elements, omitsLast }: Byt
   message.set(head, room);
   let end = room + head.length;
   for (const element of elements) {
-    // The field's number, and that a length follows; one byte for numbers below 16.
+    // The tag: field number and wire type 2 (length-delimited). It fits in one byte for field numbers below 16.
     message[end] = (number << 3) | 2;
     end = writeVarint(message, end + 1, element.length);
     if (end < message.length) message.set(element, end);
@@ -364,7 +367,7 @@ export function withBytes(head: Uint8Array, { number, elements, omitsLast }: Byt
   return message;
 }
 
-/** Gives the data of a frame to its messages, one after the other. */
+/** Hands out a frame's payloads to its messages, in order. */
 export class DataReader {
   private readonly data: readonly Uint8Array[];
   private position = 0;
@@ -373,16 +376,17 @@ export class DataReader {
     this.data = data;
   }
 
-  /** How many parts have not been taken yet. */
+  /** Number of payloads not yet taken. */
   get left(): number {
     return this.data.length - this.position;
   }
 
   /**
-   * The next parts, copied into one buffer of their own. Entries stay in the log's cache long after the frame is done,
-   * and a view would keep the whole network buffer alive, which holds other messages too. The entries of one append
-   * leave the cache at about the same time, so they share a buffer: one allocation and one copy for each append instead
-   * of one for each entry. Large parts that fill most of the network buffer stay in it. Throws {@link FrameError} if there are not so many.
+   * Returns the next `count` payloads, copied into one new buffer. Throws {@link FrameError} if fewer remain.
+   *
+   * Entries stay in the log cache long after the frame is handled, and a view would pin the whole network buffer, which also holds other
+   * messages. The entries of one append are evicted at about the same time, so they share one allocation. Large payloads that fill most of
+   * the network buffer are not copied.
    */
   take(count: number): readonly Uint8Array[] {
     if (count > this.left) throw new FrameError("it does not hold its data");
@@ -390,7 +394,7 @@ export class DataReader {
     this.position += count;
     const bytes = parts.reduce((sum, part) => sum + part.length, 0);
     if (bytes >= largeBytes && bytes >= 0.875 * (parts[0]?.buffer.byteLength ?? 0)) {
-      // Plain views even of a Buffer, whose `slice` would not copy.
+      // Return plain Uint8Array views, because `slice` on a Buffer would not copy.
       return parts.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.length));
     }
     const buffer = new Uint8Array(bytes);
@@ -403,14 +407,14 @@ export class DataReader {
   }
 }
 
-/** How many bytes a number takes in protobuf. */
+/** Returns the encoded size of a protobuf varint. */
 export function varintBytes(value: number): number {
   let count = 1;
   for (let rest = value; rest >= 0x80; rest = Math.floor(rest / 0x80)) count += 1;
   return count;
 }
 
-/** Writes a number as protobuf does; returns where it ends. */
+/** Writes a protobuf varint and returns the offset after it. */
 export function writeVarint(bytes: Uint8Array, start: number, value: number): number {
   let position = start;
   let rest = value;

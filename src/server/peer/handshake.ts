@@ -1,4 +1,4 @@
-/** Who speaks to whom: what members say of themselves in the headers of each call, and why a call is refused. */
+/** The peer handshake: the headers that identify a member on each call, and the checks that accept or refuse the caller. */
 
 import { Code, type WireStatus } from "../../../proto/status.js";
 import { litecdVersion } from "../../base/versions.js";
@@ -8,26 +8,25 @@ import type { MemberId } from "../raft/types.js";
 import { isForcedOrigin } from "../raft-log/origin.js";
 
 /**
- * Version of what members say to each other. It rises with the first release that sends something an older one could
- * not understand. Such a release still speaks the version before, until the cluster's version says that all members
- * know the new one.
+ * Version of the peer protocol. Increment it in the first release that sends something an older release cannot understand. That release
+ * must keep using the previous version until the cluster version shows that all members support the new one.
  */
 export const protocolVersion = 1;
 
-/** Who calls. What a caller does not say is undefined: a server that wants to join a cluster knows no ids yet. */
+/** The caller's identity, parsed from the headers. Missing fields are undefined: a joining server has no ids yet. */
 export interface Hello {
   readonly clusterId: bigint | undefined;
   readonly from: MemberId | undefined;
   readonly to: MemberId | undefined;
   readonly protocol: number | undefined;
   readonly serverVersion: string;
-  /** Where the caller itself can be called; none if it does not say. */
+  /** The caller's own peer URLs. Empty if it sent none. */
   readonly peerUrls: readonly string[];
-  /** The history that the caller's data belongs to; absent if the caller has none on record. */
+  /** The origin of the caller's data (raft-log/origin.ts). Absent if the caller has none recorded. */
   readonly origin?: string | undefined;
 }
 
-/** What a member says of itself when it calls another. */
+/** The identity that a member sends when it calls a peer. */
 export interface Greeting {
   readonly clusterId: bigint;
   readonly from: MemberId;
@@ -36,22 +35,22 @@ export interface Greeting {
   readonly origin?: string | undefined;
 }
 
-/** Why a member does not let another in. */
+/** The reason for refusing a caller. */
 export type RefusalKind = "protocol" | "cluster" | "origin" | "removed" | "target" | "frame";
 
 export interface Refusal {
   readonly kind: RefusalKind;
-  /** For people. */
+  /** Human-readable explanation. */
   readonly reason: string;
 }
 
-/** Who a member is, and which callers it lets in. */
+/** This member's identity and the checks that decide which callers it accepts. */
 export interface Gate {
   readonly clusterId: bigint;
   readonly memberId: MemberId;
   readonly isRemoved: (id: MemberId) => boolean;
   readonly origin?: string | undefined;
-  /** Whether a caller that sends no origin is certainly not a member. */
+  /** Whether a caller that sends no origin is known not to be a member. */
   readonly isStranger?: ((id: MemberId) => boolean) | undefined;
 }
 
@@ -68,7 +67,7 @@ const keys = {
 
 const refusalKinds: readonly RefusalKind[] = ["protocol", "cluster", "origin", "removed", "target", "frame"];
 
-/** The headers of a member's call to another; without a greeting, those of a caller that is not a member. */
+/** Returns the handshake headers. Without `greeting`, they identify the caller as a non-member. */
 export function helloHeaders(greeting?: Greeting): Record<string, string> {
   return {
     [keys.protocol]: String(protocolVersion),
@@ -99,8 +98,8 @@ export function readHello(headers: FieldMap): Hello {
 }
 
 /**
- * Why a caller that speaks as a member is turned away; undefined if it is let in. Members that are not known here are let in,
- * since this member may lag behind the change that added them: the cluster's id decides.
+ * Checks a caller that claims to be a member. Returns the refusal, or undefined to accept it. An unknown member with the right cluster id
+ * is accepted, because this member may not have applied the change that added it yet.
  */
 export function refusalOf(hello: Hello, gate: Gate): Refusal | undefined {
   const { clusterId, from, to, protocol } = hello;
@@ -124,7 +123,7 @@ export function refusalOf(hello: Hello, gate: Gate): Refusal | undefined {
   return originRefusal(from, hello.origin, gate);
 }
 
-/** Members of earlier versions, and data that they wrote, have no origin and are accepted. Both sides log the reason. */
+/** Accepts a missing origin, because older versions and the data they wrote have none. Both sides log a refusal. */
 function originRefusal(from: MemberId, theirs: string | undefined, gate: Gate): Refusal | undefined {
   const { origin: ours, memberId, isStranger } = gate;
   if (ours === undefined || theirs === ours) return undefined;
@@ -137,26 +136,26 @@ function originRefusal(from: MemberId, theirs: string | undefined, gate: Gate): 
   return { kind: "origin", reason: `the members started from different data (${origins}): ${remedy}` };
 }
 
-/** What ends the call of a member that is turned away. */
+/** Returns the trailers that end a refused call. */
 export function refusalFields({ kind, reason }: Refusal): readonly string[] {
   const code = kind === "frame" ? Code.INVALID_ARGUMENT : Code.FAILED_PRECONDITION;
   return [...statusFields({ code, message: `refused: ${reason}` }), keys.refusal, kind];
 }
 
-/** How a call to another member ended. */
+/** The final status of a call to a peer. */
 export interface CallEnd extends WireStatus {
-  /** Set if the other member has turned this one away. */
+  /** Set if the peer refused this member. */
   readonly refusal?: Refusal;
 }
 
-/** The end of a call that headers or trailers hold; undefined if they hold none. */
+/** Parses the final status from headers or trailers. Returns undefined if they contain none. */
 export function callEndIn(headers: FieldMap): CallEnd | undefined {
   const status = statusIn(headers);
   const kind = refusalKinds.find((each) => each === headers[keys.refusal]);
   return status === undefined || kind === undefined ? status : { ...status, refusal: { kind, reason: status.message } };
 }
 
-/** URLs are escaped, because they may have characters that a header may not. None if they cannot be read. */
+/** Parses the peer URLs, which are percent-encoded to be valid in a header. Returns an empty list if they are malformed. */
 function urls(headers: FieldMap): readonly string[] {
   const texts = (headers[keys.urls] ?? "").split(",").filter((text) => text !== "");
   try {

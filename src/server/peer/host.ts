@@ -1,4 +1,4 @@
-/** The service that other members call: checks who calls, and gives what they bring to the listener. */
+/** The server side of the peer protocol: checks each caller and passes Raft messages, snapshots and RPCs to the listener. */
 import type { Socket } from "node:net";
 import { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Receipt, SnapshotReply } from "../../../proto/gen/internal/raft.js";
@@ -25,30 +25,27 @@ export interface HostOptions {
   readonly observer: PeerObserver | undefined;
   readonly frameBytesMax: number;
   readonly listener: () => PeerListener | undefined;
-  /** Whether the caller is a member, as far as is known here. */
+  /** Whether `id` is in this member's view of the membership. */
   readonly isMember: (id: MemberId) => boolean;
-  /** A member has opened a stream, and says where it can be called itself. */
+  /** Called when a peer opens a Raft stream, with the peer URLs that it advertises. */
   readonly onStream: (from: MemberId, peerUrls: readonly string[]) => void;
-  /** The last stream of a member has ended. */
+  /** Called when a peer's last Raft stream ends. */
   readonly onNoStream: (from: MemberId) => void;
   readonly onFrame: (from: MemberId, nowMs: number) => void;
 }
 
-/** A member has one Raft stream on a connection, and a question now and then. */
+/** A peer uses one Raft stream per connection, plus an occasional unary RPC. */
 const streamsPerConnectionMax = 256;
-/**
- * Longest question. Callers that are not members may ask, too, and no honest question is longer than a member with its
- * URLs.
- */
+/** Maximum size of a unary request. Non-members can send these too, and the largest valid request is one member with its URLs. */
 const questionBytesMax = 256 * 1024;
 
 export class PeerHost {
   private readonly options: HostOptions;
   private readonly keepalive: Keepalive;
   private readonly streams = new Map<IncomingCall, MemberId>();
-  /** Members whose snapshot is arriving. */
+  /** Peers from which a snapshot is being received. */
   private readonly arriving = new Set<MemberId>();
-  /** Why each caller was turned away last: the log has each reason once, and not at every attempt. */
+  /** The last refusal reason for each caller, so that a reason is logged once instead of on every attempt. */
   private readonly lastRefusals = new Map<string, string>();
 
   constructor(options: HostOptions) {
@@ -56,7 +53,7 @@ export class PeerHost {
     this.keepalive = new Keepalive(options.clock);
   }
 
-  /** Serves a connection that is already decrypted. */
+  /** Serves a connection. TLS, if any, is already terminated. */
   serve(socket: Socket): void {
     const connection = new ServerConnection(socket, {
       streamWindowBytes: flowControlWindowBytes,
@@ -69,7 +66,7 @@ export class PeerHost {
     this.keepalive.watch(connection);
   }
 
-  /** Cuts the streams of members that have been removed meanwhile, and tells them why. */
+  /** Ends the streams of removed members with a "removed" refusal. */
   cutRemoved(): void {
     for (const [call, from] of this.streams) {
       if (this.options.gate.isRemoved(from)) {
@@ -123,7 +120,7 @@ export class PeerHost {
     if (messages.length > 0) listener()?.messages(messages);
   }
 
-  /** Ends a stream that brings an invalid frame. */
+  /** Ends a stream that delivered an invalid frame. */
   private broken(call: IncomingCall, error: unknown): void {
     if (error instanceof FrameError) {
       this.refuse(call, { kind: "frame", reason: `a frame is wrong: ${error.message}` });
@@ -158,7 +155,7 @@ export class PeerHost {
       call.finishWith(SnapshotReply, {});
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
-      this.options.logger.warn("a snapshot was not taken", { member: from, reason });
+      this.options.logger.warn("failed to receive a snapshot", { member: from, reason });
       call.finish(failed(`the snapshot was not taken: ${reason}`));
       if (error instanceof InvariantError) throw error;
     } finally {
@@ -180,20 +177,20 @@ export class PeerHost {
     call.finishWith(Answer, this.withOrigin(await listener.answer(from, question)));
   }
 
-  /** A joining member takes its origin from the cluster view. */
+  /** Adds the origin to a cluster view, from which a joining member adopts it. */
   private withOrigin(answer: Answer): Answer {
     if (answer.kind?.$case !== "clusterView") return answer;
     return { kind: { $case: "clusterView", value: { ...answer.kind.value, origin: this.options.gate.origin } } };
   }
 
-  /** The caller, if it is a member and speaks to this one. */
+  /** Returns the caller's id if it is a known member and passes the handshake. */
   private memberIn(hello: Hello): MemberId | undefined {
     const { from } = hello;
     const isKnown = from !== undefined && this.options.isMember(from);
     return isKnown && refusalOf(hello, this.options.gate) === undefined ? from : undefined;
   }
 
-  /** The caller; undefined if it is not let in, and has been told. */
+  /** Returns the caller's id if it passes the handshake. Otherwise refuses the call and returns undefined. */
   private admit(call: IncomingCall): MemberId | undefined {
     const hello = readHello(call.headers);
     const refusal = refusalOf(hello, this.options.gate);
@@ -215,13 +212,13 @@ export class PeerHost {
   private logRefusal(hello: Hello, refusal: Refusal): void {
     const caller = callerOf(hello);
     if (this.lastRefusals.get(caller) === refusal.reason) return;
-    // Anybody may call, under as many names as it likes.
+    // Bound the map: an unauthenticated caller can use any number of ids.
     if (this.lastRefusals.size >= streamsPerConnectionMax) this.lastRefusals.clear();
     this.lastRefusals.set(caller, refusal.reason);
     const { from, serverVersion } = hello;
-    // A mismatch of origins never resolves without an operator.
+    // An origin mismatch never resolves without an operator.
     const level = refusal.kind === "origin" ? "error" : "warn";
-    this.options.logger[level]("turned a member away", {
+    this.options.logger[level]("rejected a peer connection", {
       member: from,
       reason: refusal.reason,
       version: serverVersion,
@@ -239,7 +236,7 @@ function failed(message: string): WireStatus {
   return { code: Code.FAILED_PRECONDITION, message };
 }
 
-/** The question that a call brings; undefined if it cannot be read. */
+/** Reads the request of a unary call. Returns undefined if it cannot be read or decoded. */
 async function questionOf(call: IncomingCall): Promise<Question | undefined> {
   let question: Question | undefined;
   try {
@@ -251,7 +248,7 @@ async function questionOf(call: IncomingCall): Promise<Question | undefined> {
   return question;
 }
 
-/** The messages of a call, whose lengths are counted as they pass. */
+/** Yields the messages of a call and reports the size of each to `count`. */
 async function* counted(call: IncomingCall, count: (bytes: number) => void): AsyncGenerator<Uint8Array> {
   for await (const bytes of call.messages()) {
     count(bytes.length);
@@ -259,18 +256,18 @@ async function* counted(call: IncomingCall, count: (bytes: number) => void): Asy
   }
 }
 
-/** An answer may have to wait behind much that is being sent, so a connection gets several times this. */
+/** Keepalive ping interval. An ack can be queued behind a lot of data, so a connection gets several intervals to respond. */
 const pingMs = 5_000;
 /**
- * Counted in pings and not in time: while this process is suspended, it hears nobody, and that must not count as their
- * silence.
+ * Unacknowledged pings before a connection is closed. Counting pings instead of time avoids blaming the peer for a period in which this
+ * process was suspended.
  */
 const unansweredMax = 3;
 
-/** Closes connections whose other end is gone without a word: it pings each of them, and cuts those that do not answer. */
+/** Detects dead connections with HTTP/2 pings and closes them. */
 export class Keepalive {
   private readonly clock: Pick<Clock, "after">;
-  /** Pings that each connection has not answered. */
+  /** Number of unacknowledged pings on each connection. */
   private readonly unanswered = new Map<ServerConnection, number>();
   private cancel: (() => void) | undefined;
   private closed = false;
@@ -285,12 +282,12 @@ export class Keepalive {
     else this.unanswered.set(connection, 0);
   }
 
-  /** The connection is gone. */
+  /** Stops tracking a closed connection. */
   forget(connection: ServerConnection): void {
     this.unanswered.delete(connection);
   }
 
-  /** Cuts all connections. */
+  /** Closes all connections. */
   close(): void {
     this.closed = true;
     this.cancel?.();

@@ -1,4 +1,4 @@
-/** All that goes to one other member: messages in two lanes, questions, and one snapshot at a time. */
+/** The outgoing link to one peer: Raft messages in two lanes, unary RPCs, and one snapshot at a time. */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code } from "../../../proto/status.js";
 import type { MemberId, Message } from "../raft/types.js";
@@ -19,10 +19,10 @@ import { SnapshotSendError, sendSnapshotFile } from "./snapshot.js";
 import { Lane, type LaneEvents } from "./stream.js";
 import type { PeerObserver } from "./types.js";
 
-/** What all links of a member have in common. */
+/** Dependencies shared by all links of a member. */
 export interface LinkContext {
   readonly gate: Gate;
-  /** Where this member can be called. */
+  /** This member's advertised peer URLs. */
   readonly ownUrls: () => readonly string[];
   readonly clock: Clock;
   readonly random: Random;
@@ -32,23 +32,23 @@ export interface LinkContext {
   readonly observer: PeerObserver | undefined;
   /** Undefined until a listener is attached. */
   readonly listener: () => PeerListener | undefined;
-  /** Called with messages that have surely not left this member. */
+  /** Called with messages that were definitely not sent. */
   readonly unsent: (messages: readonly Message[]) => void;
 }
 
-/** Appends and proposals, which may be large, go in "bulk"; all that must never wait behind them goes in "urgent". */
+/** Appends and proposals, which can be large, use "bulk". Everything else uses "urgent" to avoid head-of-line blocking. */
 type LaneName = "urgent" | "bulk";
 
-/** Heartbeats, votes, reads and answers are small: a queue that is full of them belongs to a peer that takes nothing. */
+/** Heartbeats, votes, reads and replies are small, so this queue only fills up if the peer has stopped reading. */
 const urgentLimits = { messagesMax: 4_096, bytesMax: 1024 * 1024 };
-/** Bounded by bytes above all: thousands of small proposals may be forwarded at a time. */
+/** Mainly a byte limit: thousands of small proposals can be forwarded at once. */
 const bulkLimits = { messagesMax: 65_536, bytesMax: 16 * 1024 * 1024 };
-/** A slow line must not be cut because a ping waits behind a full queue: at 1 MiB/s, 16 MiB pass in this time. */
+/** Long enough not to drop a slow connection whose ping is behind a full queue: at 1 MiB/s, 16 MiB drain within this time. */
 const bulkUnansweredMs = 20_000;
 const connectTimeoutMs = 1_000;
-/** A member that stands still for no longer has not been away, as in etcd, whose connections to peers break after this time. */
+/** A peer that stalls for up to this long still counts as active, as in etcd, whose peer connections time out after 5 s. */
 const standstillMs = 5_000;
-/** Drops are reported at most so many times in an election timeout: about once a heartbeat. */
+/** Maximum drop reports per election timeout, or about one per heartbeat. */
 const reportsPerElection = 10;
 
 export class Link {
@@ -58,11 +58,11 @@ export class Link {
   private endpoints: readonly PeerEndpoint[];
   private readonly urgent: Lane;
   private readonly bulk: Lane;
-  /** The lanes that have a stream, and since when. */
+  /** The time at which each connected lane came up. */
   private readonly upSinceMs = new Map<LaneName, number>();
-  /** When the other member was heard: receipts of this member's pings, and frames of its own. */
+  /** Liveness in each direction: receipts for this member's pings, and frames sent by the peer. */
   private readonly heard: Readonly<Record<"receipts" | "frames", Pulse>>;
-  /** Receipts alone, with more patience. A lane that this side has cut for its silence does not end it. */
+  /** Liveness from receipts only, with a longer window. Not reset when this side closes a lane after a ping timeout. */
   private readonly active = new Pulse(standstillMs);
   private readonly end = new AbortController();
   private sending: Promise<void> | undefined;
@@ -84,8 +84,7 @@ export class Link {
   }
 
   /**
-   * The member has moved. Open streams are kept until they break: they lead to the right member, which has said who it
-   * is.
+   * Updates the peer's URLs. Open streams stay up until they break, because the handshake has verified that they reach the right member.
    */
   moveTo(peerUrls: readonly string[]): void {
     this.urls = peerUrls;
@@ -110,18 +109,18 @@ export class Link {
     this.bulk.ping(nowMs);
   }
 
-  /** This process stood still, so that unanswered pings prove nothing. */
+  /** Restarts the ping timeouts after this process was suspended, since a missing receipt then proves nothing. */
   restartPingTimers(nowMs: number): void {
     this.urgent.restartPingTimer(nowMs);
     this.bulk.restartPingTimer(nowMs);
   }
 
-  /** A frame of the other member has arrived. */
+  /** Records that a frame arrived from the peer. */
   frameArrived(nowMs: number): void {
     this.heard.frames.beat(nowMs);
   }
 
-  /** The other member has called this one, so it is there: lanes that are down dial now. */
+  /** Makes disconnected lanes dial without waiting for their backoff. Called when the peer has connected to this member. */
   dialNow(): void {
     this.urgent.dialNow();
     this.bulk.dialNow();
@@ -151,7 +150,7 @@ export class Link {
   }
 
   async sendSnapshot(snapshot: OutgoingSnapshot): Promise<void> {
-    if (this.sending !== undefined) throw new SnapshotSendError("another snapshot is on its way to this member");
+    if (this.sending !== undefined) throw new SnapshotSendError("another snapshot is already being sent to this peer");
     this.sending = this.transfer(snapshot);
     try {
       await this.sending;
@@ -170,10 +169,10 @@ export class Link {
     await Promise.all([this.urgent.close(), this.bulk.close(), snapshot]);
   }
 
-  /** Over a connection of its own, so that messages do not wait behind it. */
+  /** Sends a snapshot over a dedicated connection, so that it does not delay Raft messages. */
   private async transfer(snapshot: OutgoingSnapshot): Promise<void> {
     const endpoint = this.bulk.endpoint ?? this.urgent.endpoint;
-    if (endpoint === undefined) throw new SnapshotSendError("the member cannot be reached");
+    if (endpoint === undefined) throw new SnapshotSendError("the peer is unreachable");
     await sendSnapshotFile(snapshot, {
       connection: openConnection(endpoint, this.context.dialer),
       headers: this.headers(),
@@ -184,7 +183,7 @@ export class Link {
     });
   }
 
-  /** None for an invalid URL, which is logged: a mistake in another member's URLs must not stop this one. */
+  /** Logs an invalid URL and returns an empty list: a mistake in a peer's URLs must not stop this member. */
   private endpointOf(url: string): readonly PeerEndpoint[] {
     try {
       return [parsePeerUrl(url)];
@@ -225,7 +224,7 @@ export class Link {
         this.upSinceMs.set(name, clock.monotonicMs());
         if (!isUrgent) return;
         this.lastFailure = undefined;
-        logger.info("the link to a member stands", { member: this.id, urls: this.peerUrls });
+        logger.info("connected to peer", { member: this.id, urls: this.peerUrls });
         observer?.linked(this.id, "up");
       },
       down: ({ code, message: reason }, unsent) => {
@@ -235,9 +234,9 @@ export class Link {
         if (!isUrgent) return;
         this.heard.receipts.stop();
         if (code !== Code.CANCELLED) this.active.stop();
-        // A member that does not answer in this lane does not answer in the other either, which would wait longer.
+        // If the urgent lane is down, the bulk lane is too. Close it now instead of waiting for its longer ping timeout.
         this.bulk.cut(reason);
-        if (!this.end.signal.aborted) logger.warn("the link to a member broke", { member: this.id, reason });
+        if (!this.end.signal.aborted) logger.warn("lost connection to peer", { member: this.id, reason });
         observer?.linked(this.id, "down");
       },
       failed: (reason) => {
@@ -267,14 +266,14 @@ export class Link {
     if (refusal.kind === "removed") this.context.listener()?.removed();
   }
 
-  /** Logs each reason once, and not at every attempt. */
+  /** Logs a reason once instead of on every attempt. */
   private logFailure(reason: string): void {
     if (reason === this.lastFailure) return;
     this.lastFailure = reason;
-    this.context.logger.warn("no link to a member", { member: this.id, urls: this.peerUrls, reason });
+    this.context.logger.warn("failed to connect to peer", { member: this.id, urls: this.peerUrls, reason });
   }
 
-  /** The listener hears of it in a microtask, because it may be the one that is sending. */
+  /** Notifies the listener in a microtask, because the listener may be in the middle of sending. */
   private reportDrop(): void {
     const { clock, electionMs, listener, observer } = this.context;
     observer?.sendFailed(this.id);
@@ -287,13 +286,13 @@ export class Link {
   }
 }
 
-/** Tells since when something has been heard without a break. */
+/** Tracks how long a periodic signal has been arriving without interruption. */
 export class Pulse {
   private readonly windowMs: number;
   private firstMs = 0;
   private lastMs: number | undefined;
 
-  /** More than `windowMs` without a beat is a break. */
+  /** A gap of more than `windowMs` between beats is an interruption. */
   constructor(windowMs: number) {
     this.windowMs = windowMs;
   }
@@ -307,7 +306,7 @@ export class Pulse {
     this.lastMs = undefined;
   }
 
-  /** The first beat after the last break; undefined during one. */
+  /** Returns the time of the first beat after the last interruption, or undefined during an interruption. */
   sinceMs(nowMs: number): number | undefined {
     return this.lastMs !== undefined && nowMs - this.lastMs <= this.windowMs ? this.firstMs : undefined;
   }

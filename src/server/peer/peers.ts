@@ -1,26 +1,23 @@
 /**
- * How members reach each other. A member listens for the others and keeps a link to each; what comes from them is given
- * to one listener, the replica.
+ * The peer transport. A member listens for its peers and maintains a link to each. All incoming traffic goes to one listener, the replica.
  *
- * A link has two lanes. Each is a gRPC stream over a connection of its own, which only carries messages away from the
- * member that opened it; back come receipts of its pings. Appends and forwarded proposals, which may be large, take the
- * bulk lane. Heartbeats, votes, reads and all replies take the urgent one, so that they never wait behind data: a
- * heartbeat that is late by an election timeout costs the leader its place. Questions share the urgent lane's
- * connection. A snapshot has a connection of its own, one at a time for each member, and a limit on its speed.
+ * A link has two lanes. Each lane is a gRPC stream on its own connection and carries messages in one direction, from the member that opened
+ * it. Only ping receipts flow back. Appends and forwarded proposals, which can be large, use the bulk lane. Heartbeats, votes, reads and
+ * all replies use the urgent lane, so that they never queue behind data: a heartbeat that is an election timeout late causes an election.
+ * Unary RPCs share the urgent lane's connection. Snapshots are rate-limited and use a dedicated connection, one at a time per peer.
  *
- * Nothing is sent again here. As long as a lane has no stream, or when its queue is full, messages are dropped, and
- * what was on its way when a stream broke is lost: Raft repairs that, and old messages help nobody. The listener hears
- * about it in three ways:
- * - `unreachable`: messages to this member were dropped, at most about once a heartbeat.
- * - `unsent`: these forwarded proposals have surely not left, so that their clients can be told that nothing was
- *   written. Of proposals that were on their way nobody knows that, and they are not among them.
- * - `refused`: the member's host is there and its process is not, which saves waiting for an election timeout.
+ * The transport never retransmits. A lane drops messages while it has no stream or its queue is full, and messages in flight are lost when
+ * a stream breaks. Raft recovers from the loss, and stale messages are useless. The listener gets three notifications:
+ * - `unreachable`: messages to the peer were dropped. Reported at most about once per heartbeat.
+ * - `unsent`: these forwarded proposals were definitely not sent, so they cannot have been appended. Proposals that were in flight are not
+ *   included, because their outcome is unknown.
+ * - `refused`: the peer's host is up but its process is not, so there is no need to wait for an election timeout.
  *
- * A lane that breaks dials again at once, then with growing pauses, and at once again when the other member calls. A
- * link counts as connected while both lanes have a stream and both members hear each other.
+ * A broken lane redials immediately, then with exponential backoff. An incoming call from the peer cuts the backoff short. A link counts as
+ * connected while both lanes have a stream and traffic arrives in both directions.
  *
- * A caller must have the same cluster id and origin, and not be removed. It need not be known here: this member may lag
- * behind the change that added it, which is also why callers say where they can be called themselves.
+ * A caller must have the same cluster id and origin, and must not have been removed. It does not have to be a known member, because this
+ * member may not have applied the change that added it yet. For the same reason, callers send their own peer URLs.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -37,10 +34,10 @@ import { SnapshotSendError } from "./snapshot.js";
 import type { PeerNetwork, PeerOptions } from "./types.js";
 
 const frameBytesMaxDefault = 64 * 1024 * 1024;
-/** Pings in an election timeout: several, so that a late receipt does not make a link look dead. */
+/** Several pings per election timeout, so that one late receipt does not make a link look dead. */
 const pingsPerElection = 4;
 
-/** Listens at once; links come with `setMembers`. Rejects with PeerUrlError or the system's error. */
+/** Starts listening. `setMembers` opens the links. Rejects with PeerUrlError or a system error. */
 export async function startPeers(options: PeerOptions): Promise<PeerNetwork> {
   const room = new Room(options);
   await room.listen();
@@ -115,7 +112,7 @@ class Room implements PeerNetwork {
     const unsent: Message[] = [];
     for (const message of messages) {
       const { memberId } = this.options;
-      invariant(message.from === memberId, "a message of another member is to be sent", {
+      invariant(message.from === memberId, "attempted to send a message on behalf of another member", {
         from: message.from,
         memberId,
       });
@@ -136,7 +133,7 @@ class Room implements PeerNetwork {
 
   async sendSnapshot(to: MemberId, snapshot: OutgoingSnapshot): Promise<void> {
     const link = this.links.get(to);
-    if (link === undefined) throw new SnapshotSendError("there is no link to this member");
+    if (link === undefined) throw new SnapshotSendError("no link to this peer");
     await link.sendSnapshot(snapshot);
   }
 
@@ -167,14 +164,14 @@ class Room implements PeerNetwork {
     return this.options.forgotten?.has(id) === true;
   }
 
-  /** Another member has opened a stream. A link that is up is left alone, whatever URLs the caller names. */
+  /** Handles a stream opened by a peer. If the link to that peer is up, the URLs that it advertises are ignored. */
   private called(from: MemberId, peerUrls: readonly string[]): void {
     const isReached = this.links.get(from)?.isUp ?? false;
     if (!isReached && from !== this.options.memberId && this.book.called(from, peerUrls)) this.relink();
     this.links.get(from)?.dialNow();
   }
 
-  /** Opens, moves and closes links until they are those of the address book. */
+  /** Opens, updates and closes links to match the address book. */
   private relink(): void {
     if (this.isClosed) return;
     const wanted = new Map(this.book.addresses().map((address) => [address.id, address]));
@@ -197,8 +194,8 @@ class Room implements PeerNetwork {
   }
 
   /**
-   * Reports proposals only, since Raft repairs the loss of all else; in a microtask, because the listener may be the
-   * one that sends.
+   * Reports only proposals, since Raft recovers from the loss of other messages. Uses a microtask, because the listener may be in the
+   * middle of sending.
    */
   private reportUnsent(messages: readonly Message[]): void {
     const proposals = messages.filter((message) => message.kind === "proposeForward");
@@ -211,7 +208,7 @@ class Room implements PeerNetwork {
   private schedulePing(): void {
     this.cancelPing = this.options.clock.after(this.pingMs, () => {
       const nowMs = this.options.clock.monotonicMs();
-      // Receipts may have come and not been read yet, because this process was suspended.
+      // If this process was suspended, receipts may have arrived without being read yet.
       const stoodStill = nowMs - this.lastPingMs > this.pingMs * 2;
       this.lastPingMs = nowMs;
       for (const link of this.links.values()) {
@@ -227,12 +224,12 @@ function sameUrls(address: PeerAddress, link: Link): boolean {
   return JSON.stringify(address.peerUrls) === JSON.stringify(link.peerUrls);
 }
 
-/** Callers that are not known as members. Without certificates, anybody may call under any id. */
+/** Maximum number of tracked callers that are not known members. Without certificates, a caller can claim any id. */
 const strangersMax = 16;
 
 /**
- * Where the other members are: as the replica knows it, and as they say themselves when they call. A member that was
- * away while another joined or moved does not know its address, and could not even answer it when it leads.
+ * Peer addresses, from the membership and from the URLs that callers advertise. Without the latter, a member that was offline while a peer
+ * joined or moved could not reply to that peer, even if the peer is the leader.
  */
 export class AddressBook {
   private members: ReadonlyMap<MemberId, PeerAddress> = new Map();
@@ -246,7 +243,7 @@ export class AddressBook {
     return this.members.has(id);
   }
 
-  /** A member has called and said where it is. Returns whether that was not known. */
+  /** Records the URLs that a caller advertises. Returns true if the address book changed. */
   called(id: MemberId, peerUrls: readonly string[]): boolean {
     const known = [...(this.members.get(id)?.peerUrls ?? []), ...(this.callers.get(id) ?? [])];
     if (peerUrls.every((url) => known.includes(url))) return false;
@@ -255,15 +252,12 @@ export class AddressBook {
     return true;
   }
 
-  /**
-   * The last stream of a caller has ended, and what it said ends with it. Returns whether its address is unknown
-   * without it.
-   */
+  /** Forgets a caller's advertised URLs after its last stream has ended. Returns true if that leaves the caller without an address. */
   hungUp(id: MemberId): boolean {
     return this.callers.delete(id) && !this.isMember(id);
   }
 
-  /** Members and callers, with every URL that is known of each. */
+  /** Returns all members and callers, each with all of its known URLs. */
   addresses(): readonly PeerAddress[] {
     return [...this.members.keys(), ...this.strangers()].map((id) => ({
       id,
@@ -276,29 +270,29 @@ export class AddressBook {
   }
 }
 
-/** More members and their snapshots than any cluster has, and few enough to leave open files for clients. */
+/** Enough for the lanes and snapshots of any cluster, and low enough to leave file descriptors for clients. */
 const connectionsMax = 256;
 
-/** The sockets that other members connect to. Their opener closes them. */
+/** The listening sockets for peers. The code that opened them must close them. */
 export interface PeerPorts {
-  /** With the ports that the system chose where 0 was asked for. */
+  /** The bound URLs, with port 0 replaced by the port that the OS assigned. */
   readonly urls: readonly string[];
-  /** Stops listening and cuts all connections. */
+  /** Stops listening and closes all connections. */
   close(): Promise<void>;
 }
 
 export interface PortOptions {
-  /** Needed for URLs with TLS. */
+  /** Required for TLS URLs. */
   readonly admission: Admission | undefined;
   readonly complaints: RefusalLog;
-  /** Other processes may listen on the same TCP ports. */
+  /** Whether other processes may listen on the same TCP ports. */
   readonly reusePort: boolean;
   readonly admit: Admit;
-  /** Owns each connection it gets. */
+  /** Takes ownership of each accepted connection. */
   readonly onConnection: (socket: Socket) => void;
 }
 
-/** Opens all or none. Rejects with PeerUrlError or the system's error. */
+/** Listens on all URLs, or on none if one fails. Rejects with PeerUrlError or a system error. */
 export async function openPorts(urls: readonly string[], options: PortOptions): Promise<PeerPorts> {
   const ports: Port[] = [];
   const close = async (): Promise<void> => {
@@ -321,7 +315,7 @@ class Port {
   private readonly givenUrl: string;
   private readonly reusePort: boolean;
   private readonly server: Server;
-  /** All connections, also during their TLS handshake. */
+  /** All connections, including those still in the TLS handshake. */
   private readonly sockets = new Set<Socket>();
 
   constructor(url: string, options: PortOptions) {
@@ -356,15 +350,15 @@ class Port {
   private keep(socket: Socket): void {
     this.sockets.add(socket);
     socket.once("close", () => this.sockets.delete(socket));
-    // The calls on a broken connection end by themselves.
+    // Destroying the socket also ends the calls on it.
     socket.on("error", () => socket.destroy());
   }
 }
 
-/** What takes new connections: for a URL with TLS, only callers that it lets in get any further. */
+/** Returns the handler for new connections. On a TLS URL, it passes on only the connections that `admission` accepts. */
 function acceptorFor(url: string, { admission, complaints, onConnection }: PortOptions): (socket: Socket) => void {
   if (!parsePeerUrl(url).secure) return onConnection;
-  if (admission === undefined) throw new PeerUrlError(`cannot listen on ${url}: no certificate and key are given`);
+  if (admission === undefined) throw new PeerUrlError(`cannot listen on ${url}: no certificate and key are configured`);
   const acceptor = new TlsAcceptor({
     admission,
     protocols: ["h2"],

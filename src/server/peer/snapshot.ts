@@ -1,4 +1,4 @@
-/** Snapshots between members: one sends its state file in chunks, the other passes it on only if every byte is right. */
+/** Snapshot transfer between peers. The sender streams its state file in chunks, and the receiver verifies the size and SHA-256. */
 import { createHash } from "node:crypto";
 import { type SnapshotEnd, SnapshotPart, type SnapshotStart } from "../../../proto/gen/internal/raft.js";
 import { Code } from "../../../proto/status.js";
@@ -12,51 +12,51 @@ import type { Clock } from "../runtime/clock.js";
 import { OutgoingCall } from "./call.js";
 import { type Connection, methods } from "./connection.js";
 
-/** A snapshot did not arrive, or was not wanted; the message says which. */
+/** Thrown when a snapshot transfer fails or the peer refuses the snapshot. */
 export class SnapshotSendError extends Error {
   override readonly name = "SnapshotSendError";
 }
 
 export interface SnapshotRoute {
-  /** Closed at the end, whether the snapshot has arrived or not. */
+  /** Closed when the transfer ends, whether or not it succeeded. */
   readonly connection: Connection;
   readonly headers: Readonly<Record<string, string>>;
   readonly signal: AbortSignal;
   readonly clock: Clock;
-  /** How long the peer may take to let the transfer begin. */
+  /** Maximum wait for the peer to accept the call. */
   readonly openTimeoutMs: number;
   readonly onSent: (bytes: number) => void;
 }
 
-/** What stands before the data of a message: the frame's header, the tag, and a length that always has two bytes. */
+/** Size of a data message's prefix: the gRPC frame header, the protobuf tag, and a length that always takes two bytes. */
 const partHeadBytes = frameHeaderBytes + 3;
 /**
- * A message with its head fills one frame of HTTP/2, so that the receiver takes it as it comes: to put a longer one
- * together costs it more than all else.
+ * A message with its prefix fills exactly one HTTP/2 frame, so the receiver does not have to reassemble it. Reassembly would be the
+ * receiver's largest cost.
  */
 const partBytes = framePayloadBytes;
 const partDataBytes = partBytes - partHeadBytes;
-/** What is read and written at once, since each of it wakes another thread: half a mebibyte. */
+/** Messages per read and write (512 KiB in total). They are batched because each I/O call wakes another thread. */
 const chunkParts = 32;
 /**
- * Buffers for chunks: one is read while the others leave. They are used again and again, because a gigabyte of short-lived
- * memory keeps the collector at work for seconds, in the thread that serves clients.
+ * Number of chunk buffers: one is filled while the others are sent. They are reused, because a gigabyte of short-lived buffers causes
+ * seconds of garbage collection on the thread that serves clients.
  */
 const chunkCount = 4;
-/** What says in protobuf that `SnapshotPart.data` follows: field 2, of bytes. */
+/** Protobuf tag of `SnapshotPart.data`: field 2, length-delimited. */
 const dataTag = (2 << 3) | 2;
 /**
- * No faster than this, however fast the peer takes it: the member that is behind can wait a little longer, the leader's
- * clients cannot. On few processors a transfer without a limit doubles their latency.
+ * Rate limit for a transfer. The lagging member can wait, but the leader's clients cannot: with few CPUs, an unthrottled transfer doubles
+ * their latency.
  */
 const paceBytesPerSecond = 160 * 1024 * 1024;
-/** After a delay the transfer may be faster for a while, to make up for at most this much lost time. */
+/** Maximum lost time that the rate limiter makes up for with a burst after a delay. */
 const creditMs = 10;
 const replyBytesMax = 1024;
 
 /**
- * Resolves when the peer reports that it has installed the snapshot. Rejects with {@link SnapshotSendError}, or with the error of the
- * snapshot's content if that cannot be read or is cancelled.
+ * Resolves when the peer reports that it has installed the snapshot. Rejects with {@link SnapshotSendError}, or with the content's own
+ * error if reading it fails or is cancelled.
  */
 export async function sendSnapshotFile(snapshot: OutgoingSnapshot, route: SnapshotRoute): Promise<void> {
   const ended = linkSignals(route.signal, snapshot.content.signal);
@@ -82,7 +82,7 @@ async function sendOver(call: SnapshotCall, snapshot: OutgoingSnapshot): Promise
     await call.write(encode({ $case: "end", value: { sizeBytes: BigInt(sizeBytes), sha256: chunks.digest() } }));
     await call.finish();
   } catch (error) {
-    // The peer's reason says more than that the stream broke.
+    // Prefer the peer's reason, which is more specific than a broken stream.
     throw (await call.abandon()) ?? error;
   }
 }
@@ -101,11 +101,11 @@ async function sendData(call: SnapshotCall, chunks: FileChunks): Promise<void> {
   }
 }
 
-/** Memory for some messages of data, one after the other. */
+/** A reusable buffer for consecutive data messages. */
 class Chunk {
   readonly bytes = Buffer.allocUnsafeSlow(chunkParts * partBytes);
 
-  /** Splits `data` into messages, and returns them. */
+  /** Splits `data` into framed messages and returns them. */
   framed(data: Uint8Array): Buffer {
     const { bytes } = this;
     let end = 0;
@@ -140,12 +140,12 @@ class FileChunks {
     return this.hash.digest();
   }
 
-  /** The next messages in their frames, a view of `chunk`; undefined at the end. */
+  /** Returns the next framed messages as a view into `chunk`, or undefined at the end. */
   async next(chunk: Chunk): Promise<Buffer | undefined> {
     const { content, buffer, sizeBytes, position } = this;
     if (position === sizeBytes) return undefined;
     const bytes = await content.read(buffer.subarray(0, sizeBytes - position));
-    if (bytes === 0) throw new SnapshotSendError(`the file ends at ${position} of ${sizeBytes} bytes`);
+    if (bytes === 0) throw new SnapshotSendError(`the snapshot ended after ${position} of ${sizeBytes} bytes`);
     this.position += bytes;
     const data = buffer.subarray(0, bytes);
     this.hash.update(data);
@@ -157,7 +157,7 @@ function encode(kind: NonNullable<SnapshotPart["kind"]>): Uint8Array {
   return encodeFrame(SnapshotPart, { kind });
 }
 
-/** The call that carries a snapshot. Its failure ends everything that waits for it. */
+/** The gRPC call that carries a snapshot. If the call fails, all pending waits end. */
 class SnapshotCall {
   readonly opened: Promise<void>;
   private readonly call: OutgoingCall;
@@ -166,9 +166,9 @@ class SnapshotCall {
   private readonly clock: Clock;
   private failure: SnapshotSendError | undefined;
   private isOver = false;
-  /** Ends each wait for bytes to be taken. */
+  /** Callbacks that resolve the pending writes. */
   private readonly waiting = new Set<() => void>();
-  /** When all that was sent so far would have left at the highest speed. */
+  /** The time at which everything sent so far would have been sent at the rate limit. */
   private paidUntilMs = -Infinity;
 
   constructor(route: SnapshotRoute) {
@@ -187,8 +187,8 @@ class SnapshotCall {
   }
 
   /**
-   * Resolves when the system has taken the message, as fast as the peer reads, and its memory may be used again; or
-   * when the call is over, which {@link check} tells.
+   * Resolves once the OS has accepted the message and its buffer can be reused, which depends on how fast the peer reads. Also resolves if
+   * the call ends: use {@link check} to detect a failure.
    */
   write(message: Uint8Array): Promise<void> {
     if (this.isOver) return Promise.resolve();
@@ -203,7 +203,7 @@ class SnapshotCall {
     });
   }
 
-  /** Waits until more may be sent after these bytes. */
+  /** Waits as long as the rate limit requires after sending `sentBytes`. */
   async keepPace(sentBytes: number): Promise<void> {
     const nowMs = this.clock.monotonicMs();
     this.paidUntilMs = Math.max(this.paidUntilMs, nowMs - creditMs) + (sentBytes / paceBytesPerSecond) * 1000;
@@ -216,17 +216,17 @@ class SnapshotCall {
     if (this.failure !== undefined) throw this.failure;
   }
 
-  /** Ends the transfer. Resolves when the peer has confirmed it, throws {@link SnapshotSendError} if it refuses. */
+  /** Ends the transfer and waits for the peer's confirmation. Throws {@link SnapshotSendError} if the peer refuses the snapshot. */
   async finish(): Promise<void> {
     this.call.end();
     await this.answered;
     this.check();
   }
 
-  /** Gives up. Resolves to the peer's reason, if it gave one. */
+  /** Cancels the call. Resolves to the error that the peer reported, if any. */
   async abandon(): Promise<SnapshotSendError | undefined> {
     const said = this.failure;
-    this.call.cancel("given up");
+    this.call.cancel("aborted by the sender");
     await this.answered;
     return said;
   }
@@ -241,19 +241,21 @@ class SnapshotCall {
   }
 
   private async untilOpen({ clock, openTimeoutMs }: SnapshotRoute): Promise<void> {
-    const stop = clock.after(openTimeoutMs, () => this.call.cancel(`no answer within ${openTimeoutMs} ms`));
+    const stop = clock.after(openTimeoutMs, () =>
+      this.call.cancel(`timed out after ${openTimeoutMs} ms waiting for the peer to respond`),
+    );
     await Promise.race([this.call.opened, this.answered]);
     stop();
     this.check();
   }
 }
 
-/** What arrived is not a whole and unchanged snapshot. */
+/** Thrown when a received snapshot is incomplete or corrupt. */
 export class SnapshotBroken extends Error {
   override readonly name = "SnapshotBroken";
 }
 
-/** Receives a whole snapshot. Rejects with {@link SnapshotBroken} or the sink's error, after telling the sink to abort. */
+/** Receives a snapshot into a sink. On failure, aborts the sink and rejects with {@link SnapshotBroken} or the sink's error. */
 export async function receiveSnapshotParts(
   parts: AsyncIterable<Uint8Array>,
   from: MemberId,

@@ -1,6 +1,6 @@
 /**
- * One lane of a link: dials until a stream is open, feeds it from a bounded queue, and dials again when it breaks.
- * Messages that come while there is no stream are dropped: Raft repairs what is lost, and old messages help nobody.
+ * One lane of a peer link: dials until a stream is open, feeds the stream from a bounded queue, and redials when it breaks. Messages are
+ * dropped while there is no stream, because Raft recovers from the loss and stale messages are useless.
  */
 import { connect } from "node:net";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
@@ -16,12 +16,12 @@ import type { CallEnd, Refusal } from "./handshake.js";
 
 export interface LaneOptions {
   readonly to: MemberId;
-  /** Where the other member is, asked for before each round of attempts; they are tried in turn. */
+  /** Returns the peer's endpoints. Called before each round of dialing, which tries them in order. */
   readonly endpoints: () => readonly PeerEndpoint[];
   readonly headers: () => Readonly<Record<string, string>>;
   readonly dialer: TlsDialer;
   readonly limits: QueueLimits;
-  /** How long a ping may stay unanswered before the stream is cut. */
+  /** Maximum wait for a ping receipt before the stream is closed. */
   readonly unansweredMsMax: number;
   readonly connectTimeoutMs: number;
   readonly clock: Clock;
@@ -31,11 +31,11 @@ export interface LaneOptions {
 
 export interface LaneEvents {
   up(): void;
-  /** The stream broke. What was on its way may be lost; `unsent` had not left. */
+  /** The stream broke. Messages in flight may be lost. The messages in `unsent` were never sent. */
   down(end: CallEnd, unsent: readonly Message[]): void;
-  /** A round of attempts ended without a stream. */
+  /** Dialing failed on every endpoint. */
   failed(reason: string): void;
-  /** Once there has been a stream: all hosts are there and refuse connections, so the member's process is gone. */
+  /** Every endpoint refused the connection, so the peer's process is down. Only reported if the lane has been up before. */
   refused(): void;
   turnedAway(refusal: Refusal): void;
   sent(bytes: number): void;
@@ -44,20 +44,17 @@ export interface LaneEvents {
 
 const backoffMs = { first: 50, max: 1_000 };
 /**
- * The time limit of an attempt grows with each failure, up to this many times: on a busy machine a handshake takes
- * longer, and with a short limit it would never succeed.
+ * The connect timeout grows with each failure, up to this factor. Handshakes are slower on a busy machine and might never finish within a
+ * short timeout.
  */
 const timeoutFactorMax = 3;
-/** A stream that breaks sooner counts as a failed attempt, or two members could dial each other without a pause. */
+/** A stream that breaks within this time counts as a failed attempt. Otherwise two members could redial in a tight loop. */
 const steadyMs = 100;
-/** Largest frame that is made of several messages. */
+/** Maximum size of a frame that batches several messages. */
 const frameBytesMax = 512 * 1024;
-/** Bytes handed to the stream and not yet to the system. Two large frames, so that one is encoded while one leaves. */
+/** Maximum bytes written to the stream but not yet accepted by the OS. Two large frames, so that encoding and sending overlap. */
 const inflightBytesMax = 1024 * 1024;
-/**
- * With less than this in the queue, the next frame waits until the one before it has left, and takes along what comes
- * meanwhile.
- */
+/** While less than this is queued, the next frame waits for the previous one to be sent, so that it can batch more messages. */
 const batchBytesMin = 64 * 1024;
 
 export class Lane {
@@ -68,10 +65,10 @@ export class Lane {
   private stream: RaftStream | undefined;
   private inflightBytes = 0;
   private pingDue = false;
-  /** When the oldest ping became due that has no receipt yet. */
+  /** The time at which the oldest unacknowledged ping was due. */
   private unansweredSinceMs: number | undefined;
   private wasUp = false;
-  /** Ends the pause between two attempts. */
+  /** Interrupts the backoff between two attempts. */
   private wake: () => void = () => undefined;
 
   constructor(options: LaneOptions) {
@@ -85,7 +82,7 @@ export class Lane {
     return this.stream?.connection;
   }
 
-  /** Where the open stream leads to. */
+  /** The endpoint of the open stream. */
   get endpoint(): PeerEndpoint | undefined {
     return this.stream?.endpoint;
   }
@@ -94,26 +91,26 @@ export class Lane {
     return this.stream === undefined ? "dropped" : this.queue.push(message);
   }
 
-  /** Sends what is queued, as far as the stream takes it now. */
+  /** Sends queued messages, up to the in-flight limit. */
   flush(): void {
     while (this.stream !== undefined && !this.queue.isEmpty && this.mayWrite()) {
       this.write(this.stream, this.queue.take(frameBytesMax));
     }
   }
 
-  /** Asks for a receipt, and cuts a stream that has not answered for too long. */
+  /** Sends a ping, or closes the stream if an earlier ping has timed out. */
   ping(nowMs: number): void {
     if (this.stream === undefined) return;
     this.unansweredSinceMs ??= nowMs;
     if (nowMs - this.unansweredSinceMs > this.options.unansweredMsMax) {
-      this.stream.close(`silent for ${Math.round(nowMs - this.unansweredSinceMs)} ms`);
+      this.stream.close(`no response to pings for ${Math.round(nowMs - this.unansweredSinceMs)} ms`);
       return;
     }
     this.pingDue = true;
     if (this.inflightBytes === 0) this.write(this.stream, this.queue.take(frameBytesMax));
   }
 
-  /** This process stood still, so that an unanswered ping proves nothing. */
+  /** Restarts the ping timeout after this process was suspended, since a missing receipt then proves nothing. */
   restartPingTimer(nowMs: number): void {
     if (this.unansweredSinceMs !== undefined) this.unansweredSinceMs = nowMs;
   }
@@ -122,7 +119,7 @@ export class Lane {
     this.stream?.close(reason);
   }
 
-  /** The other member is there: dials now instead of after the pause. */
+  /** Skips the current backoff and dials immediately. */
   dialNow(): void {
     this.wake();
   }
@@ -161,7 +158,7 @@ export class Lane {
       const upSinceMs = this.options.clock.monotonicMs();
       if (stream !== undefined) await this.serve(stream);
       const upMs = this.options.clock.monotonicMs() - upSinceMs;
-      // After a break the first attempt is at once, so that a process that is gone is noticed within milliseconds.
+      // Redial immediately after a stable stream breaks, to detect a dead process within milliseconds.
       failures = stream !== undefined && upMs >= steadyMs ? 0 : failures + 1;
       if (failures > 0) await this.pause(failures);
     }
@@ -181,20 +178,20 @@ export class Lane {
     if (end.refusal !== undefined) this.options.events.turnedAway(end.refusal);
   }
 
-  /** One attempt at each URL, in turn. */
+  /** Tries each endpoint once, in order. */
   private async dial(failures: number): Promise<RaftStream | undefined> {
     const { events, clock, connectTimeoutMs } = this.options;
     const endpoints = this.options.endpoints();
     const openTimeoutMs = connectTimeoutMs * Math.min(1 + failures, timeoutFactorMax);
     const { signal } = this.end;
     let refusedCount = 0;
-    let reason = "it has no peer URL";
+    let reason = "the peer has no valid URL";
     for (const endpoint of endpoints) {
       const found = await probe(endpoint, { clock, timeoutMs: connectTimeoutMs, signal });
       if (signal.aborted) return undefined;
       if (found === "refused") refusedCount += 1;
       if (found !== "open") {
-        reason = found === "refused" ? "connection refused" : "no connection";
+        reason = found === "refused" ? "connection refused" : "host unreachable";
         continue;
       }
       const stream = this.open(endpoint, openTimeoutMs);
@@ -228,7 +225,7 @@ export class Lane {
   private async pause(failures: number): Promise<void> {
     const { clock, random } = this.options;
     const longestMs = Math.min(backoffMs.first * 2 ** Math.min(failures - 1, 10), backoffMs.max);
-    // Half of it is random, so that members that lost each other at the same time do not all come back at the same time.
+    // Half of the delay is jitter, so that members that disconnected together do not all redial together.
     const delayMs = longestMs / 2 + random.below(longestMs / 2 + 1);
     if (this.end.signal.aborted) return;
     await new Promise<void>((resolve) => {
@@ -243,26 +240,25 @@ export class Lane {
 }
 
 export interface StreamOptions {
-  /** The stream owns it from here on. */
+  /** The stream takes ownership of the connection. */
   readonly connection: Connection;
-  /** Where the connection leads to. */
   readonly endpoint: PeerEndpoint;
   readonly headers: Readonly<Record<string, string>>;
   readonly clock: Clock;
-  /** How long the other side may take to let the stream in. */
+  /** Maximum wait for the peer to accept the stream. */
   readonly openTimeoutMs: number;
   readonly onReceipt: (receipt: Receipt) => void;
-  /** Ends the stream. */
+  /** Closes the stream when aborted. */
   readonly signal: AbortSignal;
 }
 
 const receiptBytesMax = 1024;
 
-/** One outgoing stream of frames, over a connection of its own. */
+/** An outgoing stream of Raft frames on a dedicated connection. */
 export class RaftStream {
   readonly connection: Connection;
   readonly endpoint: PeerEndpoint;
-  /** Resolves once: when the other side has let the stream in, or when the stream is over before that. */
+  /** Resolves to "open" when the peer accepts the stream, or to the final status if the stream ends first. */
   readonly opened: Promise<"open" | CallEnd>;
   readonly ended: Promise<CallEnd>;
   private readonly call: OutgoingCall;
@@ -283,7 +279,7 @@ export class RaftStream {
   }
 
   /**
-   * Sends a frame with its header, or a piece of one. `written` is called when the system has taken it, which is as fast as the other side
+   * Sends a frame with its header, or part of one. Calls `written` once the OS has accepted the bytes, which depends on how fast the peer
    * reads.
    */
   write(frame: Uint8Array, written: () => void): void {
@@ -299,7 +295,7 @@ export class RaftStream {
     try {
       receipt = Receipt.decode(bytes);
     } catch {
-      this.close("it answers with bytes that are no receipt");
+      this.close("the peer sent an invalid ping receipt");
       return;
     }
     onReceipt(receipt);
@@ -314,7 +310,9 @@ export class RaftStream {
   }
 
   private async untilOpen({ clock, openTimeoutMs }: StreamOptions): Promise<"open" | CallEnd> {
-    const cancel = clock.after(openTimeoutMs, () => this.close(`no answer within ${openTimeoutMs} ms`));
+    const cancel = clock.after(openTimeoutMs, () =>
+      this.close(`timed out after ${openTimeoutMs} ms waiting for the peer to respond`),
+    );
     const first = await this.call.opened;
     cancel();
     return first === "open" ? first : await this.ended;
@@ -326,10 +324,10 @@ export interface QueueLimits {
   readonly bytesMax: number;
 }
 
-/** What a message takes in a frame besides its data, roughly. */
+/** Approximate size of a message in a frame, excluding its payload. */
 const headBytes = 64;
 
-/** Messages that wait for their turn on a lane, bounded by number and by bytes. */
+/** The send queue of a lane, bounded by message count and by bytes. */
 export class SendQueue {
   private readonly limits: QueueLimits;
   private waiting: { readonly message: Message; readonly bytes: number }[] = [];
@@ -347,7 +345,7 @@ export class SendQueue {
     return this.waiting.length === 0;
   }
 
-  /** "dropped" if there is no room. An empty queue takes any message, however large. */
+  /** Returns "dropped" if the queue is full. An empty queue accepts a message of any size. */
   push(message: Message): "queued" | "dropped" {
     const bytes = headBytes + dataBytes(message);
     const full = this.waiting.length >= this.limits.messagesMax || this.byteCount + bytes > this.limits.bytesMax;
@@ -357,7 +355,7 @@ export class SendQueue {
     return "queued";
   }
 
-  /** Takes the oldest messages: as many as fit into `bytesMax`, and one at least. */
+  /** Removes and returns the oldest messages that fit in `bytesMax`, but at least one. */
   take(bytesMax: number): readonly Message[] {
     let count = 0;
     let bytes = 0;
@@ -372,23 +370,23 @@ export class SendQueue {
     return taken.map((each) => each.message);
   }
 
-  /** Takes all messages. */
+  /** Removes and returns all messages. */
   drain(): readonly Message[] {
     return this.take(Number.POSITIVE_INFINITY);
   }
 }
 
-/** "refused": the host is there and the process is not. "unreachable": nothing is known. */
+/** "refused" means that the host is up but the process is not. "unreachable" allows no conclusion about the process. */
 export type ProbeResult = "open" | "refused" | "unreachable";
 
 export interface ProbeOptions {
   readonly clock: Clock;
   readonly timeoutMs: number;
-  /** Gives up: "unreachable". */
+  /** Aborts the probe, which then returns "unreachable". */
   readonly signal: AbortSignal;
 }
 
-/** Finds out whether anybody listens at a peer's address, without a word of gRPC. */
+/** Checks whether anything listens at a peer's address, by opening a plain connection. */
 export function probe(endpoint: PeerEndpoint, { clock, timeoutMs, signal }: ProbeOptions): Promise<ProbeResult> {
   return new Promise((resolve) => {
     const socket = connect(endpoint.place);
@@ -402,12 +400,12 @@ export function probe(endpoint: PeerEndpoint, { clock, timeoutMs, signal }: Prob
     const cancel = clock.after(timeoutMs, giveUp);
     signal.addEventListener("abort", giveUp, { once: true });
     socket.once("connect", () => settle("open"));
-    // It is never removed: a destroyed socket may still report an error.
+    // Never remove this listener: a destroyed socket can still emit an error.
     socket.on("error", (error: NodeJS.ErrnoException) => settle(isRefusal(error) ? "refused" : "unreachable"));
   });
 }
 
-/** A socket file that is gone means the same as a port that nobody listens on. */
+/** A missing socket file is equivalent to a closed port. */
 function isRefusal(error: NodeJS.ErrnoException): boolean {
   return error.code === "ECONNREFUSED" || (error.code === "ENOENT" && error.syscall === "connect");
 }

@@ -1,4 +1,4 @@
-/** What the members' transport is built from, and what it offers beside `Peers`, the interface that the replica uses. */
+/** Options of the peer transport, and its interface beyond `Peers`, which is the part that the replica uses. */
 
 import type { Admit } from "../listen/port.js";
 import type { MemberId } from "../raft/types.js";
@@ -8,14 +8,14 @@ import type { Logger } from "../runtime/logger.js";
 import type { Admission } from "../tls/acceptor.js";
 import type { TlsDialer } from "../tls/dialer.js";
 
-/** Which members are let in over TLS, and how others are called with it. */
+/** TLS settings for accepting and dialing peer connections. */
 export interface PeerTls {
-  /** Needed to listen on https and unixs. */
+  /** Required to listen on https and unixs URLs. */
   readonly admission: Admission | undefined;
   readonly dialer: TlsDialer;
 }
 
-/** Counts what passes, for metrics. It is called on the hot path, so it must return at once. */
+/** Receives peer traffic events for metrics. Called on the hot path, so every method must return quickly. */
 export interface PeerObserver {
   sent(to: MemberId, bytes: number): void;
   received(from: MemberId, bytes: number): void;
@@ -23,51 +23,48 @@ export interface PeerObserver {
   sendFailed(to: MemberId): void;
   /** The time from a ping to its receipt. */
   roundTrip(to: MemberId, seconds: number): void;
-  /** The link to this peer has come up, or has broken. */
+  /** The link to this peer went up or down. */
   linked(to: MemberId, state: "up" | "down"): void;
 }
 
 export interface PeerOptions {
   readonly clusterId: bigint;
   readonly memberId: MemberId;
-  /** `http`, `https`, `unix` and `unixs`. Port 0 lets the system choose. */
+  /** URLs with the scheme `http`, `https`, `unix` or `unixs`. With port 0, the OS assigns a port. */
   readonly listenUrls: readonly string[];
-  /** Other processes may listen on the same TCP ports. */
+  /** Whether other processes may listen on the same TCP ports. */
   readonly reusePort?: boolean;
-  /**
-   * Where the others can call this member. Every call says it, since the called member may not have heard of this one
-   * yet.
-   */
+  /** This member's advertised peer URLs. They are sent with every call, since the peer may not know about this member yet. */
   readonly ownUrls: () => readonly string[];
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Election timeout. A link that is silent for so long does not count as connected; after twice the time it is cut. */
+  /** Election timeout. A link counts as disconnected after this long without traffic, and is closed after twice as long. */
   readonly electionMs: number;
-  /** Whether this member has been removed from the cluster, as far as is known here. */
+  /** Whether `id` was removed from the cluster, according to the local state. */
   readonly isRemoved: (id: MemberId) => boolean;
-  /** The history that this member's data belongs to (raft-log/origin.ts). Callers with another origin are refused. */
+  /** The origin of this member's data (raft-log/origin.ts). Callers with a different origin are refused. */
   readonly origin?: string | undefined;
-  /** Members that `--force-new-cluster` removed. They count as removed and are never dialled, whatever the state says. */
+  /** Members that `--force-new-cluster` removed. They count as removed and are never dialed, regardless of the state. */
   readonly forgotten?: ReadonlySet<MemberId>;
-  /** Whether a caller that sends no origin is certainly not a member of this cluster. */
+  /** Whether a caller that sends no origin is known not to be a member of this cluster. */
   readonly isStranger?: (id: MemberId) => boolean;
-  /** May be given later (`PeerNetwork.attach`). */
+  /** Can also be set later with `PeerNetwork.attach`. */
   readonly listener?: PeerListener;
-  /** Undefined: nothing is served with TLS, and other members' certificates are checked against Node's own list of roots. */
+  /** If undefined, no TLS URL is served, and peer certificates are verified against Node's built-in root CAs. */
   readonly tls?: PeerTls;
-  /** Which connections there is room for; by default for all. */
+  /** Enforces the connection limit. By default, all connections are accepted. */
   readonly admit?: Admit;
   readonly observer?: PeerObserver;
-  /** Longest frame that is accepted; the largest entry has to fit. 64 MiB by default. */
+  /** Maximum size of an incoming frame. It must fit the largest entry. Default: 64 MiB. */
   readonly frameBytesMax?: number;
 }
 
 export interface PeerNetwork extends Peers {
-  /** The listen URLs, with the ports that the system chose where 0 was asked for. */
+  /** The listen URLs, with port 0 replaced by the port that the OS assigned. */
   readonly urls: readonly string[];
-  /** Sets the listener. Without one, messages are dropped, and snapshots and questions are refused. */
+  /** Sets the listener. Without one, messages are dropped, and snapshots and unary RPCs are refused. */
   attach(listener: PeerListener): void;
-  /** Cuts all links and stops listening. */
+  /** Closes all links and stops listening. */
   close(): Promise<void>;
 }
