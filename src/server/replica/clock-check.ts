@@ -1,23 +1,23 @@
 /**
- * Decides whether the leader's clock can be trusted after it went back. Either it is wrong now, or it was ahead before, and the state
- * cannot undo its verdict once it has given up the earlier timestamps. So such a clock is suspect until it is right again, or has
- * kept its new time for a while.
+ * Decides whether to trust the leader's wall clock after it jumps backwards. The clock is either wrong now or was ahead before, and the
+ * state cannot recover earlier timestamps once it has discarded them. So the clock is suspect until it catches up again or has stayed on
+ * its new time for a while.
  */
 import { driftSecondsMax } from "../state/times.js";
 
-/** After this time a clock that went back is taken to have been corrected. */
+/** After this long, a backward jump is accepted as a correction. */
 const probationMs = 5 * 60_000;
 const stepMsMin = driftSecondsMax * 1000;
 
 export class ClockCheck {
-  /** The latest trusted time, in seconds since 1970. */
+  /** The latest trusted time, in Unix seconds. */
   private latestSeconds = 0;
   /** Wall clock minus monotonic clock, which changes only when the wall clock is set. */
   private offsetMs: number | undefined;
   private offsetBeforeJumpMs: number | undefined;
   private suspectSinceMs: number | undefined;
 
-  /** A term begins; `seconds` is the newest reliable time in the state. */
+  /** Called at the start of a term. `seconds` is the latest reliable time in the state. */
   startFrom(seconds: number): void {
     this.latestSeconds = this.suspectSinceMs === undefined ? seconds : Math.max(seconds, this.latestSeconds);
   }
@@ -28,7 +28,7 @@ export class ClockCheck {
     const stepMs = offsetMs - (this.offsetMs ?? offsetMs);
     if (this.suspectSinceMs === undefined) {
       if (stepMs > stepMsMin) this.offsetBeforeJumpMs = this.offsetMs;
-      // An idle cluster has no recent timestamp that would show the step.
+      // An idle cluster has no recent timestamp that would reveal the jump.
       if (stepMs < -stepMsMin) this.latestSeconds = Math.max(this.latestSeconds, Math.floor((wallMs - stepMs) / 1000));
     }
     this.offsetMs = offsetMs;

@@ -1,6 +1,6 @@
 /**
- * Automatic compaction: the leader drops old revisions and keeps those of some time (periodic) or some number of them
- * (revision). Every member drops old entries of its log.
+ * Automatic compaction. The leader compacts the MVCC history, retaining either a time span (periodic mode) or a number of revisions
+ * (revision mode). Every member compacts its own Raft log.
  */
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
@@ -26,15 +26,15 @@ export interface AutoCompactorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly rule: AutoCompactionRule;
-  /** Where samples outlive a restart; if undefined, a retention begins anew at each start. */
+  /** Persists samples across restarts. If undefined, the retention period starts over on each start. */
   readonly revisionHistory?: RevisionHistory | undefined;
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
 }
 
-/** A shorter retention may begin anew after a restart: it is soon over again. */
+/** Minimum retention for which samples are persisted. A shorter period can simply start over after a restart. */
 const rememberedRetentionMsMin = 10 * 60_000;
 
-/** Carries out automatic compaction while this member leads. */
+/** Proposes automatic compactions while this member is the leader. */
 export class AutoCompactor {
   private readonly options: AutoCompactorOptions;
   private readonly schedule: AutoCompaction;
@@ -49,7 +49,7 @@ export class AutoCompactor {
     this.schedule = createAutoCompaction(rule, nowMs, this.history?.read(clock, state.revision()));
   }
 
-  /** Once a tick, on every member: a follower needs samples, too, as it may lead next. */
+  /** Called on every tick on every member. Followers take samples too, since they may become the leader. */
   tick(nowMs: number): void {
     const { core, state, clock } = this.options;
     const { samples } = this.schedule;
@@ -62,11 +62,11 @@ export class AutoCompactor {
     const { logger, clock, proposeAsLeader } = this.options;
     try {
       await proposeAsLeader({ $case: "compact", value: { revision: BigInt(revision), physical: false } });
-      logger.info("compacted automatically", { revision });
+      logger.info("completed auto-compaction", { revision });
     } catch (error) {
-      // A client has compacted further already: that is as good.
+      // If a client has already compacted further, treat that as success.
       if (!(error instanceof WireError) || error.message !== status.Compacted.message) {
-        logger.warn("failed to compact automatically", { revision, error });
+        logger.warn("auto-compaction failed", { revision, error });
         return;
       }
     }
@@ -74,28 +74,28 @@ export class AutoCompactor {
   }
 }
 
-/** The most time between two periodic compactions. */
+/** Maximum interval between periodic compactions. */
 const hourMs = 3_600_000;
-/** Time between two compactions by number of revisions. */
+/** Interval between compactions in revision mode. */
 const revisionIntervalMs = 5 * 60_000;
 const samplesPerInterval = 10;
 
-/** The newest revision at some moment of a monotonic clock. */
+/** The current revision at a point in monotonic time. */
 export interface RevisionSample {
   readonly atMs: number;
   readonly revision: number;
 }
 
-/** Says which revision to compact to, if any, each time it is asked. */
+/** A compaction schedule. `due` returns the revision to compact to, if any. */
 export interface AutoCompaction {
   due(nowMs: number, revision: number): number | undefined;
-  /** The store is compacted to that revision. Until then the same revision is due again. */
+  /** Records a successful compaction. Until this is called, `due` keeps returning a target. */
   compacted(revision: number, nowMs: number): void;
-  /** What has to outlive a restart, oldest first. */
+  /** The samples to persist across restarts, oldest first. */
   readonly samples: readonly RevisionSample[];
 }
 
-/** `samples` were taken before a restart: oldest first, on the same clock. */
+/** `samples` are from before a restart, oldest first, converted to the current monotonic clock. */
 export function createAutoCompaction(
   rule: AutoCompactionRule,
   startedMs: number,
@@ -112,8 +112,8 @@ export function createAutoCompaction(
 }
 
 /**
- * Samples the revision ten times an interval and compacts to the newest sample that is one retention old. After a
- * failure the next sample is another attempt. A follower samples too, so that it can go on if it becomes the leader.
+ * Samples the revision ten times per interval, and compacts to the newest sample that is at least as old as the retention period. A failed
+ * compaction is retried at the next sample.
  */
 class PeriodicCompaction implements AutoCompaction {
   samples: readonly RevisionSample[];
@@ -171,26 +171,22 @@ class RevisionCompaction implements AutoCompaction {
 type Clocks = Pick<Clock, "monotonicMs" | "wallMs">;
 
 /**
- * Which revision was the newest at what time, kept over restarts: without it a member that is restarted more often than
- * its retention is long would never compact. It goes by the wall clock, since no other clock runs on while a process is
- * down.
+ * Persists revision samples across restarts. Without it, a member that restarts more than once per retention period would never compact.
+ * Samples are stored with wall-clock times, since only the wall clock advances while the process is down.
  */
 export interface RevisionHistory {
-  /**
-   * Oldest first, on this process' monotonic clock. What cannot be true (the future, revisions beyond `newest`) is left
-   * out.
-   */
+  /** Returns the samples on this process's monotonic clock, oldest first. Omits those in the future or beyond revision `newest`. */
   read(clock: Clocks, newest: number): readonly RevisionSample[];
-  /** Soon, and without an fsync: if it is lost, compaction only comes later. */
+  /** Writes asynchronously and without fsync. Losing the samples only delays compaction. */
   write(clock: Clocks, samples: readonly RevisionSample[]): void;
 }
 
 const fileName = "revision-history.json";
 const fileMode = 0o600;
-/** Of more samples than this, only every nth is stored: a retention may be years long. */
+/** Above this many samples, only every nth is stored, because a retention period can be years long. */
 const samplesMax = 1000;
 
-/** A small JSON file in the data directory. */
+/** Stores the samples in a small JSON file in the data directory. */
 export class RevisionHistoryFile implements RevisionHistory {
   private readonly path: string;
   private readonly logger: Pick<Logger, "warn">;
@@ -216,7 +212,7 @@ export class RevisionHistoryFile implements RevisionHistory {
     this.writing = this.writing.then(() => this.save(text));
   }
 
-  /** Resolves when all writes have ended. */
+  /** Resolves when all pending writes have finished. */
   settled(): Promise<void> {
     return this.writing;
   }
@@ -227,7 +223,7 @@ export class RevisionHistoryFile implements RevisionHistory {
       return Array.isArray(found) ? found.filter(isSample) : [];
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") {
-        this.logger.warn("failed to read the history of revisions, the retention begins anew", { error });
+        this.logger.warn("failed to read the revision history; restarting the retention period", { error });
       }
       return [];
     }
@@ -238,7 +234,7 @@ export class RevisionHistoryFile implements RevisionHistory {
       await writeFile(`${this.path}.tmp`, text, { mode: fileMode });
       await rename(`${this.path}.tmp`, this.path);
     } catch (error) {
-      this.logger.warn("failed to write the history of revisions", { error });
+      this.logger.warn("failed to write the revision history", { error });
     }
   }
 }
@@ -251,19 +247,19 @@ interface LogCompactorOptions {
   readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "logBytes">;
   readonly state: Pick<StateRunner, "makeDurable">;
   readonly limits: Pick<ReplicaLimits, "catchUpEntries" | "logSlackEntries" | "logBytesMax">;
-  /** The last entry that a snapshot under way holds; undefined if there is none. */
+  /** Returns the index after which entries must be retained for a snapshot in flight, or undefined if there is none. */
   readonly pinned: () => number | undefined;
   readonly step: (event: RaftEvent) => void;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly observer: Pick<ReplicaObserver, "madeDurable"> | undefined;
 }
 
-/** A log above so many times its limit is not kept for a snapshot under way: the receiver will need another one. */
+/** Above this multiple of its size limit, the log is compacted despite a snapshot in flight. The receiver then needs another one. */
 const pinnedBytesFactor = 4;
 
 /**
- * Drops old log entries. A tail stays for members that lag. Entries that the state file does not hold durably stay, and
- * so do those that the receiver of a snapshot under way needs after it.
+ * Compacts the Raft log. Retains a tail for lagging members, entries that the state file does not hold durably yet, and entries that the
+ * receiver of a snapshot in flight will need.
  */
 export class LogCompactor {
   private readonly options: LogCompactorOptions;
@@ -287,7 +283,7 @@ export class LogCompactor {
     });
   }
 
-  /** The last index to drop, if it is time. */
+  /** Returns the last index to discard, or undefined if no compaction is due. */
   private target(): number | undefined {
     const { core, limits, pinned } = this.options;
     const appliedCount = core.appliedIndex - core.firstIndex + 1;

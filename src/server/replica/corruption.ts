@@ -1,8 +1,7 @@
 /**
- * How corruption is found, while the other members can still make up for it. A member reads again what it has stored,
- * and the leader compares hashes with the other members. Damage that a member can prove by itself ends that member
- * alone, and the others go on. What only a comparison shows raises the CORRUPT alarm, which refuses all writes, as in
- * etcd, until an operator has looked.
+ * Corruption detection. Each member scrubs its own data, and the leader compares hashes across members. Corruption that a member detects
+ * locally stops only that member. A hash mismatch raises the CORRUPT alarm, which, as in etcd, rejects all writes until an operator
+ * intervenes.
  */
 
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../../proto/gen/etcd/rpc.js";
@@ -22,17 +21,16 @@ const marksQuestion: Question = { kind: { $case: "stateMarks", value: {} } };
 
 interface DivergenceOptions extends HashCheckOptions {
   readonly state: Pick<StateReader, "stateMarks" | "alarms" | "members" | "compactRevision">;
-  /** Proposes only while this member leads. */
+  /** Proposes only while this member is the leader. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
 }
 
-/** Members by the hash that they have at one index. */
+/** Members grouped by their hash at one index. */
 type Groups = ReadonlyMap<number, readonly MemberId[]>;
 
 /**
- * The leader's check that members which have applied the same entries hold the same state. It compares rolling hashes
- * of what was applied and, if configured, hashes of what is stored, and raises the CORRUPT alarm for members that
- * differ.
+ * Checks on the leader that members at the same applied index have the same state. Compares rolling hashes of the applied changes and, if
+ * configured, hashes of the stored data. Raises the CORRUPT alarm for members that differ.
  */
 export class DivergenceWatch {
   private readonly options: DivergenceOptions;
@@ -47,23 +45,23 @@ export class DivergenceWatch {
     this.hashes = new HashChecks(options, (comparison) => this.compare(comparison));
   }
 
-  /** Once a tick at the leader. */
+  /** Called on every tick on the leader. */
   tick(nowMs: number): void {
     this.tickMarks(nowMs);
     this.hashes.tick(nowMs);
   }
 
-  /** Before this member serves clients; see {@link HashChecks.checkInitially}. */
+  /** Runs before this member serves clients. See {@link HashChecks.checkInitially}. */
   checkInitially(): Promise<void> {
     return this.hashes.checkInitially();
   }
 
-  /** The state can no longer be read: answers under way count for nothing. */
+  /** Ignores the responses still in flight, because the state can no longer be read. */
   close(): void {
     this.closed = true;
   }
 
-  /** Compares every few seconds, if a new mark was set since. */
+  /** Compares the rolling hashes every few seconds, if a new mark was recorded. */
   private tickMarks(nowMs: number): void {
     if (this.underWay || nowMs - this.lastCheckMs < intervalMs) return;
     this.lastCheckMs = nowMs;
@@ -80,11 +78,11 @@ export class DivergenceWatch {
     );
     this.underWay = false;
     if (this.closed) return;
-    // Members that did not answer are asked again in the next round.
+    // If a member did not respond, repeat the check in the next round.
     if (answers.every(({ marks }) => marks !== undefined)) this.lastIndex = newest;
     const known = answers.filter((answer): answer is MemberMarks => answer.marks !== undefined);
     const members = [{ id: memberId, marks: state.stateMarks() }, ...known];
-    this.compare({ members, problem: "the state of a member differs" });
+    this.compare({ members, problem: "detected a state hash mismatch between members" });
   }
 
   private async marksOf(id: MemberId): Promise<readonly StateMark[] | undefined> {
@@ -93,7 +91,7 @@ export class DivergenceWatch {
       if (kind?.$case !== "stateMarks") return undefined;
       return kind.value.marks.map(({ index, hash }) => ({ index: Number(index), hash }));
     } catch (error) {
-      this.options.logger.debug("a member did not tell the hash of its state", { "remote-peer-id": id, error });
+      this.options.logger.debug("failed to fetch state hashes from peer", { "remote-peer-id": id, error });
       return undefined;
     }
   }
@@ -125,7 +123,7 @@ interface MemberMarks {
   readonly marks: readonly StateMark[];
 }
 
-/** Stands for the cluster as a whole, as in etcd, if it cannot be told which member is wrong. */
+/** As in etcd, an alarm is raised for member 0 if the corrupted member cannot be identified. */
 const nobodyKnown = 0n;
 
 interface Difference {
@@ -135,8 +133,8 @@ interface Difference {
 }
 
 /**
- * Members whose hash differs from that of the majority at an index. If no hash has a majority there, and no other index
- * shows a minority, the answer is member 0.
+ * Returns the members whose hash differs from the majority's at some index. Returns member 0 if hashes differ but no index with a mismatch
+ * has a majority.
  */
 export function differing(members: readonly MemberMarks[]): readonly Difference[] {
   const blamed = new Map<MemberId, Difference>();
@@ -162,14 +160,14 @@ function groupsByIndex(members: readonly MemberMarks[]): ReadonlyMap<number, Gro
   return byIndex;
 }
 
-/** Undefined if no hash has a majority. */
+/** Returns undefined if no hash has a majority. */
 function minorityOf(groups: Groups): readonly MemberId[] | undefined {
   const all = [...groups.values()].flat();
   const majority = [...groups.values()].find((ids) => ids.length * 2 > all.length);
   return majority === undefined ? undefined : all.filter((id) => !majority.includes(id));
 }
 
-/** Long, because a member reads all that it has for its answer. */
+/** Long, because the peer reads its whole store to compute the hash. */
 const hashTimeoutMs = 60_000;
 
 interface HashCheckOptions {
@@ -177,42 +175,41 @@ interface HashCheckOptions {
   readonly state: Pick<StateReader, "members" | "compactRevision">;
   readonly peers: Pick<Peers, "ask">;
   readonly logger: Logger;
-  /** Time between comparisons of what is stored; 0: never. */
+  /** Interval between comparisons of the stored data. 0 disables them. */
   readonly hashIntervalMs: number;
-  /** Time between looks for compactions whose outcome is to be compared; 0: never. */
+  /** Interval between checks for a new compaction to compare at. 0 disables them. */
   readonly compactHashIntervalMs: number;
   /** Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
 }
 
-/** What the members have at some index or revision. `problem` is the message for the log if they differ. */
+/** The members' hashes at some indexes or revisions. `problem` is logged if they differ. */
 interface Comparison {
   readonly members: readonly MemberMarks[];
   readonly problem: string;
 }
 
-/** What a peer has at a revision; `failure` is etcd's text for why it could not say. */
+/** A peer's hash at a revision, or etcd's error text if the peer could not provide it. */
 type PeerHash =
   | { readonly id: MemberId; readonly hash: number; readonly compactRevision: number }
   | { readonly id: MemberId; readonly failure: string };
 
-/** This member holds other data than the rest, so it must not serve. The program ends with 1, as etcd does. */
+/** This member's data differs from its peers', so it must not serve clients. The process exits with code 1, as etcd does. */
 class DataInconsistent extends Error {
   override readonly name = "DataInconsistent";
   readonly reason = "dataInconsistent";
 }
 
 /**
- * Compares hashes of what the members have stored, as etcd does: at intervals (`--corrupt-check-time`), after
- * compactions (gate CompactHashCheck), and before a member serves clients (gate InitialCorruptCheck). Messages are
- * etcd's, because people search for them.
+ * Compares hashes of the stored data as etcd does: periodically (`--corrupt-check-time`), after compactions (feature gate CompactHashCheck)
+ * and at startup (InitialCorruptCheck). The log messages match etcd's, because operators search for them.
  */
 class HashChecks {
   private readonly options: HashCheckOptions;
   private readonly compare: (comparison: Comparison) => void;
   private lastHashMs = 0;
   private lastCompactHashMs = 0;
-  /** The last compaction at which all members were compared. */
+  /** The last compaction revision at which all members were compared. */
   private checkedCompaction = 0;
   private busy = false;
 
@@ -221,7 +218,7 @@ class HashChecks {
     this.compare = compare;
   }
 
-  /** Once a tick at the leader. */
+  /** Called on every tick on the leader. */
   tick(nowMs: number): void {
     const { hashIntervalMs, compactHashIntervalMs } = this.options;
     if (hashIntervalMs > 0 && !this.busy && nowMs - this.lastHashMs >= hashIntervalMs) {
@@ -234,10 +231,7 @@ class HashChecks {
     }
   }
 
-  /**
-   * Rejects with DataInconsistent if another member has other data at the same revision. Members that do not answer are
-   * ignored.
-   */
+  /** Rejects with DataInconsistent if a peer has different data at the same revision. Ignores peers that do not respond. */
   async checkInitially(): Promise<void> {
     const { memberId, logger, hashKv } = this.options;
     const local = { "local-member-id": memberId };
@@ -277,14 +271,14 @@ class HashChecks {
       });
   }
 
-  /** A member that is behind, or compacted at another revision, is left out this time. */
+  /** Skips members that are behind or have a different compact revision. */
   private async checkNewest(): Promise<void> {
     const own = await this.options.hashKv(0);
     const checked = await this.checkAt(own, "same compact revision then hashes must match");
     this.options.logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
   }
 
-  /** All members compact at the same revisions, so what is left there has to be the same. */
+  /** All members compact at the same revisions, so the data that remains must be identical. */
   private async checkCompaction(): Promise<void> {
     const { state, hashKv, logger, memberId } = this.options;
     const revision = state.compactRevision();
@@ -292,12 +286,12 @@ class HashChecks {
     logger.info("starting compact hash check", { "local-member-id": memberId, revision });
     const own = await hashKv(revision);
     const checked = await this.checkAt(own, "Detected compaction hash mismatch");
-    // Members that did not answer are asked again.
+    // If a member did not respond, repeat the check later.
     if (checked === otherMembers(this.options).length) this.checkedCompaction = revision;
     logger.info("finished compaction hash check", { "number-of-hashes-checked": checked });
   }
 
-  /** Returns how many peers could be compared. */
+  /** Returns the number of peers that could be compared. */
   private async checkAt(own: HashResult, problem: string): Promise<number> {
     const answers = await this.peerHashes(own.hashRevision);
     const comparable = answers.flatMap((peer) =>
@@ -319,7 +313,7 @@ class HashChecks {
     try {
       const { kind } = await this.options.peers.ask(id, question, { timeoutMs: hashTimeoutMs });
       if (kind?.$case === "failure") return { id, failure: kind.value.message };
-      if (kind?.$case !== "hashKv") return { id, failure: "no answer" };
+      if (kind?.$case !== "hashKv") return { id, failure: "unexpected response" };
       return { id, hash: kind.value.hash, compactRevision: Number(kind.value.compactRevision) };
     } catch (error) {
       return { id, failure: error instanceof Error ? error.message : String(error) };
@@ -334,32 +328,29 @@ function otherMembers({ state, memberId }: Pick<HashCheckOptions, "state" | "mem
     .filter((id) => id !== memberId);
 }
 
-/** etcd's message for an answer that could not be compared. */
+/** Returns etcd's log message for a peer whose hash could not be fetched. */
 function initialFailure(failure: string): string {
   if (failure === status.FutureRev.message) return "cannot fetch hash from slow remote peer";
   if (failure === status.Compacted.message) return "cannot fetch hash from remote peer; local member is behind";
   return "failed hash kv request";
 }
 
-/** Hashes at compactions that are remembered: as many as etcd keeps. */
+/** Number of compaction hashes to retain, the same as in etcd. */
 const keptMax = 10;
-/**
- * No hash is taken of a larger state, since that reads all of it at each compaction: some four seconds of a processor a
- * gigabyte. It is etcd's default quota.
- */
+/** A larger state is not hashed at compactions, because a full scan takes about 4 s of CPU per GB. This is etcd's default quota. */
 const hashedStateBytesMax = 2 * 1024 ** 3;
 
 type Answer = (hash: HashResult | undefined) => void;
 
 /**
- * Answers HashKV at compacted revisions. The hash is taken before the compaction deletes anything, and is the answer
- * until the member stops, as in etcd. After a restart there are none, and of a large state neither, so members do not use
- * these to compare each other: HashKV then answers with what the compaction has left.
+ * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
+ * member stops. After a restart, or for a large state, there is no such hash and HashKV hashes the data that remains. Members therefore do
+ * not use these hashes to compare their states.
  */
 export class CompactionHashes {
   private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
   private readonly kept = new Map<number, HashResult>();
-  /** Compactions whose hash is still to be taken, oldest first. */
+  /** Compactions that have not been hashed yet, oldest first. */
   private readonly due: Compaction[] = [];
   private readonly waiting: { readonly revision: number; readonly answer: Answer }[] = [];
 
@@ -367,17 +358,17 @@ export class CompactionHashes {
     this.state = state;
   }
 
-  /** A compaction was applied. Nothing may be deleted for it before its hash is taken. */
+  /** Queues an applied compaction. Its rows must not be deleted until it is hashed. */
   expect(compaction: Compaction): void {
     this.due.push(compaction);
   }
 
-  /** The compaction whose hash is to be taken next. */
+  /** The next compaction to hash. */
   get next(): Compaction | undefined {
     return this.due[0];
   }
 
-  /** Takes the hash of {@link next}. */
+  /** Computes the hash for {@link next}. */
   take(next: Compaction, done: () => void): void {
     const taken = (hash: HashResult | undefined): void => {
       this.due.shift();
@@ -388,10 +379,7 @@ export class CompactionHashes {
     else this.state.hashCompaction(next, taken);
   }
 
-  /**
-   * Answers with the hash that was taken at a compaction, when it is taken; undefined if there is none for this
-   * revision.
-   */
+  /** Calls back with the hash for the compaction at `revision` once it is computed, or with undefined if there is none. */
   get(revision: number, answer: Answer): void {
     if (this.due.some((compaction) => compaction.revision === revision)) this.waiting.push({ revision, answer });
     else answer(this.kept.get(revision));
@@ -408,12 +396,12 @@ export class CompactionHashes {
   }
 }
 
-/** Rows of a step: about two milliseconds of work. */
+/** Rows per scrub step, about 2 ms of work. */
 const stepRowsMax = 200;
 const bytesPerSecondMax = 20_000_000;
-/** The rest after a step is so many times as long as the step. */
+/** The pause after a step is this multiple of the step's duration. */
 const restFactor = 9;
-/** A member that starts has more urgent work. */
+/** Delays the first pass, because startup has more urgent work. */
 const firstDelayMs = 10_000;
 
 interface ScrubberOptions {
@@ -421,14 +409,14 @@ interface ScrubberOptions {
   readonly log: Pick<LogRunner, "check">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** From the end of one walk through everything to the start of the next; 0: never. */
+  /** Time from the end of one pass to the start of the next. 0 disables the scrubber. */
   readonly scrubIntervalMs: number;
   readonly observer: WorkObserver | undefined;
 }
 
 /**
- * Reads again what this member has stored. Whatever it finds ends the member. It works in small steps and rests much
- * longer than it works; a step that takes long because the machine is busy is followed by a longer rest.
+ * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps with
+ * pauses in proportion to their duration, so it backs off when the machine is busy.
  */
 export class Scrubber {
   private readonly options: ScrubberOptions;
@@ -451,7 +439,7 @@ export class Scrubber {
   }
 
   private after(delayMs: number, work: () => void): void {
-    // A longer timer never fires.
+    // A timer longer than `timerMsMax` would never fire.
     const next = delayMs > timerMsMax ? (): void => this.after(delayMs - timerMsMax, work) : work;
     if (!this.closed)
       this.cancel = this.options.clock.after(Math.min(delayMs, timerMsMax), () => this.closed || next());
@@ -477,7 +465,7 @@ export class Scrubber {
 
   private finish(): void {
     const { logger, scrubIntervalMs, observer } = this.options;
-    logger.info("checked all that this member has stored; no corruption", { bytes: this.bytes });
+    logger.info("finished scrubbing the stored data; no corruption found", { bytes: this.bytes });
     observer?.scrubFinished();
     this.bytes = 0;
     this.after(scrubIntervalMs, () => this.checkState());

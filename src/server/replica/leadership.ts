@@ -1,6 +1,6 @@
 /**
- * What a replica does about leadership beside the core's elections: it hands leadership over on request, before it
- * stops and when its own work hangs, warns of late heartbeats, and replaces a leader whose process is gone at once.
+ * Leadership handling outside the core: transfers (on request, before shutdown, and when the leader's own work stalls), warnings about late
+ * heartbeats, and fast failover when the leader's process is down.
  */
 import { status, WireError } from "../../../proto/status.js";
 import type { RaftCore } from "../raft/core.js";
@@ -23,12 +23,9 @@ export interface LeadershipTransferOptions {
   readonly step: (event: RaftEvent) => void;
 }
 
-/** The core gives up after one election timeout; the new leader needs a moment to be known here. */
+/** Maximum wait for a transfer, in election timeouts. The core aborts after one, and learning of the new leader takes extra time. */
 const waitElections = 2;
-/**
- * A target whose process ends meanwhile, as when a whole cluster is stopped at once, is noticed after this time at
- * most.
- */
+/** Poll interval for detecting that the target has exited, as happens when a whole cluster is stopped at once. */
 const lookAgainMs = 20;
 
 interface WaitLimits {
@@ -36,10 +33,7 @@ interface WaitLimits {
   readonly lookMs?: number;
 }
 
-/**
- * Hands leadership to another voter: to the one that an operator names (MoveLeader), or to the best one before this
- * member stops.
- */
+/** Transfers leadership to the voter that an operator chose (MoveLeader), or to the best voter before this member stops. */
 export class LeadershipTransfer {
   private readonly options: LeadershipTransferOptions;
   private waiting: (() => void)[] = [];
@@ -49,8 +43,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Resolves when `to` leads, as seen here. Rejects with NotLeader, BadLeaderTransferee (no voter, or one that is
-   * paused for lack of disk space) or LeaderTransferTimeout, after two election timeouts at most: a target that is down does not hold up the caller.
+   * Resolves when this member sees `target` as the leader. Rejects with NotLeader, BadLeaderTransferee (not a voter, or paused for lack of
+   * disk space) or, after at most two election timeouts, LeaderTransferTimeout.
    */
   async to(target: MemberId, { signal }: WaitOptions): Promise<void> {
     const { core, state, clock, electionMs } = this.options;
@@ -69,8 +63,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Gives leadership to the best voter, if this member leads and there is one, and to the next best if that one goes
-   * away; bounded by an election timeout.
+   * If this member is the leader, transfers leadership to the best voter, or to the next best if that one disconnects. Takes at most one
+   * election timeout.
    */
   async giveAway(): Promise<void> {
     const { core, peers, clock, electionMs } = this.options;
@@ -84,14 +78,14 @@ export class LeadershipTransfer {
     }
   }
 
-  /** Something may have changed: called at every change of role. */
+  /** Wakes all waiters. Called on every role change. */
   roleChanged(): void {
     const { waiting } = this;
     this.waiting = [];
     for (const wake of waiting) wake();
   }
 
-  /** Of the voters that hold (nearly) all of the log, the one that has been connected for the longest time. */
+  /** Returns the longest-connected voter among those that have (nearly) the whole log. */
   private bestTarget(): MemberId | undefined {
     const { core, memberId, peers } = this.options;
     const candidates = core.membership.voters
@@ -101,13 +95,13 @@ export class LeadershipTransfer {
     return candidates.toSorted((a, b) => a.sinceMs - b.sinceMs).at(0)?.id;
   }
 
-  /** The voter is low on disk space and a quorum is not: as the leader it would hand over at once. */
+  /** Whether the voter is low on disk space while a quorum is not. As the leader, it would transfer leadership again immediately. */
   private isSpared(id: MemberId): boolean {
     const { core } = this.options;
     return core.peer(id)?.diskLow === true && core.quorumSpace === "enough";
   }
 
-  /** Resolves when the condition holds, or at `endMs`. Looks at every change of role, and each `lookMs`. */
+  /** Resolves when the condition holds or at `endMs`. Checks on every role change and every `lookMs`. */
   private async until(condition: () => boolean, { endMs, lookMs = Infinity }: WaitLimits): Promise<void> {
     const { clock } = this.options;
     while (!condition() && clock.monotonicMs() < endMs) {
@@ -133,20 +127,20 @@ export interface HeartbeatPaceOptions {
   readonly observer: Pick<ReplicaObserver, "heartbeatLate"> | undefined;
 }
 
-/** Heartbeat intervals after which one is late. */
+/** A heartbeat is late after this many heartbeat intervals. */
 const intervalsMax = 2;
 
-/** Warns when a leader sends its heartbeats too late, in etcd's words: its followers may soon stand for election. */
+/** Logs etcd's warning when the leader sends heartbeats late, which can cause an election. */
 export class HeartbeatPace {
   private readonly options: HeartbeatPaceOptions;
-  /** When this member last sent heartbeats; undefined while it has no peers to send them to. */
+  /** The time of the last heartbeats. Undefined unless this member is a leader with peers. */
   private sentMs: number | undefined;
 
   constructor(options: HeartbeatPaceOptions) {
     this.options = options;
   }
 
-  /** Once a Raft tick, at which a leader sends its heartbeats. */
+  /** Called on every Raft tick, which is when the leader sends heartbeats. */
   tick(nowMs: number): void {
     const { core, heartbeatMs, logger, observer } = this.options;
     const { voters, learners } = core.membership;
@@ -164,9 +158,9 @@ export class HeartbeatPace {
   }
 }
 
-/** The first try comes within so many milliseconds. */
+/** Maximum delay before the first attempt to campaign. */
 const firstWithinMs = 50;
-/** Further tries: late enough for the answers of the one before, jittered so that two members do not collide again. */
+/** Delay between attempts: long enough for the previous replies, and jittered so that two members do not collide again. */
 const nextAfterMs = 50;
 const nextJitterMs = 100;
 
@@ -179,22 +173,22 @@ export interface PeerDownOptions {
 }
 
 /**
- * Replaces a leader whose process is gone without waiting for the election timeout. The hint: its host answers and
- * refuses connections. Safe because a pre-vote still asks a majority, and no read depends on a clock.
+ * Starts an election without waiting for the election timeout when the leader's host refuses connections, which indicates that its process
+ * is down. This is safe because PreVote still needs a majority and reads do not rely on a leader lease.
  */
 export class PeerDown {
   private readonly options: PeerDownOptions;
-  /** Until when the hint stands: then the core's own timeout has taken over. */
+  /** The time at which attempts stop and the core's own election timeout takes over. */
   private untilMs = 0;
   private cancel: (() => void) | undefined;
-  /** The term at the last try. */
+  /** The term at the last attempt. */
   private lastTerm = 0;
 
   constructor(options: PeerDownOptions) {
     this.options = options;
   }
 
-  /** This peer's host refuses connections. */
+  /** Called when a peer's host refuses connections. */
   refused(id: MemberId): void {
     const { core, clock, electionMs, step } = this.options;
     if (core.role !== "follower" || core.leader !== id) return;
@@ -218,8 +212,8 @@ export class PeerDown {
     const { core, clock, random, step } = this.options;
     this.cancel = undefined;
     if (core.leader !== undefined || clock.monotonicMs() >= this.untilMs) return;
-    // A new term is an election under way, this member's own or one that it gave its vote to. It gets the time until
-    // the next try: to stand now would void its votes, or depose a leader that has just won and not been heard yet.
+    // A new term means that an election is in progress, either ours or one that we voted in. Skip this attempt: campaigning now would void
+    // those votes, or depose a new leader whose first message has not arrived yet.
     const underWay = core.term !== this.lastTerm;
     this.lastTerm = core.term;
     if (!underWay) step({ kind: "campaign" });
@@ -231,36 +225,35 @@ export interface SlowLeaderOptions {
   readonly core: Pick<RaftCore, "role" | "transferring" | "transferCandidate" | "commitIndex" | "appliedIndex">;
   readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
   readonly logger: Logger;
-  /** Hands leadership over. */
+  /** Starts a leadership transfer. */
   readonly transfer: (to: MemberId) => void;
 }
 
-/** Election timeouts without progress after which work counts as hanging. */
+/** Election timeouts without progress after which work counts as stalled. */
 const hangingElections = 2;
 
 /**
- * Hands leadership over when this member's disk or store thread hangs. Its heartbeats would go on, so no follower would
- * stand for election, while its clients time out and its leases run out. Time is counted in ticks: a paused process is
- * not taken for a slow disk.
+ * Transfers leadership when the leader's disk or store thread stalls. Heartbeats would continue, so no follower would campaign, while
+ * requests time out and leases expire. Time is counted in ticks, so that a suspended process is not mistaken for a slow disk.
  */
 export class SlowLeader {
   private readonly options: SlowLeaderOptions;
   private appliedIndex = 0;
-  /** Ticks since something was applied, while something was left to apply. */
+  /** Ticks without apply progress while committed entries were waiting. */
   private applyTicks = 0;
-  /** Ticks until the next attempt, so that clients get their chance if no follower can take over. */
+  /** Ticks until the next attempt, so that writes can proceed if no follower can take over. */
   private restTicks = 0;
 
   constructor(options: SlowLeaderOptions) {
     this.options = options;
   }
 
-  /** Once a Raft tick, with the ticks for which the oldest write has not become durable; 0 if there is none. */
+  /** Called on every Raft tick with the age of the oldest in-flight write in ticks, or 0 if there is none. */
   tick(writeTicks: number): void {
     this.countApplying();
     this.restTicks = Math.max(0, this.restTicks - 1);
-    if (this.isLong(writeTicks)) this.handOver("the disk does not answer", writeTicks);
-    else if (this.isLong(this.applyTicks)) this.handOver("nothing is being applied", this.applyTicks);
+    if (this.isLong(writeTicks)) this.handOver("a disk write is stalled", writeTicks);
+    else if (this.isLong(this.applyTicks)) this.handOver("applying committed entries is stalled", this.applyTicks);
   }
 
   private countApplying(): void {
@@ -285,7 +278,7 @@ export class SlowLeader {
     const { transferCandidate: to } = core;
     if (this.restTicks > 0 || core.role !== "leader" || core.transferring || to === undefined) return;
     this.restTicks = this.hangingTicks;
-    logger.warn(`${what}; handing over the leadership`, { to, owedTicks });
+    logger.warn(`${what}; transferring leadership`, { to, owedTicks });
     transfer(to);
   }
 }

@@ -1,15 +1,15 @@
 /**
- * When leases run out, as the leader counts it: a heap of deadlines in active milliseconds, which stand still while the
- * process is paused. An expired lease is revoked by a command in the log; followers never expire anything.
+ * Lease expiry on the leader: a heap of deadlines on a clock that stops while the process is suspended. The leader revokes an expired lease
+ * by proposing a command. Followers never expire leases.
  */
 import TinyQueue from "tinyqueue";
 import { status, WireError } from "../../../proto/status.js";
 import type { Lease, LeaseChange } from "../state/types.js";
 
-/** Leases that one scan takes for expired at most, and revocations under way at once; as in etcd. */
+/** Maximum leases expired per scan, and maximum revocations in flight, as in etcd. */
 const expiredPerScanMax = 500;
 const revocationsInFlightMax = 16;
-/** A new leader with so many leases spreads their ends, to at most so many a second; as in etcd. */
+/** As in etcd, a new leader with at least `spreadLeasesMin` leases spreads their expiry to at most `endsPerSecondMax` per second. */
 const spreadLeasesMin = 1000;
 const endsPerSecondMax = 750;
 
@@ -26,23 +26,23 @@ interface Waiter {
 interface Running {
   readonly ttlSeconds: number;
   deadlineMs: number;
-  /** When the heap will name it: never after its deadline. */
+  /** The time of this lease's heap entry. Never later than `deadlineMs`. */
   queuedMs: number;
-  /** Checkpoints proposed, the stored one included, and how many of them a later entry took back. */
+  /** Number of checkpoints proposed, including a stored one, and how many of them a later entry has cleared. */
   checkpoints: number;
   takenBack: number;
-  /** Renewals that came in time and wait until this member is sure that it leads. */
+  /** Number of renewals that arrived in time and are waiting for confirmation of leadership. */
   arrived: number;
-  /** Renewals that wait until the expired lease is gone. */
+  /** Renewals that are waiting for the expired lease to be revoked. */
   readonly waiters: Waiter[];
 }
 
 export interface LeaseExpiryOptions {
-  /** Proposes a revocation that holds only in the term of this leader. Settles when it is applied or has failed. */
+  /** Proposes a revocation that is valid only in the current term. Settles when it is applied or has failed. */
   readonly revoke: (id: bigint) => Promise<void>;
-  /** The clock that deadlines are counted in. */
+  /** The clock for deadlines. */
   readonly nowMs: () => number;
-  /** Time added after a leader change, milliseconds. */
+  /** Time added to every lease after a leader change, in ms. */
   readonly extendMs: number;
 }
 
@@ -50,7 +50,7 @@ export class LeaseExpiry {
   private readonly options: LeaseExpiryOptions;
   private readonly running = new Map<bigint, Running>();
   private heap = new TinyQueue<Deadline>([], (a, b) => a.atMs - b.atMs);
-  /** Expired and not yet gone: these cannot be renewed any more. */
+  /** Leases that have expired but are not revoked yet. They cannot be renewed. */
   private readonly expired = new Set<bigint>();
   private readonly revoking = new Set<bigint>();
   private leading = false;
@@ -64,8 +64,8 @@ export class LeaseExpiry {
   }
 
   /**
-   * This member leads and has applied everything of earlier terms: every lease starts anew, with what the last
-   * checkpoint left of it or else with its full TTL, and one election timeout more.
+   * Called once this member is the leader and has applied all entries of earlier terms. Restarts every lease with its checkpointed
+   * remaining time, or else its full TTL, plus one election timeout.
    */
   promote(leases: readonly Lease[]): void {
     this.demote();
@@ -77,7 +77,7 @@ export class LeaseExpiry {
     }
   }
 
-  /** This member no longer leads: it does not know when leases end, and cannot renew them. */
+  /** Called when this member loses leadership. Discards all deadlines and rejects waiting renewals. */
   demote(): void {
     this.leading = false;
     for (const { waiters } of this.running.values()) {
@@ -88,7 +88,7 @@ export class LeaseExpiry {
     this.heap = new TinyQueue<Deadline>([], (a, b) => a.atMs - b.atMs);
   }
 
-  /** Follows what was applied. */
+  /** Updates the deadlines from applied lease changes. */
   follow(changes: readonly LeaseChange[]): void {
     if (!this.leading) return;
     for (const change of changes) {
@@ -100,14 +100,14 @@ export class LeaseExpiry {
           this.forget(change.id);
           break;
         case "checkpointed":
-        // Counted when it was proposed.
+        // Already counted when it was proposed.
       }
     }
   }
 
   /**
-   * A renewal has come in, and this member still has to confirm that it leads. The lease does not expire until the
-   * returned function is called: a slow server is not its client's fault. Does nothing for a lease that has expired.
+   * Registers a renewal that is waiting for confirmation of leadership. The lease does not expire until the returned function is called, so
+   * that a slow server does not cost the client its lease. Does nothing if the lease has already expired.
    */
   arrive(id: bigint): () => void {
     const lease = this.running.get(id);
@@ -119,8 +119,8 @@ export class LeaseExpiry {
   }
 
   /**
-   * Restarts the time of a lease: its full TTL in seconds, 0 once an expired one is gone, undefined if unknown. Rejects
-   * with NotPrimaryLessor if this member stops leading meanwhile.
+   * Renews a lease and returns its TTL in seconds, or undefined if it is unknown. For an expired lease, resolves to 0 once it is revoked,
+   * or rejects with NotPrimaryLessor if this member loses leadership first.
    */
   renew(id: bigint): Promise<number> | number | undefined {
     const lease = this.running.get(id);
@@ -128,12 +128,12 @@ export class LeaseExpiry {
     return new Promise((resolve, reject) => lease.waiters.push({ resolve, reject }));
   }
 
-  /** The same for a lease that has time left; undefined for any other, and for all on a member that does not lead. */
+  /** Renews a lease that has not expired and returns its TTL. Returns undefined for any other lease, and always on a non-leader. */
   renewRunning(id: bigint): number | undefined {
     const lease = this.running.get(id);
     if (lease === undefined || this.isExpired(lease)) return undefined;
     lease.deadlineMs = this.options.nowMs() + lease.ttlSeconds * 1000;
-    // The end that a new leader gives may lie further away than that of a renewal.
+    // The deadline that a new leader assigned can be later than the renewed one.
     if (lease.deadlineMs < lease.queuedMs) this.queue(id, lease, lease.deadlineMs);
     return lease.ttlSeconds;
   }
@@ -145,14 +145,14 @@ export class LeaseExpiry {
   }
 
   ordered(): readonly bigint[] {
-    // Sorts positions by a typed array: several times faster than sorting the entries, and this blocks the event loop.
+    // Sort indexes by a typed array. That is several times faster than sorting the entries, and this call blocks the event loop.
     const ids = [...this.running.keys()];
     const deadlines = new Float64Array([...this.running.values()].map(({ deadlineMs }) => deadlineMs));
     const positions = ids.map((_, at) => at).toSorted((a, b) => (deadlines[a] ?? 0) - (deadlines[b] ?? 0));
     return positions.map((at) => ids[at] ?? 0n);
   }
 
-  /** Leases that have more than so much time left, with that time rounded up; each is counted as checkpointed. */
+  /** Returns the leases with more than `moreThanSeconds` left, with that time rounded up, and counts a checkpoint for each. */
   checkpoint(moreThanSeconds: number): readonly { readonly id: bigint; readonly remainingSeconds: number }[] {
     const nowMs = this.options.nowMs();
     const long = [...this.running.entries()].filter(([, lease]) => lease.deadlineMs - nowMs > moreThanSeconds * 1000);
@@ -162,19 +162,21 @@ export class LeaseExpiry {
     });
   }
 
-  /** Checkpoints of the lease that hold; a renewal must take them back, or the next leader would shorten the lease. */
+  /**
+   * Returns the lease's checkpoint count if a checkpoint is in effect. A renewal must clear it, or the next leader would shorten the lease.
+   */
   standingCheckpoints(id: bigint): number | undefined {
     const lease = this.running.get(id);
     return lease === undefined || lease.takenBack >= lease.checkpoints ? undefined : lease.checkpoints;
   }
 
-  /** An entry that takes back the first `checkpoints` of the lease is applied. */
+  /** Records that an entry clearing the lease's first `checkpoints` checkpoints was applied. */
   tookBack(id: bigint, checkpoints: number): void {
     const lease = this.running.get(id);
     if (lease !== undefined) lease.takenBack = Math.max(lease.takenBack, checkpoints);
   }
 
-  /** Finds what has expired, within the limit, and revokes it; called twice a second. */
+  /** Finds up to `expiredPerScanMax` expired leases and revokes them. Called twice a second. */
   scan(): void {
     if (!this.leading) return;
     const nowMs = this.options.nowMs();
@@ -189,7 +191,7 @@ export class LeaseExpiry {
         expired += 1;
         continue;
       }
-      // Renewed since, or about to be: looked at again, whatever that comes to.
+      // The lease was renewed, or a renewal is pending. Check it again later.
       this.queue(next.id, lease, Math.max(lease.deadlineMs, nowMs + 1));
     }
     this.revokeExpired();
@@ -207,7 +209,7 @@ export class LeaseExpiry {
     const settled = (): void => {
       this.revoking.delete(id);
     };
-    // A lease that is still here after a failure stays in the expired set: the next scan takes it up again.
+    // If the revocation fails, the lease stays in `expired` and the next scan retries it.
     this.options.revoke(id).then(() => {
       settled();
       this.revokeExpired();
@@ -241,7 +243,7 @@ function leftSeconds({ ttlSeconds, remainingSeconds }: Lease): number {
   return remainingSeconds > 0 ? remainingSeconds : ttlSeconds;
 }
 
-/** Moves ends later, never earlier, so that no second holds more than can be revoked in it. */
+/** Postpones deadlines, never advancing one, so that at most `endsPerSecondMax` leases expire in any second. */
 function spread<T extends { readonly atMs: number }>(deadlines: readonly T[]): readonly T[] {
   if (deadlines.length < spreadLeasesMin) return deadlines;
   const ordered: T[] = [];

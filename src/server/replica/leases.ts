@@ -1,6 +1,6 @@
 /**
- * The lease clock as the API uses it: renewals, remaining times, new ids. The leader answers from its expiry heap, once
- * it has confirmed that it still leads; every other member asks the leader.
+ * Lease renewal, remaining TTLs and id generation. The leader serves requests from its expiry heap after confirming its leadership. Other
+ * members forward them to the leader.
  */
 import { status, WireError } from "../../../proto/status.js";
 import type { RaftCore } from "../raft/core.js";
@@ -24,7 +24,7 @@ export interface ReplicaLeasesOptions {
   /** Whether long leases are checkpointed. */
   readonly checkpoint: boolean;
   readonly calls: LeaderCalls;
-  /** Proposes only while this member leads, and in its present term. */
+  /** Proposes only while this member is the leader, and only in its current term. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
   readonly linearizableRead: () => Promise<void>;
   readonly appliedWait: Pick<AppliedWait, "reached">;
@@ -34,9 +34,9 @@ export interface ReplicaLeasesOptions {
 const idCounterBits = 8n;
 const idTimeBits = 40n;
 const idMemberShift = idCounterBits + idTimeBits;
-/** A pause of so many heartbeats between two ticks is a stall: leadership is confirmed before anything is revoked. */
+/** A gap of more than this many heartbeat intervals between ticks is a stall. Leadership is then confirmed before any revocation. */
 const stallHeartbeats = 3;
-/** As in etcd: every 5 minutes, leases with more than 5 minutes left, so many in one entry. */
+/** As in etcd: every 5 minutes, checkpoint the leases with more than 5 minutes left, at most 1000 per entry. */
 const checkpointIntervalMs = 5 * 60_000;
 const checkpointAboveSeconds = 300;
 const checkpointLeasesMax = 1000;
@@ -64,7 +64,7 @@ export class ReplicaLeases implements LeaseClock {
     });
   }
 
-  /** This member leads and has applied the first entry of its term. */
+  /** Whether this member is the leader and has applied the first entry of its term. */
   get primary(): boolean {
     return this.expiry.primary;
   }
@@ -102,8 +102,7 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /**
-   * Renews as the leader: the full TTL in seconds, 0 if the lease is gone. Rejects with NotPrimaryLessor on any other
-   * member.
+   * Renews a lease on the leader. Resolves to its TTL in seconds, or 0 if it does not exist. Rejects with NotPrimaryLessor on a non-leader.
    */
   async renewHere(id: bigint): Promise<number> {
     const release = this.expiry.arrive(id);
@@ -112,7 +111,7 @@ export class ReplicaLeases implements LeaseClock {
         const renewed = await this.renewTimed(id);
         if (renewed !== undefined) return renewed;
       }
-      // The grant may be committed but not applied yet: look again once everything acknowledged is here.
+      // The grant may be committed but not applied yet. Look the lease up again once all acknowledged writes are applied.
       await this.confirmPrimary();
       return (await this.renewTimed(id)) ?? 0;
     } finally {
@@ -120,10 +119,7 @@ export class ReplicaLeases implements LeaseClock {
     }
   }
 
-  /**
-   * What is left as the leader knows it; -1 for a lease that is gone. Rejects with NotPrimaryLessor on any other
-   * member.
-   */
+  /** Returns a lease's remaining time on the leader, or -1 if it does not exist. Rejects with NotPrimaryLessor on a non-leader. */
   async timeToLiveHere(id: bigint): Promise<LeaseTime> {
     await this.confirmPrimary();
     const remainingSeconds = this.expiry.remainingSeconds(id);
@@ -136,9 +132,7 @@ export class ReplicaLeases implements LeaseClock {
     return this.expiry.ordered();
   }
 
-  /**
-   * A positive int63, made as in etcd: low 16 bits of the member id, low 40 bits of the time in ms, an 8-bit counter.
-   */
+  /** Returns a positive int63 built as in etcd: the low 16 bits of the member id, the low 40 bits of the time in ms, an 8-bit counter. */
   nextId(): bigint {
     this.idCounter = (this.idCounter + 1n) & ((1n << idCounterBits) - 1n);
     const member = (this.options.memberId & 0xffffn) << idMemberShift;
@@ -157,12 +151,12 @@ export class ReplicaLeases implements LeaseClock {
     this.expiry.promote(this.options.state.leases());
   }
 
-  /** Ends every blocked renewal; nothing expires any more. */
+  /** Rejects all blocked renewals and stops expiring leases. */
   demote(): void {
     this.expiry.demote();
   }
 
-  /** Once a Raft tick. */
+  /** Called on every Raft tick. */
   tick(): void {
     this.active.tick();
     const nowMs = this.options.clock.monotonicMs();
@@ -171,10 +165,7 @@ export class ReplicaLeases implements LeaseClock {
     this.lastTickMs = nowMs;
   }
 
-  /**
-   * Twice a second. After a stall another member may lead already, so leadership is confirmed before anything is
-   * revoked.
-   */
+  /** Called twice a second. After a stall another member may have become the leader, so leadership is confirmed before any revocation. */
   scan(): void {
     if (!this.expiry.primary) return;
     switch (this.doubt) {
@@ -198,8 +189,8 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /**
-   * Whether the expiry heap holds every change that a client can have seen. Any other member, a learner too, can apply
-   * a change first. And reads see the state's commit before its result reaches the heap.
+   * Whether the expiry heap reflects every change that a client can have seen. That requires a single-member cluster, because any other
+   * member, even a learner, can apply a change first. Also, reads see a state commit before its result reaches the heap.
    */
   private get isHeapCurrent(): boolean {
     const { core, state, memberId } = this.options;
@@ -209,8 +200,8 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /**
-   * Resolves when a quorum has confirmed that this member leads, and the expiry heap holds every change that a client
-   * can have seen. The read index alone does not cover them: a sole voter applies entries before the core commits them.
+   * Resolves when a quorum has confirmed this member's leadership and the expiry heap reflects every change that a client can have seen.
+   * ReadIndex alone is not enough, because a sole voter applies entries before the core commits them.
    */
   private async confirmPrimary(): Promise<void> {
     const { core, state, appliedWait } = this.options;
@@ -220,9 +211,7 @@ export class ReplicaLeases implements LeaseClock {
     if (!this.expiry.primary || core.term !== term) throw new WireError(status.NotPrimaryLessor);
   }
 
-  /**
-   * The next leader would give the lease what a checkpoint left of it, so a renewal takes the checkpoint back first.
-   */
+  /** Clears any checkpoint before renewing. Otherwise the next leader would restore the shorter, checkpointed time. */
   private async renewTimed(id: bigint): Promise<number | undefined> {
     for (let standing = this.expiry.standingCheckpoints(id); standing !== undefined; ) {
       await this.options.proposeAsLeader(this.checkpointOf([{ id, remainingSeconds: 0n }]));
@@ -264,8 +253,8 @@ export class ReplicaLeases implements LeaseClock {
 }
 
 /**
- * Time in which this process was awake: it follows the monotonic clock from tick to tick, but one tick never counts for
- * more than two tick lengths. So a long pause does not expire all leases at once.
+ * A clock that excludes the time for which this process was suspended. It follows the monotonic clock, but advances by at most two tick
+ * intervals per tick, so that a long pause does not expire all leases at once.
  */
 export class ActiveClock {
   private readonly clock: Pick<Clock, "monotonicMs">;
@@ -279,7 +268,7 @@ export class ActiveClock {
     this.lastTickMs = clock.monotonicMs();
   }
 
-  /** Call once a tick. */
+  /** Must be called on every tick. */
   tick(): void {
     this.activeMs = this.nowMs();
     this.lastTickMs = this.clock.monotonicMs();

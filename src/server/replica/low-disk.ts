@@ -1,6 +1,6 @@
 /**
- * What a replica does beside the core (raft/space.ts) while disks are low on space: a leader hands over, a member that
- * has paused ends the calls that would wait for it in vain, and both log what changes for clients.
+ * Low disk space handling outside the core (see raft/space.ts). A leader that is low on space transfers leadership, a paused member fails
+ * the requests that it cannot complete, and both log the effect on clients.
  */
 import { status } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -15,13 +15,13 @@ export interface LowDiskOptions extends Pick<ReplicaOptions, "core" | "logger" |
   readonly step: (event: RaftEvent) => void;
 }
 
-/** Election timeouts from one attempt to hand over to the next. An attempt blocks all writes for one at most. */
+/** Interval between transfer attempts, in election timeouts. Each attempt blocks writes for at most one election timeout. */
 const attemptElections = 2;
 
 export class LowDisk {
-  /** From the last measurement; undefined if every disk has enough space. */
+  /** The result of the last measurement. Undefined if every disk has enough space. */
   measured: DiskShortage | undefined;
-  /** The last snapshot did not fit. The core is not paused for that, so the leader offers one again, which may be smaller. */
+  /** Set if the last snapshot did not fit. The core is not paused for this, so the leader offers another, which may be smaller. */
   private refused: { readonly shortage: DiskShortage; readonly appliedIndex: number } | undefined;
   private readonly options: LowDiskOptions;
   private paused = false;
@@ -36,7 +36,7 @@ export class LowDisk {
     return this.refused?.shortage ?? this.measured;
   }
 
-  /** Whether this member cannot follow the log for lack of disk space. */
+  /** Whether this member has paused replication for lack of disk space. */
   get isPaused(): boolean {
     return this.options.core.paused || this.refused !== undefined;
   }
@@ -45,9 +45,9 @@ export class LowDisk {
     this.refused = shortage && { shortage, appliedIndex: this.options.core.appliedIndex };
   }
 
-  /** Once a Raft tick. */
+  /** Called on every Raft tick. */
   tick(): void {
-    // Another leader may still have had the entries.
+    // If the applied index advanced, no snapshot is needed: a new leader may still have had the entries.
     if (this.options.core.appliedIndex !== this.refused?.appliedIndex) this.refused = undefined;
     this.handOver();
     this.followPause();

@@ -1,7 +1,6 @@
 /**
- * Work on the state file beside applying: physical compaction in small steps, snapshots, hashes, defragmentation. It
- * only asks the runners and waits for their reports; nothing here holds up the event loop, and copies do not hold up
- * applying.
+ * Maintenance of the state file: incremental physical compaction, snapshots, hashes and defragmentation. The runners do the work, so
+ * nothing here blocks the event loop, and copying does not block applying.
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -36,7 +35,7 @@ export interface MaintenanceOptions {
 /** Maximum wait for a quorum before a snapshot. */
 const catchUpBeforeSnapshotMs = 2000;
 
-/** Puts wait for a step of a compaction, so it takes about so long: the rows of a large store lie further apart. */
+/** Target duration of a compaction step, which blocks puts. The row count adapts, since rows are more scattered in a large store. */
 const stepMs = 5;
 const stepRowsMin = 20;
 
@@ -44,33 +43,33 @@ export class Maintenance implements ReplicaMaintenance {
   private readonly options: MaintenanceOptions;
   private readonly awaitingCompaction = new Set<() => void>();
   private compacting = false;
-  /** When the compaction under way found something to do. */
+  /** The time at which the current compaction first found rows to delete. */
   private compactingSinceMs: number | undefined;
-  /** Hashes in flight: each keeps one read transaction open. */
+  /** Number of hashes in flight. Each holds a read transaction open. */
   longReads = 0;
-  /** A compact revision was applied since the last step began: one more step is needed. */
+  /** Whether another step is needed because a compaction was applied after the last step began. */
   private again = false;
   private readonly hashes: CompactionHashes;
-  /** Up to where anything may be deleted. */
+  /** The revision up to which rows may be deleted. */
   private compactRevision: number;
-  /** What the next step of a compaction looks at. */
+  /** Number of rows that the next compaction step scans. */
   private stepRows = Infinity;
 
   constructor(options: MaintenanceOptions) {
     this.options = options;
     this.hashes = new CompactionHashes(options.state);
     this.compactRevision = options.state.reader.compactRevision();
-    // A compaction that a crash interrupted goes on where its cursor stands.
+    // Resume a compaction that a crash interrupted.
     this.compact();
   }
 
-  /** A compact revision was applied: delete what lies below it, one bounded step at a time. */
+  /** Called when a compaction is applied. Deletes the compacted rows in bounded steps. */
   compactionStarted(compaction: Compaction): void {
     this.hashes.expect(compaction);
     this.compact();
   }
 
-  /** The state came from another member, whose compaction may not be done. */
+  /** Called after a snapshot install. The sender's physical compaction may have been unfinished. */
   stateReplaced(): void {
     this.compactRevision = this.options.state.reader.compactRevision();
     this.compact();
@@ -91,7 +90,7 @@ export class Maintenance implements ReplicaMaintenance {
 
   async defragment(): Promise<void> {
     await this.options.defragmentation.run();
-    // The new file has the compaction's cursor of the moment when it was copied.
+    // The new file has the compaction cursor from the time of the copy, so resume from there.
     this.compact();
   }
 
@@ -105,7 +104,7 @@ export class Maintenance implements ReplicaMaintenance {
     return source.open(options);
   }
 
-  /** Waits until this member has applied every acknowledged write. False if no quorum confirms that in time. */
+  /** Waits until this member has applied every acknowledged write. Returns false if no quorum responds in time. */
   private async catchUp(): Promise<boolean> {
     const { core, clock, linearizableRead } = this.options;
     if (core.leader === undefined) return false;
@@ -127,7 +126,7 @@ export class Maintenance implements ReplicaMaintenance {
     return taken === undefined ? this.hashStored(revision) : { ...taken, revision: state.reader.revision() };
   }
 
-  /** {@link hashKv} of what is stored now, at the revision of a compaction, too. */
+  /** Like {@link hashKv}, but always hashes the currently stored data, even at a compaction revision. */
   async hashStored(revision: number): Promise<HashResult> {
     const { reports, state, observer } = this.options;
     const outcome = await this.measured(
@@ -146,12 +145,12 @@ export class Maintenance implements ReplicaMaintenance {
     );
   }
 
-  /** Rejects every waiting call. What the runners were asked for ends with them; the next start deletes copies. */
+  /** Rejects all waiting calls. Work in progress ends when the runners stop, and the next start deletes leftover copies. */
   close(): void {
     this.options.reports.close();
   }
 
-  /** Counts work that reads the state for long. `tell` gets its milliseconds if it succeeds. */
+  /** Runs `work` and counts it as a long read. On success, passes its duration to `tell`. */
   private async measured<T>(work: () => Promise<T>, tell: (durationMs: number) => void): Promise<T> {
     const { clock } = this.options;
     const startedMs = clock.monotonicMs();
@@ -194,7 +193,7 @@ export class Maintenance implements ReplicaMaintenance {
       if (this.options.reports.closed) return;
       if (more) this.compactingSinceMs ??= startedMs;
       if (more || this.again) {
-        // As much in all as with steps of the size that was asked for.
+        // Scale the pause to the step size, so that the total pause is the same as with the configured step size.
         const sleepMs = (compactionSleepMs * rowsMax) / compactionRowsMax;
         this.options.clock.after(sleepMs, () => this.compactStep());
         return;
@@ -216,34 +215,32 @@ export interface DefragmentationOptions {
   readonly dataDir: string;
   readonly files: Pick<SnapshotFiles, "remove">;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
-  /** Held from the copy to the end, so that no snapshot is installed in between. */
+  /** Held from the start of the copy to the end, so that no snapshot is installed in between. */
   readonly lock: FileLock;
   readonly reports: Reports;
-  /** Resolves when nothing is being applied and nothing will be until the returned function is called. */
+  /** Pauses applying. Resolves, once no apply is in flight, to a function that resumes it. */
   readonly pauseApply: () => Promise<() => void>;
   readonly observer: Pick<ReplicaObserver, "defragmented"> | undefined;
 }
 
-/** The copy catches up without a pause until so few entries are missing, or their number no longer shrinks. */
+/** The copy catches up without pausing applies until at most this many entries are missing, or the gap stops shrinking. */
 const missingEntriesNear = 50;
-/**
- * A pause in which entries are still missing ends after this time: applying goes on, and the copy tries again later.
- */
+/** Maximum time spent catching up while applies are paused. After that, applying resumes and the copy tries again later. */
 const catchUpMsMax = 40;
 
 const mebibyte = 1024 * 1024;
 
-/** What is applied to the copy in one transaction: in a pause it looks at the clock more often. */
+/** Limits for one transaction on the copy. They are smaller while applies are paused, so that the deadline is checked more often. */
 const steps = {
   running: { entriesMax: 1000, bytesMax: 4 * mebibyte },
   paused: { entriesMax: 100, bytesMax: mebibyte },
 } as const;
 
 /**
- * Rewrites the state file without its free pages while the member goes on: a copy is written, catches up with what is
- * applied meanwhile, and takes the place of the old file in a short pause. The log's pointer decides which of the two
- * counts after a crash; until it moves, nothing has changed. The copy catches up by applying log entries, not by
- * comparing files: applying is the same function everywhere, so the new file cannot differ from the old one.
+ * Online defragmentation: rewrites the state file without its free pages. A copy is written, catches up with the entries applied in the
+ * meantime, and replaces the old file during a short pause. The pointer in raft.db decides which file is valid after a crash, so nothing
+ * has changed until the pointer is switched. The copy catches up by applying log entries. Applying is deterministic, so the new file has
+ * the same contents as the old one.
  */
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
@@ -253,12 +250,12 @@ export class Defragmentation {
     this.options = options;
   }
 
-  /** The last entry that the copy certainly holds; the log after it is needed. Undefined while there is no copy. */
+  /** Returns the index after which the log must be retained for the copy, or undefined if there is no copy. */
   pinned(): number | undefined {
     return this.neededAfter;
   }
 
-  /** Rejects with a WireError if there is no room for a second file, or the member ends; the old file stays then. */
+  /** Rejects with a WireError if there is no space for a second file or the member stops. The old file then stays in use. */
   async run(): Promise<void> {
     const { lock, core, logger, clock, observer, state } = this.options;
     const release = await lock.take();
@@ -282,24 +279,24 @@ export class Defragmentation {
     }
   }
 
-  /** A copy that fills the disk would end the member: the log could not be written any more. */
+  /** A copy that fills the disk would stop the member, which could no longer write its log. */
   private async assertRoom(): Promise<void> {
     const { state, diskSpace } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
     const { inUseBytes } = state.reader.size();
-    // The margin is for writes during the copy. A small store needs little, which lets it recover a disk that it once filled.
+    // The margin is for writes during the copy. It is smaller for a small store, so that the store can reclaim a disk that it once filled.
     const neededBytes = inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
     if (space.freeBytes >= neededBytes) return;
-    const sizes = `it needs ${Math.ceil(neededBytes / mebibyte)} MiB beside the old file, ${Math.floor(space.freeBytes / mebibyte)} MiB are free`;
-    throw new WireError({ code: Code.UNAVAILABLE, message: `no room for a defragmentation: ${sizes}` });
+    const sizes = `it needs ${Math.ceil(neededBytes / mebibyte)} MiB in addition to the old file, but ${Math.floor(space.freeBytes / mebibyte)} MiB are free`;
+    throw new WireError({ code: Code.UNAVAILABLE, message: `not enough disk space to defragment: ${sizes}` });
   }
 
-  /** Returns how long nothing was applied at the end, in milliseconds. */
+  /** Returns the duration of the final pause in applying, in ms. */
   private async rewrite(file: string): Promise<number> {
     const { files, clock, reports } = this.options;
     if (reports.closed) throw new WireError(status.Stopped);
-    // What an earlier attempt may have left: no pointer names it.
+    // Remove any leftover from an earlier attempt. The pointer does not refer to it.
     files.remove(file);
     let resume: () => void;
     let pausedMs: number;
@@ -318,7 +315,7 @@ export class Defragmentation {
     return clock.monotonicMs() - pausedMs;
   }
 
-  /** Returns the last entry that the copy holds. */
+  /** Copies the state to `file` and returns the copy's applied index. */
   private async copy(file: string): Promise<number> {
     const { state, dataDir, reports } = this.options;
     const path = join(dataDir, file);
@@ -327,7 +324,7 @@ export class Defragmentation {
     return copied.appliedIndex;
   }
 
-  /** Applies to the copy what came after entry `from`. Resolves in a pause of applying, when the copy is complete and durable. */
+  /** Applies the entries after `from` to the copy. Resolves, with applying paused, once the copy is complete and durable. */
   private async follow(
     file: string,
     from: number,
@@ -335,7 +332,7 @@ export class Defragmentation {
     const { core, clock, pauseApply, reports } = this.options;
     for (let last = from; ; ) {
       last = await this.comeNear(file, last);
-      // So that little is left to sync in the pause.
+      // Sync now, so that little is left to sync during the pause.
       await this.sync();
       last = await this.comeNear(file, last);
       const pausedMs = clock.monotonicMs();
@@ -344,7 +341,7 @@ export class Defragmentation {
         while (last < core.appliedIndex && clock.monotonicMs() - pausedMs < catchUpMsMax) {
           last = await this.step(file, last, "paused");
         }
-        // The log may already have dropped entries that only the old file holds durably.
+        // The copy must be durable before the switch: the log may have discarded entries that only the old file holds durably.
         if (last === core.appliedIndex) await this.sync();
         if (reports.closed) throw new WireError(status.Stopped);
       } catch (error) {
@@ -356,7 +353,7 @@ export class Defragmentation {
     }
   }
 
-  /** Applies what is missing, and again what came meanwhile, as long as that is getting less. */
+  /** Applies the missing entries to the copy repeatedly, as long as the gap is large and shrinking. */
   private async comeNear(file: string, from: number): Promise<number> {
     const { core } = this.options;
     let last = from;
@@ -369,7 +366,7 @@ export class Defragmentation {
     return last;
   }
 
-  /** Returns the last entry that the copy holds now. */
+  /** Applies one batch to the copy and returns the copy's new applied index. */
   private async step(file: string, last: number, pace: keyof typeof steps): Promise<number> {
     const { core, state, reports } = this.options;
     if (core.firstIndex > last + 1) throw new WireError(tooMuchWritten);
@@ -395,7 +392,7 @@ export class Defragmentation {
     await reports.wait<void>((done) => state.open(file, () => done()));
   }
 
-  /** If the member stops, the copy stays: the next start deletes files that the pointer does not name. */
+  /** If the member is stopping, the copy is left behind. The next start deletes state files that the pointer does not refer to. */
   private async discard(file: string): Promise<void> {
     const { state, files, reports } = this.options;
     if (reports.closed) return;
@@ -406,7 +403,8 @@ export class Defragmentation {
 
 const tooMuchWritten = {
   code: Code.UNAVAILABLE,
-  message: "more was written during the defragmentation than the log keeps; try again when less is written",
+  message:
+    "too many writes during defragmentation: the log no longer has the entries it needs; retry under a lower write load",
 } as const;
 
 function noRoom({ message }: ExportFailed): WireError {

@@ -1,6 +1,6 @@
 /**
- * What a membership change must not break, checked in etcd's order and with its errors. Pure: the leader checks while
- * no earlier change is under way, so a change that passes is valid when it is applied.
+ * Validation of membership changes, in etcd's order and with etcd's errors. These are pure functions. The leader calls them only while no
+ * earlier change is pending, so a change that passes is still valid when it is applied.
  */
 import { createHash } from "node:crypto";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
@@ -9,14 +9,14 @@ import type { MembershipChange } from "../raft/types.js";
 import type { CommandBody, Member } from "../state/types.js";
 import type { ReconfigurationRules } from "./options.js";
 
-/** A change as a client asks for it. */
+/** A membership change as requested by a client. */
 export type ChangeRequest =
   | { readonly kind: "add"; readonly peerUrls: readonly string[]; readonly learner: boolean }
   | { readonly kind: "remove"; readonly id: bigint }
   | { readonly kind: "update"; readonly id: bigint; readonly peerUrls: readonly string[] }
   | { readonly kind: "promote"; readonly id: bigint };
 
-/** A change as it goes into the log. */
+/** A validated membership change, ready to be proposed. */
 export interface PreparedChange {
   readonly change: MembershipChange;
   readonly body: CommandBody;
@@ -27,11 +27,11 @@ export interface ClusterFacts {
   readonly isRemoved: (id: bigint) => boolean;
   readonly self: bigint;
   readonly rules: ReconfigurationRules;
-  /** Milliseconds for which a member has been there; undefined while it is away. */
+  /** Returns how long a member has been active, in ms, or undefined if it is inactive. */
   readonly activeForMs: (id: bigint) => number | undefined;
-  /** The leader's last index, and how far a member is known to be; undefined if this member does not lead. */
+  /** The leader's last index and each member's progress. Undefined if this member is not the leader. */
   readonly progress: LeaderProgress | undefined;
-  /** Unix seconds; goes into the id of a new member. */
+  /** Unix time in seconds, used to derive the id of a new member. */
   readonly nowSeconds: number;
 }
 
@@ -41,21 +41,21 @@ interface LeaderProgress {
 }
 
 export interface PeerProgress {
-  /** The last entry that the member is known to hold. */
+  /** The member's match index. */
   readonly match: number;
-  /** Milliseconds since its last answer. */
+  /** Time since the member's last response. */
   readonly silentMs: number;
 }
 
-/** A member counts once it has been there for this time, as in etcd. */
+/** A member counts as healthy once it has been active for this long, as in etcd. */
 const healthyMs = 5000;
-/** The share of the log that a learner must hold before it may vote, as in etcd. */
+/** The fraction of the log that a learner must have before it can be promoted, as in etcd. */
 const promotionMatch = 0.9;
-/** Beyond etcd's rule: a new voter that is far behind or silent could hold up the next commit. */
+/** Stricter than etcd: a new voter that is far behind or unresponsive could delay the next commit. */
 const promotionLagEntriesMax = 1000;
 const promotionSilentMsMax = 5000;
 
-/** Throws the WireError that etcd gives if the change may not be made. */
+/** Validates a change. Throws the same WireError as etcd if the change is not allowed. */
 export function prepareChange(request: ChangeRequest, facts: ClusterFacts): PreparedChange {
   switch (request.kind) {
     case "add":
@@ -69,7 +69,7 @@ export function prepareChange(request: ChangeRequest, facts: ClusterFacts): Prep
   }
 }
 
-/** The checks that need no leader, so that a member without one refuses at once what could not be granted anyway. */
+/** Runs the checks that need no leader, so that a member without a leader can reject a change immediately. */
 export function checkHealth(request: ChangeRequest, facts: ClusterFacts): void {
   if (!facts.rules.strict) return;
   if (request.kind === "add") checkAdd(request, facts);
@@ -92,7 +92,7 @@ function add(request: Extract<ChangeRequest, { kind: "add" }>, facts: ClusterFac
 function remove(id: bigint, facts: ClusterFacts): PreparedChange {
   checkHealth({ kind: "remove", id }, facts);
   memberWith(facts, id);
-  // Whatever the rules are, a cluster without voters could decide nothing.
+  // The last voter can never be removed, even without strict checks.
   if (votersOf(facts).every((voter) => voter.id === id)) fail(status.MemberNotEnoughStarted);
   return { change: { op: "remove", member: id }, body: { $case: "memberRemove", value: { id } } };
 }
@@ -118,7 +118,7 @@ function promote(id: bigint, facts: ClusterFacts): PreparedChange {
   if (progress.lastIndex - match > promotionLagEntriesMax) fail(status.LearnerNotReady);
   if (silentMs > promotionSilentMsMax) fail(status.LearnerNotReady);
   const voters = votersOf(facts);
-  // The learner counts as started: it keeps up.
+  // The learner counts as started, since it has caught up.
   if (facts.rules.strict && startedCount(voters) + 1 < majority(voters.length + 1)) fail(status.MemberNotEnoughStarted);
   return { change: { op: "promote", member: id }, body: { $case: "memberPromote", value: { id } } };
 }
@@ -132,7 +132,7 @@ function checkAdd({ learner }: Extract<ChangeRequest, { kind: "add" }>, facts: C
   const voters = votersOf(facts);
   const started = startedCount(voters);
   const quorum = majority(voters.length + 1);
-  // A single member may always get a second one, which cannot have started yet.
+  // A single-member cluster may always add a second voter, which cannot have started yet.
   const second = voters.length === 1 && started === 1;
   if (!learner && started < quorum && !second) fail(status.MemberNotEnoughStarted);
   if (voters.length >= 2 && activeCount(voters, facts) < quorum) fail(status.Unhealthy);
@@ -143,7 +143,7 @@ function checkRemove(id: bigint, facts: ClusterFacts): void {
   const voters = votersOf(facts);
   const left = voters.filter((voter) => voter.id !== id);
   if (startedCount(left) < majority(left.length)) fail(status.MemberNotEnoughStarted);
-  // A member that cannot be reached is not part of the working quorum.
+  // An unreachable member is not part of the active quorum, so removing it is safe.
   if (id !== facts.self && facts.activeForMs(id) === undefined) return;
   const active = activeCount(voters, facts);
   if (active - 1 < 1 + Math.floor((voters.length - 1) / 2)) fail(status.Unhealthy);
@@ -157,12 +157,12 @@ function votersOf({ members }: ClusterFacts): readonly Member[] {
   return members.filter(({ learner }) => !learner);
 }
 
-/** Members that have made their name known. */
+/** Counts the members that have started, that is, published their name. */
 function startedCount(members: readonly Member[]): number {
   return members.filter(({ name }) => name !== "").length;
 }
 
-/** Members that have been there for long enough, as seen from this one, and itself. */
+/** Counts this member and the peers that have been active for at least `healthyMs`. */
 function activeCount(members: readonly Member[], { self, activeForMs }: ClusterFacts): number {
   return members.filter(({ id }) => id === self || (activeForMs(id) ?? 0) >= healthyMs).length;
 }
@@ -178,7 +178,7 @@ function refuseUsedUrls(members: readonly Member[], peerUrls: readonly string[])
   if (peerUrls.some((url) => used.has(url))) fail(status.PeerURLExist);
 }
 
-/** The first eight bytes of the SHA-1 of the sorted URLs and the time, as in etcd. */
+/** Returns the first eight bytes of the SHA-1 of the sorted URLs and the time, as in etcd. */
 function newMemberId(peerUrls: readonly string[], nowSeconds: number): bigint {
   const text = `${peerUrls.toSorted().join("")}${nowSeconds}`;
   return createHash("sha1").update(text).digest().readBigUInt64BE(0);

@@ -1,8 +1,9 @@
 /**
- * Membership changes: how they are decided, which links follow from them, and what a removed member does. The leader
- * checks and proposes one change at a time, in one synchronous step and while no earlier change is under way, so that
- * core and state machine agree that it is valid. Every other member asks the leader, and answers its client once it has
- * applied the change itself. A question that the leader may have heard is not repeated.
+ * Membership changes, the peer links that follow from them, and the shutdown of a removed member.
+ *
+ * The leader validates and proposes one change at a time, in one synchronous step and only while no earlier change is pending, so that the
+ * core and the state machine agree that it is valid. Other members forward the request to the leader and respond once they have applied the
+ * change themselves. A request that may have reached the leader is never retried.
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -37,32 +38,32 @@ export interface MembershipOptions {
   readonly requestTimeoutMs: number;
   readonly rules: ReconfigurationRules;
   readonly applied: AppliedWait;
-  /** Proposes a change; returns the number of the request. */
+  /** Proposes a change and returns its request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
   readonly transfer: MembershipControl["transfer"];
   readonly observer?: Pick<ReplicaObserver, "promotionDecided"> | undefined;
 }
 
-/** A change that this member decided as the leader. */
+/** The result of a membership change. */
 interface DecidedChange {
-  /** Of the change's entry. */
+  /** Index of the change's log entry. */
   readonly index: number;
   /** The member that was added. */
   readonly added: Member | undefined;
 }
 
-/** What a proposed change came to. */
+/** The outcome of a proposed change. */
 type ChangeOutcome =
   | { readonly kind: "applied"; readonly applied: Applied }
   | { readonly kind: "rejected"; readonly reason: RejectReason }
   | { readonly kind: "stopped" };
 
-/** Time between two looks of a removed leader whether the others know. */
+/** Interval at which a removed leader checks whether the others have persisted its removal. */
 const removalPollMs = 10;
 
 export class MembershipChanges implements MembershipControl {
   private readonly options: MembershipOptions;
-  /** Changes that this member proposed, by the number of the request. */
+  /** Callbacks for the changes that this member proposed, by request id. */
   private readonly proposed = new Map<number, (outcome: ChangeOutcome) => void>();
   private closed = false;
 
@@ -75,7 +76,7 @@ export class MembershipChanges implements MembershipControl {
     options: WaitOptions,
   ): Promise<Member> {
     const { added } = await this.change({ kind: "add", ...member }, options);
-    // The leader names the member that it added.
+    // The leader's response always includes the added member.
     if (added === undefined) throw new WireError(status.Timeout);
     return added;
   }
@@ -97,8 +98,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * Checks, proposes and waits until the change is applied here; a leader that removes itself, until others know of it.
-   * Rejects with NotLeader if this member does not lead: then nothing was proposed.
+   * Validates and proposes a change, and waits until it is applied locally. A leader that removes itself also waits until the others have
+   * persisted the removal. Rejects with NotLeader if this member is not the leader, in which case nothing was proposed.
    */
   async decide(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange> {
     if (request.kind !== "promote") return this.decideChange(request, signal);
@@ -123,17 +124,17 @@ export class MembershipChanges implements MembershipControl {
         if (request.kind === "remove" && request.id === this.options.memberId) await this.othersKnow(signal);
         return outcome;
       }
-      // An earlier change, or the end of a transfer, has to be waited for.
+      // Wait for an earlier change or a leadership transfer to finish.
       await pause(this.options.clock, this.options.heartbeatMs, signal);
     }
   }
 
-  /** An entry that this member proposed was applied; false if it is no change that waits. */
+  /** Resolves the change whose entry was applied. Returns false if no change with this number is waiting. */
   settle(sequence: number, applied: Applied): boolean {
     return this.end(sequence, { kind: "applied", applied });
   }
 
-  /** The core did not append the request; false if that is no change. */
+  /** Handles a rejection by the core. Returns false if the request is not a membership change. */
   rejected(requestId: number, reason: RejectReason): boolean {
     return this.end(requestId, { kind: "rejected", reason });
   }
@@ -167,8 +168,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * There is no leader. As in etcd, a promotion waits up to the request timeout for one, and other changes as long as
-   * their callers.
+   * Called while there is no leader. As in etcd, a promotion waits up to the request timeout, and other changes wait until the caller
+   * cancels.
    */
   private waitOrRefuse(request: ChangeRequest, askedMs: number): void {
     const { clock, requestTimeoutMs } = this.options;
@@ -177,7 +178,7 @@ export class MembershipChanges implements MembershipControl {
     if (request.kind === "promote" && waitedMs >= requestTimeoutMs) throw new WireError(status.NoLeader);
   }
 
-  /** Undefined if this member no longer leads. */
+  /** Returns undefined if this member is no longer the leader. */
   private async decideHere(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange | undefined> {
     try {
       return await this.decide(request, signal);
@@ -187,7 +188,7 @@ export class MembershipChanges implements MembershipControl {
     }
   }
 
-  /** Undefined if that member does not lead, so that nothing can have happened. */
+  /** Forwards the change to the leader. Returns undefined if that member is not the leader, in which case a retry is safe. */
   private async ask(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange | undefined> {
     const answer = await this.answerOf(leader, request, signal);
     if (answer === "applied") return { index: this.options.core.appliedIndex, added: undefined };
@@ -202,8 +203,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * A leader that is removed may close the link before its answer has come; by then this member has applied the
-   * removal.
+   * A leader that is being removed may close the link before its response arrives. This member has applied the removal by then, so the
+   * result is "applied".
    */
   private async answerOf(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<Answer | "applied"> {
     const { peers, state, requestTimeoutMs } = this.options;
@@ -214,15 +215,14 @@ export class MembershipChanges implements MembershipControl {
     } catch (error) {
       if (signal.aborted || !(error instanceof WireError)) throw error;
       if (!wasGone && isGone()) return "applied";
-      // Whether the leader heard the question is not known, so it is not asked again.
+      // The leader may have received the request, so do not retry it.
       throw new WireError(status.TimeoutDueToConnectionLost, { cause: error });
     }
   }
 
   /**
-   * A client that gets the answer may destroy this machine at once. So the answer waits until a majority of the
-   * remaining members durably knows of the removal. It also ends when this member loses its quorum, or after the
-   * request timeout: the change is applied in any case.
+   * Waits until a majority of the remaining voters has persisted this leader's removal, because the client may destroy this machine as soon
+   * as it gets the response. Also returns if this member loses its quorum or the request timeout passes. The change is applied in any case.
    */
   private async othersKnow(signal: AbortSignal): Promise<void> {
     const { core, clock, requestTimeoutMs } = this.options;
@@ -232,7 +232,7 @@ export class MembershipChanges implements MembershipControl {
     }
   }
 
-  /** Waits until every earlier change is applied here. Rejects with NotLeader when this member does not lead. */
+  /** Waits until every earlier change is applied locally. Rejects with NotLeader if this member is not the leader. */
   private async earlierChangesApplied(signal: AbortSignal): Promise<void> {
     const { core, clock, heartbeatMs } = this.options;
     for (;;) {
@@ -243,7 +243,7 @@ export class MembershipChanges implements MembershipControl {
     }
   }
 
-  /** Synchronous up to the core, which refuses the change if another one was appended before. */
+  /** Steps the core synchronously. The core rejects the change if another one was appended first. */
   private async propose({ change, body }: PreparedChange, signal: AbortSignal): Promise<ChangeOutcome> {
     const requestId = this.options.proposeChange(change, body);
     const outcome = new Promise<ChangeOutcome>((resolve) => this.proposed.set(requestId, resolve));
@@ -280,7 +280,7 @@ export class MembershipChanges implements MembershipControl {
 
   private progressOf(id: bigint): PeerProgress | undefined {
     const peer = this.options.core.peer(id);
-    // A learner that is low on disk space is not ready to vote, however little it lags so far.
+    // A learner that is low on disk space is not ready for promotion, even if it has caught up.
     if (peer?.diskLow === true) return undefined;
     return peer && { match: peer.match, silentMs: peer.lastActiveTicks * this.options.heartbeatMs };
   }
@@ -291,14 +291,14 @@ export class MembershipChanges implements MembershipControl {
   }
 }
 
-/** The applied entry; undefined if the change has to be tried again. Throws what ends it. */
+/** Returns the applied entry, or undefined if the change should be retried. Throws if it failed permanently. */
 function appliedOf(outcome: ChangeOutcome): Applied | undefined {
   if (outcome.kind === "applied") return outcome.applied;
   if (outcome.kind === "stopped") throw new WireError(status.Stopped);
   switch (outcome.reason) {
     case "changePending":
     case "transferring":
-    // The checks were made against an older configuration than the core's: they are made again.
+    // The checks used an older configuration than the core's, so run them again.
     case "changeInvalid":
       return undefined;
     case "noLeader":
@@ -341,7 +341,7 @@ function isNotLeader(error: unknown): boolean {
   return error instanceof WireError && error.message === status.NotLeader.message;
 }
 
-/** For so long links to a removed member are kept. */
+/** How long links to a removed member stay open. */
 const removedLinksMs = 5000;
 
 interface PeerLinksOptions {
@@ -357,9 +357,9 @@ interface RemovedPeer extends PeerAddress {
 }
 
 /**
- * Tells the transport which members to keep links to. A removed member keeps its links for a while: it is told of its
- * removal over them, and a leader that was removed has to hear that the others know. If it is gone and another member has its
- * address, there is nobody left to look for.
+ * Configures which peers the transport connects to. Links to a removed member stay open for a while, so that it learns of its removal and a
+ * removed leader receives the acks that it waits for. They close early if the member is disconnected and another member has taken its
+ * address.
  */
 export class PeerLinks {
   private readonly options: PeerLinksOptions;
@@ -370,12 +370,12 @@ export class PeerLinks {
     this.options = options;
   }
 
-  /** Called at the start, and after every applied change of the membership. */
+  /** Called at startup and after every applied membership change. */
   update(): void {
     const { memberId, state, firstPeers, clock } = this.options;
     const members = state.members();
     const before = this.others;
-    // A member that joins knows no members until its first snapshot, and has to answer the sender.
+    // A joining member has no member list until its first snapshot, but has to reply to the leader that sends it.
     this.others = members.length === 0 ? firstPeers : members.filter(({ id }) => id !== memberId);
     const untilMs = clock.monotonicMs() + removedLinksMs;
     const gone = before.filter(({ id }) => state.isRemoved(id)).map((address) => ({ ...address, untilMs }));
@@ -383,7 +383,7 @@ export class PeerLinks {
     this.tell();
   }
 
-  /** Once a tick: drops links to removed members whose time is up, or whose place is taken. */
+  /** Called on every tick. Closes links to removed members whose grace period is over or whose address was reused. */
   tick(nowMs: number): void {
     const left = this.removed.filter((peer) => peer.untilMs > nowMs && !this.isReplaced(peer));
     if (left.length === this.removed.length) return;
@@ -391,7 +391,7 @@ export class PeerLinks {
     this.tell();
   }
 
-  /** Whether this member was removed, and its links are gone, too. */
+  /** Whether member `id` was removed and its links are closed. */
   isCutOff(id: MemberId): boolean {
     return this.options.state.isRemoved(id) && !this.removed.some((member) => member.id === id);
   }
@@ -407,9 +407,9 @@ export class PeerLinks {
   }
 }
 
-/** Time for calls under way to be answered, and for links to carry what was sent last. */
+/** Time for in-flight requests to finish and for the last messages to be sent. */
 const graceMs = 1000;
-/** One peer knows of the removal, which is not yet a majority: time for the core to learn that a majority does. */
+/** Delay after a single peer reports the removal. It gives the core time to confirm that a majority has persisted it. */
 const unconfirmedMs = 2000;
 
 interface RemovalNoticeOptions {
@@ -421,26 +421,26 @@ interface RemovalNoticeOptions {
 }
 
 /**
- * Notices that this member was removed from the cluster, and says so once. Not as soon as it has applied its removal:
- * until the others durably know of it, they may need this member's vote and entries.
+ * Detects that this member was removed from the cluster and calls `onRemoved` once. Applying the removal is not sufficient: until the
+ * others have persisted it, they may need this member's vote and entries.
  */
 export class RemovalNotice {
   private readonly options: RemovalNoticeOptions;
-  private stage: "member" | "unconfirmed" | "certain" | "told" = "member";
+  private stage: "member" | "unconfirmed" | "certain" | "notified" = "member";
   private cancel: (() => void) | undefined;
 
   constructor(options: RemovalNoticeOptions) {
     this.options = options;
   }
 
-  /** Once a tick. */
+  /** Called on every tick. */
   tick(): void {
-    if (this.stage === "certain" || this.stage === "told" || !this.options.core.removed) return;
+    if (this.stage === "certain" || this.stage === "notified" || !this.options.core.removed) return;
     this.stage = "certain";
     this.tellAfter(graceMs);
   }
 
-  /** A peer says that this member was removed: it may never hear it from the log. */
+  /** Called when a peer reports that this member was removed. The removal entry may never reach this member. */
   heard(): void {
     if (this.stage !== "member") return;
     this.stage = "unconfirmed";
@@ -449,13 +449,13 @@ export class RemovalNotice {
 
   stop(): void {
     this.cancel?.();
-    this.stage = "told";
+    this.stage = "notified";
   }
 
   private tellAfter(delayMs: number): void {
     this.cancel?.();
     this.cancel = this.options.clock.after(delayMs, () => {
-      this.stage = "told";
+      this.stage = "notified";
       this.options.logger.warn("this member was removed from the cluster", {
         "local-member-id": this.options.memberId,
       });

@@ -1,7 +1,4 @@
-/**
- * What a replica is built from, and how it is observed. Everything that touches the world is handed in, so that
- * production and the simulator run the same replica.
- */
+/** Options and metrics observer of a replica. All I/O is injected, so that production and the simulator run the same code. */
 import type { RaftCore } from "../raft/core.js";
 import type { Identity } from "../raft-log/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
@@ -14,23 +11,23 @@ import type { AppliedListener, PeerAddress, Peers, SnapshotFiles } from "./types
 export interface ReplicaLimits {
   readonly heartbeatMs: number;
   readonly electionMs: number;
-  /** Server-side bound on a request: 5 s + 2 x election timeout, as in etcd. */
+  /** Server-side request timeout: 5 s + 2 x election timeout, as in etcd. */
   readonly requestTimeoutMs: number;
   readonly requestBytesMax: number;
-  /** Log entries kept behind what is applied, for members that lag. */
+  /** Applied entries retained in the log for lagging members. */
   readonly catchUpEntries: number;
-  /** Entries beyond the catch-up tail that pile up before they are dropped in one go. */
+  /** Entries that accumulate beyond `catchUpEntries` before they are discarded in one batch. */
   readonly logSlackEntries: number;
-  /** Bytes of log kept in memory; above it, half of what is applied goes, catch-up or not. */
+  /** Maximum size of the in-memory log. Above it, half of the applied entries are discarded, regardless of `catchUpEntries`. */
   readonly logBytesMax: number;
-  /** Rows that one step of a physical compaction looks at, and the pause between two steps. */
+  /** Maximum rows scanned in one step of a physical compaction, and the pause between steps. */
   readonly compactionRowsMax: number;
   readonly compactionSleepMs: number;
 }
 
-/** What an operator decides about membership changes: etcd's `--strict-reconfig-check` and `--max-learners`. */
+/** Settings for membership changes: etcd's `--strict-reconfig-check` and `--max-learners`. */
 export interface ReconfigurationRules {
-  /** Refuse changes that would lose the quorum of the members that are up. */
+  /** Whether to reject changes that would leave the cluster without an active quorum. */
   readonly strict: boolean;
   readonly learnersMax: number;
 }
@@ -38,74 +35,65 @@ export interface ReconfigurationRules {
 export interface ReplicaOptions {
   readonly core: RaftCore;
   readonly identity: Identity;
-  /** Rises by one at every start of this member. */
+  /** Incremented on every start of this member. */
   readonly bootCount: number;
   readonly log: LogRunner;
   readonly state: StateRunner;
   readonly clock: Clock;
   readonly random: Random;
-  /** Calls back once, after the events that are ready now have been handled. */
+  /** Calls `work` once, after the I/O events that are currently ready have been handled. */
   readonly schedule: (work: () => void) => void;
   readonly peers: Peers;
-  /**
-   * The peers of a member that joins and does not know the membership yet: it has to answer the one that sends its
-   * snapshot.
-   */
+  /** The peers of a joining member, which has no membership yet but has to reply to the leader that sends its snapshot. */
   readonly firstPeers: readonly PeerAddress[];
   readonly logger: Logger;
   readonly limits: ReplicaLimits;
   readonly reconfiguration: ReconfigurationRules;
-  /**
-   * Write the remaining time of long leases to the log every few minutes, so that a new leader does not start them
-   * anew.
-   */
+  /** Whether to write the remaining time of long leases to the log every few minutes, so that a new leader does not reset their TTL. */
   readonly leaseCheckpoint: boolean;
   readonly autoCompaction: AutoCompactionRule;
-  /** Where a retention outlives a restart, if anywhere. */
+  /** Persists the samples for periodic compaction across restarts. */
   readonly revisionHistory?: RevisionHistory | undefined;
-  /** Time between comparisons of what the members have stored; 0: never. */
+  /** Interval between comparisons of the members' stored data. 0 disables them. */
   readonly corruptCheckIntervalMs: number;
-  /** Time between looks for compactions at which the members are to be compared; never if 0 or not given. */
+  /** Interval between checks for a new compaction at which to compare the members. Disabled if 0 or undefined. */
   readonly compactHashCheckIntervalMs?: number | undefined;
-  /** From one walk of the scrubber to the next; never if 0 or not given. */
+  /** Interval between scrubber passes. Disabled if 0 or undefined. */
   readonly scrubIntervalMs?: number | undefined;
   readonly dataDir: string;
   readonly files: SnapshotFiles;
-  /** Of the disk with the data directory; undefined if it is unknown. */
+  /** Measures the disk of the data directory. Undefined if that is not possible. */
   readonly diskSpace?: (() => Promise<DiskSpace>) | undefined;
   readonly onApplied: AppliedListener;
-  /** The state was replaced by a later one: its watchers read on from where they stand. */
+  /** Called after a snapshot has replaced the state. Watchers continue from their current revision. */
   readonly onRestored: () => void;
-  /** This member has stopped following the log for lack of disk space, or follows it again. */
+  /** Called when this member pauses or resumes replication because of disk space. */
   readonly onPaused?: (paused: boolean) => void;
-  /** This member is no longer part of the cluster and has to stop. Called at most once. */
+  /** Called at most once, when this member has been removed from the cluster and has to stop. */
   readonly onRemoved: () => void;
-  /** Memory and disk may differ, or an invariant is broken: the process must end. */
+  /** Called when memory and disk may have diverged or an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
   readonly observer: ReplicaObserver | undefined;
 }
 
-/** Told what happens in a replica, for metrics; gives nothing back. All times are milliseconds. */
+/** Receives replica events for metrics. All times are in ms. */
 export interface ReplicaObserver extends WorkObserver {
   /** The state file was rewritten. */
   defragmented(durationMs: number): void;
   /** A snapshot is ready to be streamed. */
   exported(durationMs: number): void;
-  /** The state is on the disk, so that the log before it may go. */
+  /** The state file was synced, so that the log up to its applied index can be compacted. */
   madeDurable(durationMs: number): void;
-  /** A compaction has deleted all that it can. */
+  /** A physical compaction finished. */
   compacted(durationMs: number): void;
-  /** The state was hashed: all of it, or up to a revision. */
+  /** The state was hashed, either completely or up to a revision. */
   hashed(what: "all" | "revision", durationMs: number): void;
-  /**
-   * A snapshot that another member sent is on the disk: the time since its first byte, and what the last sync took of
-   * it.
-   */
+  /** A received snapshot is durable. `totalMs` is the time since its first byte, and `syncMs` is the duration of the final fsync. */
   snapshotStored(times: { readonly totalMs: number; readonly syncMs: number }): void;
-  /** This member, as the leader, revoked a lease that had run out. */
+  /** The leader revoked an expired lease. */
   leaseExpired(): void;
-  /** This member, as the leader, decided on the promotion of a learner; `refusal` is why not. */
+  /** The leader handled a learner promotion. `refusal` is the reason if it failed. */
   promotionDecided(refusal: string | undefined): void;
-  /** This member, as the leader, sent its heartbeats too late. */
+  /** The leader sent its heartbeats late. */
   heartbeatLate(): void;
 }

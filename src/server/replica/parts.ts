@@ -1,4 +1,4 @@
-/** The parts of a replica, created and connected, and how they stand: numbers for metrics, and the status of Raft. */
+/** Creates and connects the components of a replica, and collects their metrics and the Raft status. */
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, MembershipChange, RaftEvent } from "../raft/types.js";
 import type { CommandBody } from "../state/types.js";
@@ -19,20 +19,20 @@ import { SnapshotSource } from "./snapshot-source.js";
 import { FileLock, Reports } from "./snapshots.js";
 import { TimeMarks } from "./time-marks.js";
 
-/** What the parts ask of the replica that they belong to. */
+/** The replica's operations that its components call. */
 interface ReplicaHooks {
   readonly step: (event: RaftEvent) => void;
   readonly linearizableRead: () => Promise<void>;
-  /** Rejects with NotLeader if this member does not lead. */
+  /** Rejects with NotLeader if this member is not the leader. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
-  /** Returns the number of the request. */
+  /** Returns the request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
   readonly pauseApplying: () => Promise<() => void>;
 }
 
-/** Commands kept while there is no leader or the window is full. */
+/** Maximum size of the commands buffered while there is no leader or the window is full. */
 const heldBytesMax = 128 * 1024 * 1024;
-/** Half of a bulk lane (peer/link.ts), and small enough that the windows of several members stay within the leader's limits. */
+/** Half of a bulk lane's queue (peer/link.ts), and small enough that the windows of several members stay within the leader's limits. */
 const windowBytes = 8 * 1024 * 1024;
 
 export type Parts = ReturnType<typeof createParts>;
@@ -43,7 +43,7 @@ export function createParts(options: ReplicaOptions, hooks: ReplicaHooks) {
   const { limits, identity } = options;
   const lowDisk = new LowDisk({ ...options, ...hooks, ...common });
   const files = createFileParts(options, hooks, lowDisk);
-  // Members compare what they store: hashes taken at compactions are lost in a restart, and older versions have none.
+  // Members compare the stored data, because compaction hashes are lost on restart and older versions have none.
   const hashKv = (revision: number) => files.maintenance.hashStored(revision);
   const shared = { ...options, ...hooks, ...common, state, memberId: identity.memberId, ...limits, hashKv };
   const leases = new ReplicaLeases({ ...shared, checkpoint: options.leaseCheckpoint });
@@ -78,7 +78,7 @@ export function createParts(options: ReplicaOptions, hooks: ReplicaHooks) {
   };
 }
 
-/** What keeps calls waiting: for their proposal, for a read index, for the leader, for an applied index. */
+/** Creates the components in which requests wait: for a proposal, a read index, the leader or an applied index. */
 function createCommon(options: ReplicaOptions, { step }: ReplicaHooks) {
   const { core, peers, clock, identity, limits } = options;
   const proposals = new Proposals({
@@ -108,7 +108,7 @@ function createCommon(options: ReplicaOptions, { step }: ReplicaHooks) {
   return { proposals, timeMarks, reads, calls, appliedWait: new AppliedWait(core.appliedIndex) };
 }
 
-/** What writes files beside the log and the state. */
+/** Creates the components for snapshots, defragmentation and compaction. */
 function createFileParts(
   options: ReplicaOptions,
   { step, pauseApplying, linearizableRead }: ReplicaHooks,
@@ -133,7 +133,7 @@ function lowest(a: number | undefined, b: number | undefined): number | undefine
   return a === undefined || b === undefined ? (a ?? b) : Math.min(a, b);
 }
 
-/** Numbers of a replica at this moment, for metrics. */
+/** A replica's current counters and gauges, for metrics. */
 export interface ReplicaCounts {
   readonly pendingProposals: number;
   readonly failedProposals: number;
@@ -142,9 +142,9 @@ export interface ReplicaCounts {
   readonly leaderChanges: number;
   /** Read transactions that are open for snapshots and hashes. */
   readonly longReads: number;
-  /** The state file is being rewritten. */
+  /** Whether a defragmentation is running. */
   readonly defragmenting: boolean;
-  /** A snapshot of another member is being put in place. */
+  /** Whether a snapshot from a peer is being installed. */
   readonly installingSnapshot: boolean;
 }
 
@@ -164,7 +164,7 @@ export function countsOf(
   };
 }
 
-/** The status of Raft in etcd's words and form, ids in hex. */
+/** The Raft status in etcd's format, with ids in hex. */
 export type RaftStatus = Readonly<Record<string, string | number | Readonly<Record<string, ProgressStatus>>>>;
 
 interface ProgressStatus {
@@ -192,7 +192,7 @@ export function raftStatusOf(core: RaftCore, memberId: MemberId): RaftStatus {
   };
 }
 
-/** Only a leader knows the members' progress. */
+/** Only the leader tracks progress. */
 function ownProgress({ role, stableIndex, lastIndex }: RaftCore): ProgressStatus | undefined {
   return role === "leader" ? { match: stableIndex, next: lastIndex + 1, state: "replicate" } : undefined;
 }

@@ -1,16 +1,16 @@
 /**
- * Calls that wait for their command to be applied: numbered, bounded by one deadline each, answered once. There is no
- * timer and no listener per call: the owner ends the overdue ones at every tick.
+ * Pending proposals: calls that wait for their command to be applied. Each has a sequence number and a deadline, and settles exactly once.
+ * There is no timer or abort listener per call. Instead, the replica expires overdue calls on every tick.
  *
- * A command that was certainly not appended is kept and handed over again when a leader is known, where etcd answers
- * "raft proposal dropped". A command that may have been appended is never repeated.
+ * A command that was definitely not appended is buffered and proposed again once a leader is known, whereas etcd returns "raft proposal
+ * dropped". A command that may have been appended is never retried.
  *
- * What became of a command under a leader that died is known as soon as the first entry of a later term is applied.
- * Only the leader of the term in which the command was handed over could append it (others drop it by its term). If it
- * does not stand before the later leader's first entry, it is lost for good, and is sent again.
+ * After a leader fails, the outcome of a command is known as soon as the first entry of a later term is applied. Only the leader of the
+ * term in which the command was proposed can have appended it, because other leaders drop it based on its term. So a command that was not
+ * applied before that first entry can never commit, and is proposed again.
  *
- * Large commands pass through a window: only so many bytes of them are with the core and not yet applied, and the rest wait in a queue.
- * A burst would otherwise overflow the link to the leader and the leader's own limits, and become log writes that take seconds.
+ * Large commands are flow-controlled: a window limits the bytes that are proposed but not yet applied, and the rest wait in a queue.
+ * Otherwise a burst would overflow the link to the leader and the leader's own limits, and cause log writes that take seconds.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { Applied } from "../state/types.js";
@@ -20,65 +20,65 @@ import { abortionOf } from "./waiting.js";
 interface WaitingCall extends Submission {
   readonly sequence: number;
   deadlineMs: number;
-  /** The number under which the core has it, or had it last. */
+  /** The request id of the latest attempt. */
   attempt: number;
-  /** The term in which the core got it; undefined if a snapshot may hold it already. */
+  /** The term in which the command was proposed. Undefined if an installed snapshot may already include it. */
   term: number | undefined;
   readonly resolve: (outcome: Outcome) => void;
   readonly reject: (error: WireError) => void;
 }
 
 export interface Submission {
-  /** The encoded command, which names `sequence`. */
+  /** The encoded command, which contains `sequence`. */
   readonly data: Uint8Array;
   readonly startedMs: number;
   readonly options: Partial<WaitOptions>;
-  /** `here`: only this member may append it, as the leader it is now. Such a call is never handed over again. */
+  /** With `here`, only this member may append the command, in its current term as the leader. Such a call is never retried. */
   readonly where: "anywhere" | "here";
 }
 
-/** What decides which of etcd's timeout texts a call gets. Times are monotonic milliseconds. */
+/** The inputs for choosing among etcd's timeout errors. Times are monotonic, in ms. */
 export interface TimeoutFacts {
   readonly nowMs: number;
   readonly electionTimeoutMs: number;
-  /** When the last leader was elected, as this member saw it; undefined if there was none. */
+  /** The time at which this member learned of the latest leader. Undefined if there has been none. */
   readonly leaderElectedMs: number | undefined;
-  /** Whether a leader is known and could not be reached, or as the leader a quorum could not, since `startedMs`. */
+  /** Whether the connection to the leader, or on the leader to a quorum, was down at any time since `startedMs`. */
   readonly connectionLost: (startedMs: number) => boolean;
 }
 
 export interface ProposalsOptions {
   readonly timeoutMs: number;
-  /** Commands kept while there is no leader or the window is full; more are refused. */
+  /** Maximum size of the commands buffered while there is no leader or the window is full. Further commands are rejected. */
   readonly heldBytesMax: number;
-  /** Large commands are queued while so many bytes of them are in flight. */
+  /** Bytes of large commands in flight at which further large commands are queued. */
   readonly windowBytes: number;
-  /** The core's term. */
+  /** Returns the current term. */
   readonly term: () => number;
-  /** Hands a command to the core under a number. */
+  /** Proposes a command to the core. */
   readonly give: (requestId: number, data: Uint8Array) => void;
 }
 
-/** Shorter commands bypass the window, so that locks and leases never wait behind a bulk load. */
+/** Smaller commands bypass the window, so that locks and leases never wait behind a bulk load. */
 const largeBytes = 4 * 1024;
-/** Election timeouts without progress after which the window is emptied. */
+/** Election timeouts without progress after which the window is reset. */
 const stalledElections = 2;
 
-/** A command for this leader alone cannot wait: the leadership might end meanwhile. */
+/** A leader-only command is never queued, because leadership could change in the meantime. */
 function usesWindow({ data, where }: Submission): boolean {
   return data.byteLength >= largeBytes && where === "anywhere";
 }
 
 export class Proposals {
   private readonly options: ProposalsOptions;
-  /** In order of start. */
+  /** All pending calls by sequence number, oldest first. */
   private readonly waiting = new Map<number, WaitingCall>();
-  /** Calls by the number of a later attempt; the first attempt has the number of the call. */
+  /** Maps the request id of a retry to its call's sequence number. The first attempt uses the sequence number itself. */
   private readonly retries = new Map<number, number>();
-  /** Calls that the core does not have: those that wait for a leader, and those that wait for the window. */
+  /** Calls that are not proposed: `held` calls wait for a leader, and `queued` calls wait for the window. */
   private readonly held = new Set<number>();
   private readonly queued = new Set<WaitingCall>();
-  /** Of both. */
+  /** Total size of the held and queued commands. */
   private heldBytes = 0;
   /** Calls in the window. */
   private readonly inflight = new Set<WaitingCall>();
@@ -97,19 +97,19 @@ export class Proposals {
     return this.waiting.size;
   }
 
-  /** A number that names a call, an attempt or a read of this boot; none is given twice. */
+  /** Returns an id for a call, an attempt or a read that is unique within this boot. */
   nextSequence(): number {
     this.sequence += 1;
     return this.sequence;
   }
 
-  /** Hands the command to the core, or keeps it until there is a leader. */
+  /** Proposes the command, or buffers it until there is a leader. */
   submit(sequence: number, submission: Submission, leaderKnown: boolean): Promise<Outcome> {
     return new Promise((resolve, reject) => {
       const { data, startedMs, options, where } = submission;
       const deadlineMs = startedMs + this.options.timeoutMs;
       const term = this.options.term();
-      // Field by field: a spread would cost as much as all else that a put does here.
+      // Copy field by field: a spread would cost as much as all the other work here for a put.
       const call = { data, startedMs, options, where, sequence, deadlineMs, attempt: sequence, term, resolve, reject };
       this.waiting.set(sequence, call);
       if (leaderKnown) this.giveOrQueue(call);
@@ -117,7 +117,7 @@ export class Proposals {
     });
   }
 
-  /** Answers the call whose command was applied; false if there is none of this number. */
+  /** Settles the call whose command was applied. Returns false if there is no such call. */
   settle(sequence: number, { result }: Applied): boolean {
     const call = this.take(sequence);
     if (call === undefined) return false;
@@ -126,18 +126,18 @@ export class Proposals {
     return true;
   }
 
-  /** The core surely did not append this attempt: the call waits for a leader. False if it is no attempt of a call. */
+  /** Buffers a call for a retry after an attempt that was definitely not appended. Returns false if there is no such call. */
   notAppended(requestId: number): boolean {
     const call = this.callOf(requestId);
     if (call === undefined) return false;
-    // Not the last attempt: the call has another one under way.
+    // This attempt is stale: a later one is in flight.
     if (call.attempt !== requestId) return true;
     if (call.where === "here") this.fail(call.sequence, status.RaftProposalDropped);
     else this.hold(call);
     return true;
   }
 
-  /** The first entry of a term was applied: commands of earlier terms that were not applied before it are lost. */
+  /** Called when the first entry of a term is applied. Commands from earlier terms that are still pending can never commit. */
   termBegan(term: number): void {
     for (const call of this.waiting.values()) {
       const lost = call.term !== undefined && call.term < term && this.wasGiven(call);
@@ -145,19 +145,19 @@ export class Proposals {
     }
   }
 
-  /** The state was replaced by a snapshot, which may hold any command that the core has got. */
+  /** Called after a snapshot install. The snapshot may include any command that was already proposed. */
   stateReplaced(): void {
     for (const call of this.waiting.values()) if (this.wasGiven(call)) call.term = undefined;
   }
 
-  /** The member refuses this attempt under pressure. */
+  /** Fails the call whose attempt the core rejected because of backpressure or disk space. Returns false if there is no such call. */
   refused(requestId: number, wireStatus: WireStatus): boolean {
     const call = this.callOf(requestId);
     if (call?.attempt === requestId) this.fail(call.sequence, wireStatus);
     return call !== undefined;
   }
 
-  /** A leader is known: every call that was kept is handed over, under a new number. */
+  /** Proposes every held call under a new request id. Called once a leader is known. */
   giveHeld(): void {
     const sequences = [...this.held];
     this.held.clear();
@@ -168,15 +168,15 @@ export class Proposals {
       this.retries.delete(call.attempt);
       call.attempt = this.nextSequence();
       this.retries.set(call.attempt, sequence);
-      // It is older than the calls in the queue.
+      // A held call is older than the queued calls.
       this.giveOrQueue(call, "overtake");
     }
     this.giveQueued();
   }
 
   /**
-   * Hands over queued calls, in order, until the window is full. Their timeout starts again, up to twice its length in all: a call
-   * that left the queue just before its deadline would time out and then be applied.
+   * Proposes queued calls in order until the window is full. Their timeout restarts, up to twice its length in total. Otherwise a call that
+   * left the queue just before its deadline would time out and then be applied.
    */
   giveQueued(): void {
     const { timeoutMs } = this.options;
@@ -197,7 +197,7 @@ export class Proposals {
     for (const sequence of this.waiting.keys()) this.fail(sequence, wireStatus);
   }
 
-  /** Ends every call whose caller is gone or whose time is up. */
+  /** Fails every call that was cancelled or is past its deadline. */
   expire(facts: TimeoutFacts): void {
     this.lastTickMs = facts.nowMs;
     for (const call of this.waiting.values()) {
@@ -205,7 +205,7 @@ export class Proposals {
       if (abortion !== undefined) this.failWith(call.sequence, abortion);
       else if (call.deadlineMs <= facts.nowMs) this.fail(call.sequence, this.timeoutStatus(call, facts));
     }
-    // Commands that were lost on their way, or that a snapshot holds, are never applied here and must not block the queue.
+    // Commands that were lost in transit or are included in a snapshot are never applied here, and must not block the queue.
     this.stalledSinceMs ??= facts.nowMs;
     const isStalled = facts.nowMs - this.stalledSinceMs >= stalledElections * facts.electionTimeoutMs;
     if (isStalled) for (const call of this.inflight) this.leaveWindow(call);
@@ -239,7 +239,7 @@ export class Proposals {
   }
 
   private timeoutStatus(call: WaitingCall, facts: TimeoutFacts): WireStatus {
-    // It was certainly not appended, so the client may repeat it.
+    // The command was definitely not appended, so the client may retry it.
     if (this.queued.has(call)) return status.TooManyRequests;
     const connectionLost = facts.connectionLost(call.startedMs);
     if (this.held.has(call.sequence) && !connectionLost) return status.ContextDeadlineExceeded;
@@ -258,7 +258,7 @@ export class Proposals {
     if (this.reserve(call)) this.held.add(call.sequence);
   }
 
-  /** Counts a command that is to be kept here. Fails the call and returns false if too many bytes are kept. */
+  /** Reserves buffer space for a command. If the buffer is full, fails the call and returns false. */
   private reserve(call: WaitingCall): boolean {
     const fits = this.heldBytes + call.data.byteLength <= this.options.heldBytesMax;
     if (fits) this.heldBytes += call.data.byteLength;

@@ -1,4 +1,4 @@
-/** Questions between members: those of others, which this member answers, and its own to the leader. */
+/** Unary peer RPCs: the handler for requests from peers, and the forwarding of requests to the leader. */
 import type { Answer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { memberVersion } from "../../base/versions.js";
@@ -24,11 +24,11 @@ interface QuestionsOptions {
   readonly hashKv: (revision: number) => Promise<HashResult>;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Bound on a membership change that a client of another member waits for. */
+  /** Timeout for a membership change that another member forwarded. */
   readonly requestTimeoutMs: number;
 }
 
-/** Answers other members. A failure that can happen is an answer with etcd's code and text. */
+/** Handles unary RPCs from peers. An expected failure is returned as a response with etcd's code and message. */
 export class Questions {
   private readonly options: QuestionsOptions;
 
@@ -36,7 +36,7 @@ export class Questions {
     this.options = options;
   }
 
-  /** Never rejects. `from` is undefined for a stranger, who may only ask for the cluster view. */
+  /** Never rejects. `from` is undefined for a non-member, which may only request the cluster view. */
   async answer(from: bigint | undefined, { kind: question }: Question): Promise<Answer> {
     try {
       if (question === undefined) throw new WireError(status.UnknownMethod);
@@ -107,7 +107,7 @@ export class Questions {
 
   private failure(error: unknown): { code: number; message: string } {
     if (error instanceof WireError) return { code: error.code, message: error.message };
-    this.options.logger.error("a peer's question failed", { error });
+    this.options.logger.error("failed to handle a peer request", { error });
     return { code: Code.INTERNAL, message: error instanceof Error ? error.message : String(error) };
   }
 }
@@ -125,23 +125,21 @@ interface LeaderCallsOptions {
   readonly peers: Pick<Peers, "ask">;
   readonly clock: Clock;
   readonly requestTimeoutMs: number;
-  /** Bound on one question, so that a leader that vanished without closing its link is given up. */
+  /** Timeout for one attempt, in case the leader disappears without closing its connection. */
   readonly askTimeoutMs: number;
 }
 
 interface LeaderCall<T> {
-  /**
-   * Answers as the leader; rejects with NotPrimaryLessor or LeaderChanged if this member does not, or no longer, lead.
-   */
+  /** Handles the call locally. Rejects with NotPrimaryLessor or LeaderChanged if this member is not, or stops being, the leader. */
   readonly here: () => Promise<T>;
   readonly question: Question;
-  /** The answer's meaning; undefined if it does not belong to the question. */
+  /** Extracts the result from a response. Returns undefined if the response is of the wrong kind. */
   readonly read: (answer: NonNullable<Answer["kind"]>) => T | undefined;
 }
 
 /**
- * Calls that only the leader can answer, and that may be repeated. The leader is asked wherever it is, and asked again
- * while there is none or it cannot be reached, up to the request timeout.
+ * Runs idempotent calls that only the leader can serve, locally or by forwarding them. Retries up to the request timeout while there is no
+ * leader or it is unreachable.
  */
 export class LeaderCalls {
   private readonly options: LeaderCallsOptions;
@@ -151,7 +149,7 @@ export class LeaderCalls {
     this.options = options;
   }
 
-  /** Rejects with NoLeader, NotPrimaryLessor, Timeout, Stopped, or what the leader says. */
+  /** Rejects with NoLeader, NotPrimaryLessor, Timeout, Stopped, or the leader's error. */
   async ask<T>(call: LeaderCall<T>, { signal }: WaitOptions): Promise<T> {
     const { clock, core, requestTimeoutMs } = this.options;
     const deadlineMs = clock.monotonicMs() + requestTimeoutMs;
@@ -190,13 +188,13 @@ export class LeaderCalls {
   }
 }
 
-/** The failure as the leader told it. */
+/** Converts a failure response from the leader to a WireError. */
 export function failureOf({ code, message }: { readonly code: number; readonly message: string }): WireError {
   const known = Object.values(Code).find((candidate) => candidate === code);
   return new WireError({ code: known ?? Code.UNKNOWN, message });
 }
 
-/** Leadership moved, or the question may not have arrived: asking again does no harm. */
+/** Whether to retry: leadership has changed, or the request may not have arrived. */
 function mayRepeat({ code, message }: WireError): boolean {
   if (message === status.Stopped.message) return false;
   return (

@@ -1,6 +1,6 @@
 /**
- * Linearizable reads by read index, batched: one round serves every read that arrived before it started. A retry is
- * always a new request with a new id, so that a late answer cannot be taken for that of a later question.
+ * Batches linearizable reads: one ReadIndex round serves every read that arrived before the round started. A retry always uses a new
+ * request id, so that a late response cannot be mistaken for the response to a later request.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { WaitOptions } from "./types.js";
@@ -15,7 +15,7 @@ interface Reader {
   readonly reject: (error: WireError) => void;
 }
 
-/** Readers that share one read index, which is known once the leader has confirmed it. */
+/** Readers that share one read index. `index` is set once the leader has confirmed it. */
 interface Round {
   readers: readonly Reader[];
   readonly requestIds: number[];
@@ -25,9 +25,9 @@ interface Round {
 
 export interface LinearReadsOptions {
   readonly timeoutMs: number;
-  /** A number for the Raft core that no other request of this member carries. */
+  /** Returns a request id that no other request of this member uses. */
   readonly nextRequestId: () => number;
-  /** Hands a read request to the Raft core. */
+  /** Submits a ReadIndex request to the Raft core. */
   readonly ask: (requestId: number) => void;
 }
 
@@ -48,7 +48,7 @@ export class LinearReads {
     });
   }
 
-  /** Starts one round for everything that has arrived; called once a turn. */
+  /** Starts one round for all readers that have arrived. Called once per Ready iteration. */
   startRound(nowMs: number): void {
     if (this.arriving.length === 0) return;
     const round: Round = { readers: this.arriving, requestIds: [], askedMs: nowMs, index: undefined };
@@ -57,13 +57,13 @@ export class LinearReads {
     this.ask(round, nowMs);
   }
 
-  /** The leader confirmed a read index. Any id still outstanding of a round will do. */
+  /** Records the read index that the leader confirmed. A response to any of the round's attempts is valid. */
   confirmed(requestId: number, index: number): void {
     const round = this.rounds.find((candidate) => candidate.requestIds.includes(requestId));
     if (round !== undefined) round.index ??= index;
   }
 
-  /** Lets go every round whose index is applied. */
+  /** Resolves every round whose read index is applied. */
   applied(appliedIndex: number): void {
     if (this.rounds.length === 0) return;
     const waiting: Round[] = [];
@@ -74,18 +74,18 @@ export class LinearReads {
     this.rounds = waiting;
   }
 
-  /** The leader changed under a request; without a leader it simply waits for the retry. */
+  /** Fails the round whose request was interrupted by a leader change. A round that found no leader waits for its retry instead. */
   leaderChanged(requestId: number): void {
     const round = this.rounds.find((candidate) => candidate.requestIds.includes(requestId));
     if (round !== undefined) this.fail(round, status.LeaderChanged);
   }
 
-  /** A leader is known (again): what has no answer yet asks at once instead of waiting for the retry. */
+  /** Retries all unconfirmed rounds immediately. Called when a leader becomes known. */
   leaderKnown(nowMs: number): void {
     for (const round of this.rounds) if (round.index === undefined) this.ask(round, nowMs);
   }
 
-  /** Once a tick: asks again where no answer came, and ends what is overdue or whose caller is gone. */
+  /** Called on every tick. Retries unconfirmed rounds, and fails readers that timed out or were cancelled. */
   tick(nowMs: number): void {
     for (const round of this.rounds) {
       round.readers = round.readers.filter((reader) => !isAborted(reader));
@@ -119,7 +119,7 @@ export class LinearReads {
   }
 }
 
-/** Ends a reader whose caller is gone. */
+/** Rejects the reader and returns true if it was cancelled. */
 function isAborted({ options, reject }: Reader): boolean {
   const abortion = abortionOf(options);
   if (abortion !== undefined) reject(abortion);

@@ -1,7 +1,6 @@
 /**
- * The replica of this member: it drives the Raft core and connects the parts that take proposals, confirm reads, time
- * leases, change the membership, send and install snapshots, and compact the log. It knows neither watchers nor
- * transports: they are handed in.
+ * The local replica: drives the Raft core and connects the components for proposals, reads, leases, membership changes, snapshots and log
+ * compaction. Watchers and the transport are injected.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -25,7 +24,7 @@ export class LocalReplica implements Replica {
   readonly leases: ReplicaLeases;
   readonly maintenance: Maintenance;
   readonly members: MembershipChanges;
-  /** Takes what the other members send: for the owner of the connections to them. */
+  /** Receives incoming peer traffic. Attach it to the transport. */
   readonly listener: PeerListener;
   private readonly options: ReplicaOptions;
   private readonly turn: Turn;
@@ -56,7 +55,7 @@ export class LocalReplica implements Replica {
     this.listener = this.createListener();
   }
 
-  /** Starts ticking; a member that is the only voter stands for election at once instead of waiting out a timeout. */
+  /** Starts ticking. A sole voter campaigns immediately instead of waiting for an election timeout. */
   start(): void {
     const { core, identity } = this.options;
     this.parts.links.update();
@@ -67,22 +66,19 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Stands for election if no leader is known. For an owner that sees a quorum in which nobody leads, as after a start:
-   * a pre-vote comes first, so there is no need to wait for the election timeout.
+   * Campaigns if no leader is known. For a caller that sees a quorum without a leader, as after startup. PreVote runs first, so there is no
+   * need to wait for the election timeout.
    */
   campaign(): void {
     if (!this.closed && this.options.core.leader === undefined) this.turn.step({ kind: "campaign" });
   }
 
-  /**
-   * Gives leadership to another voter, if this member leads and there is one. For a server that stops but still
-   * answers.
-   */
+  /** Transfers leadership to another voter, if this member is the leader and there is one. Used during graceful shutdown. */
   async handOver(): Promise<void> {
     if (!this.closed) await this.parts.transfer.giveAway();
   }
 
-  /** With `transfer` leadership goes to another voter first, if that takes no longer than an election timeout. */
+  /** Stops the replica. With `transfer`, first tries to transfer leadership for up to one election timeout. */
   async close(how: { readonly transfer?: boolean } = {}): Promise<void> {
     if (how.transfer === true) await this.handOver();
     this.stop();
@@ -107,8 +103,8 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Takes each measurement of the disks. `reserveBytes`: the entries that may be written until the next one while a
-   * disk is low on space. `allowanceBytes`: the same while none is.
+   * Records a disk space measurement. The bytes of entries that may be written until the next measurement are `reserveBytes` if a disk is
+   * low on space, and `allowanceBytes` otherwise.
    */
   diskMeasured(
     low: { readonly shortage: DiskShortage; readonly reserveBytes: number } | undefined,
@@ -118,20 +114,17 @@ export class LocalReplica implements Replica {
     this.turn.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes, allowanceBytes });
   }
 
-  /** Whether this member leads, and refuses writes because no quorum has disk space. */
+  /** Whether this member is the leader and rejects writes because no quorum has disk space. */
   lacksSpaceQuorum(): boolean {
     return this.options.core.quorumSpace === "short";
   }
 
-  /**
-   * Whether the transport is to turn this member away: it was removed, and has had a few seconds in which it could hear
-   * of it.
-   */
+  /** Whether the transport should refuse member `id`, because it was removed and has had a few seconds to learn of that. */
   isRemoved(id: bigint): boolean {
     return this.parts.links.isCutOff(id);
   }
 
-  /** Whether there is a leader that this member follows. */
+  /** Whether a leader is known and this member is not paused. */
   hasLeader(): boolean {
     return this.options.core.leader !== undefined && !this.parts.lowDisk.isPaused;
   }
@@ -145,8 +138,8 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Compares what is stored here with what the other members have, before this one serves. Rejects with
-   * DataInconsistent, or a WireError if the member stops.
+   * Compares the local data with the other members' before this member serves clients. Rejects with DataInconsistent, or with a WireError
+   * if the member stops.
    */
   checkInitially(): Promise<void> {
     return this.parts.divergence.checkInitially();
@@ -156,17 +149,17 @@ export class LocalReplica implements Replica {
     return raftStatusOf(this.options.core, this.options.identity.memberId);
   }
 
-  /** Numbers for metrics. */
+  /** Returns the counters and gauges for metrics. */
   counts(): ReplicaCounts {
     return countsOf(this.parts, this.leaderChanges);
   }
 
-  /** Frees the disk space of the state's write-ahead log if that takes more than `bytesMax`. */
+  /** Truncates the state's WAL if it is larger than `bytesMax`. */
   limitStateWal(bytesMax: number): void {
     if (!this.closed && this.stateWalBytes() > bytesMax) this.options.state.truncateWal();
   }
 
-  /** Bytes of the state file's write-ahead log. */
+  /** Returns the size of the state's WAL. */
   stateWalBytes(): number {
     return this.options.state.walBytes();
   }
@@ -194,16 +187,14 @@ export class LocalReplica implements Replica {
     return this.parts.reads.wait(this.options.clock.monotonicMs(), options);
   }
 
-  /**
-   * Synchronous up to the core, so that what only a leader may propose is not proposed after its leadership has ended.
-   */
+  /** Steps the core synchronously, so that a leader-only command cannot be proposed after leadership is lost. */
   private submit(
     body: CommandBody,
     where: "anywhere" | "here",
     options: Partial<ProposeOptions> = {},
   ): Promise<Outcome> {
     if (this.closed) throw new WireError(status.Stopped);
-    // The command would be applied elsewhere, and its result never be known here.
+    // The other members would apply the command, but this member would never see its result.
     if (this.parts.lowDisk.isPaused) throw new WireError(status.NoLeader);
     const { proposals } = this.parts;
     const sequence = proposals.nextSequence();
@@ -281,7 +272,7 @@ export class LocalReplica implements Replica {
     logCompactor.applied();
   }
 
-  /** The first entry of a leader, which holds no command, was applied. */
+  /** Called when a leader's no-op entry is applied. */
   private termBegan(term: number): void {
     const { core } = this.options;
     const { leases, proposals, timeMarks } = this.parts;
@@ -293,7 +284,7 @@ export class LocalReplica implements Replica {
     if (core.leader !== undefined && !core.transferring) proposals.giveHeld();
   }
 
-  /** Answers the call of this boot that waits for the entry. */
+  /** Settles the call that is waiting for this entry, if this member proposed it in the current boot. */
   private settle(entry: Applied): void {
     const { identity, bootCount } = this.options;
     const { request } = entry;
@@ -303,7 +294,7 @@ export class LocalReplica implements Replica {
     if (!proposals.settle(request.sequence, entry)) members.settle(request.sequence, entry);
   }
 
-  /** Calls whose entries the snapshot holds wait for their deadline: it does not tell their results. */
+  /** Called after a snapshot install. A snapshot has no results, so calls whose entries it includes wait until their deadline. */
   private installed(snapshot: SnapshotMeta): void {
     const { receiver, links, appliedWait, reads, proposals } = this.parts;
     proposals.stateReplaced();
@@ -359,12 +350,12 @@ export class LocalReplica implements Replica {
     const { clock, limits, schedule } = this.options;
     this.cancelTick = clock.after(limits.heartbeatMs, () => {
       this.scheduleTick();
-      // After a stall the heartbeats that have come meanwhile are handled before the tick that would miss them.
+      // After a stall, handle the heartbeats that have already arrived before the tick, which could otherwise trigger an election.
       schedule(() => this.tick());
     });
   }
 
-  /** At most one Raft tick per call, however late it comes: missed ticks are dropped, never delivered in a burst. */
+  /** Runs one Raft tick, however late it is. Missed ticks are dropped, never delivered in a burst. */
   private tick(): void {
     if (this.closed) return;
     const { clock, core } = this.options;
@@ -399,7 +390,7 @@ export class LocalReplica implements Replica {
     });
   }
 
-  /** A leader is known, and the link to it, or to the quorum that it needs, has not held since that moment. */
+  /** Whether a leader is known, and the connection to it (on the leader, to a quorum) was down at any time since `sinceMs`. */
   private connectionLost(sinceMs: number): boolean {
     const { core, peers, identity } = this.options;
     if (core.leader === undefined) return false;
@@ -415,7 +406,7 @@ export class LocalReplica implements Replica {
     this.options.onFatal(error);
   }
 
-  /** Ends every waiting call with "server stopped"; nothing is stepped or applied after it. */
+  /** Fails every waiting call with "server stopped". Nothing is stepped or applied afterwards. */
   private stop(): void {
     const { proposals, reads, leases, calls, members, appliedWait, peerDown, removal, divergence } = this.parts;
     this.closed = true;

@@ -1,6 +1,6 @@
 /**
- * Snapshots from the leader: written under the next state file's name, inspected, and given to the core, which decides
- * whether they are installed. One at a time; a snapshot that fails leaves no file behind.
+ * Receives snapshots from the leader, one at a time. A snapshot is written as the next state file, verified, and passed to the core, which
+ * decides whether to install it. A failed snapshot leaves no file behind.
  */
 import { join } from "node:path";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -18,7 +18,7 @@ import type { FileWriter, SnapshotFiles, SnapshotHead, SnapshotSink } from "./ty
 
 const mebibyte = 1024 * 1024;
 
-/** A snapshot that this member does not take; the sender is told why. */
+/** Thrown when this member refuses a snapshot. The message is sent to the peer. */
 class SnapshotRefused extends Error {
   override readonly name = "SnapshotRefused";
 }
@@ -42,7 +42,7 @@ interface SnapshotReceiverOptions {
 export class SnapshotReceiver {
   private readonly options: SnapshotReceiverOptions;
   private incoming: IncomingSnapshot | undefined;
-  /** Ends when the file of the last snapshot is closed, or gone. */
+  /** Resolves when the file of the last snapshot is closed or deleted. */
   private settled: Promise<void> = Promise.resolve();
   private readonly installing = new Map<string, () => void>();
   private stop: () => void = () => undefined;
@@ -54,7 +54,7 @@ export class SnapshotReceiver {
     this.options = options;
   }
 
-  /** Throws SnapshotRefused if the snapshot is not wanted. */
+  /** Starts receiving a snapshot. Throws SnapshotRefused if it is stale or another state file is being written. */
   receive(head: SnapshotHead): SnapshotSink {
     const { core } = this.options;
     if (head.senderTerm < core.term)
@@ -74,28 +74,25 @@ export class SnapshotReceiver {
     return incoming;
   }
 
-  /** Whether a snapshot that is complete is being put in place. */
+  /** Whether a fully received snapshot is being installed. */
   get isInstalling(): boolean {
     return this.installing.size > 0;
   }
 
-  /** The snapshot has taken the place of the state. */
+  /** Called when the snapshot has replaced the state. */
   installed({ file }: SnapshotMeta): void {
     this.installing.get(file)?.();
     this.installing.delete(file);
   }
 
-  /**
-   * Resolves when no file is being written. A snapshot that waits for a runner's report, which may never come, is
-   * refused.
-   */
+  /** Resolves when no file is being written. Refuses a snapshot that is waiting for a runner, which may never respond. */
   async close(): Promise<void> {
     this.stop();
     this.incoming?.abort(new SnapshotRefused("this member stops"));
     await this.settled;
   }
 
-  /** The right to write the next state file, which an unfinished older snapshot gives up for a newer one. */
+  /** Acquires the lock on the next state file. An older snapshot that is still being received is aborted in favor of this one. */
   private place(head: SnapshotHead): Promise<() => void> {
     const { lock } = this.options;
     const free = lock.tryTake();
@@ -108,7 +105,7 @@ export class SnapshotReceiver {
     throw new SnapshotRefused("another state file is being written");
   }
 
-  /** Resolves to whether the core took the snapshot, once it is installed. */
+  /** Resolves to true once the snapshot is installed, or to false if the core does not need it. */
   private async install(head: SnapshotHead, snapshot: SnapshotMeta): Promise<boolean> {
     const { core, step, logger } = this.options;
     step({ kind: "snapshotReceived", from: head.from, term: head.senderTerm, snapshot });
@@ -121,7 +118,7 @@ export class SnapshotReceiver {
 
 interface IncomingOptions extends SnapshotReceiverOptions {
   readonly head: SnapshotHead;
-  /** Resolves when this snapshot may write the next state file, to the function that gives the right back. */
+  /** Resolves to the release function once this snapshot holds the lock on the next state file. */
   readonly place: Promise<() => void>;
   /** Resolves when the member stops. */
   readonly stopped: Promise<void>;
@@ -133,10 +130,10 @@ interface IncomingFile {
   readonly writer: FileWriter;
 }
 
-/** One snapshot on its way in. */
+/** A snapshot that is being received. */
 class IncomingSnapshot implements SnapshotSink {
   readonly head: SnapshotHead;
-  /** Resolves when nothing is written any more. */
+  /** Resolves when all writing has ended. */
   readonly ended: Promise<void>;
   private readonly options: IncomingOptions;
   private readonly opened: Promise<IncomingFile>;
@@ -154,11 +151,11 @@ class IncomingSnapshot implements SnapshotSink {
       this.resolveEnded = resolve;
     });
     this.opened = options.place.then(() => this.open());
-    // The failure is told to the next write or finish.
+    // The next `write` or `finish` reports the failure.
     this.opened.catch(() => undefined);
   }
 
-  /** It ended before it was complete. */
+  /** Whether the transfer ended before it was complete. */
   get aborted(): boolean {
     return this.failure !== undefined;
   }
@@ -192,11 +189,11 @@ class IncomingSnapshot implements SnapshotSink {
     if (this.stage !== "writing") return;
     this.stage = "ended";
     this.failure = reason instanceof Error ? reason : new SnapshotRefused(String(reason));
-    this.options.logger.warn("a snapshot did not come through", { "remote-peer-id": this.head.from, reason });
+    this.options.logger.warn("aborted an incoming snapshot", { "remote-peer-id": this.head.from, reason });
     void this.discard();
   }
 
-  /** The name is chosen only now: the former holder of the lock may have put another state file in place. */
+  /** Chooses the name only after acquiring the lock, because the previous holder may have switched to another state file. */
   private async open(): Promise<IncomingFile> {
     const { files, state } = this.options;
     await this.assertSpace();
@@ -239,7 +236,7 @@ class IncomingSnapshot implements SnapshotSink {
     try {
       if (opening.status === "fulfilled") await opening.value.writer.discard();
     } catch (error) {
-      // The next start deletes what may be left.
+      // The next start deletes any leftover file.
       this.options.logger.warn("failed to discard a snapshot", { error });
     }
     await this.end();
@@ -260,7 +257,7 @@ class IncomingSnapshot implements SnapshotSink {
     return Promise.race([reception, stop]);
   }
 
-  /** What the file holds, which must be what was announced. Throws SnapshotRefused. */
+  /** Checks that the file matches the announced snapshot and returns its metadata. Throws SnapshotRefused. */
   private verified(name: string, reception: Reception): SnapshotMeta {
     const { head, options } = this;
     if (reception.kind === "refused") throw new SnapshotRefused(reception.why);

@@ -1,4 +1,4 @@
-/** Sends snapshots to peers that need entries which the log no longer has, and retains the log that they need afterwards. */
+/** Sends snapshots to peers that need compacted entries, and retains the log that those peers need afterwards. */
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -9,7 +9,7 @@ import { pause } from "./waiting.js";
 
 /** After a transfer, the log that follows the snapshot is retained until the receiver has caught up, or for this long. */
 const pinnedAfterMs = 30_000;
-/** The pause doubles with each failure in a row, up to this many times `retryMs`. */
+/** The backoff doubles with each consecutive failure, up to this multiple of `retryMs`. */
 const backoffFactorMax = 8;
 
 interface SnapshotSenderOptions {
@@ -19,12 +19,12 @@ interface SnapshotSenderOptions {
   readonly peers: Pick<Peers, "sendSnapshot">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Pause after a first failure before the core may ask again, in milliseconds. */
+  /** Backoff after the first failure before the core may request another snapshot, in ms. */
   readonly retryMs: number;
   readonly step: (event: RaftEvent) => void;
 }
 
-/** The log after `index` is needed by a peer. */
+/** Retains the log after `index` for a peer. */
 interface Pin {
   readonly index: number;
   /** Undefined during the transfer. */
@@ -50,7 +50,7 @@ export class SnapshotSender {
     }
   }
 
-  /** The last entry of the oldest snapshot that a peer may still build on; the log after it is needed. */
+  /** Returns the index of the oldest snapshot that a peer may still continue from. The log after it must be retained. */
   pinned(): number | undefined {
     return this.pins.size === 0 ? undefined : Math.min(...[...this.pins.values()].map(({ index }) => index));
   }
@@ -74,7 +74,7 @@ export class SnapshotSender {
       this.backoffFactors.delete(peer);
       logger.info("sent a snapshot", { "remote-peer-id": peer, "snapshot-index": index });
     } catch (error) {
-      // The peer may be down, short of space or further along by now. The core asks again if the snapshot is still needed.
+      // The peer may be down, out of space or already caught up. The core requests another snapshot if one is still needed.
       ok = false;
       this.pins.delete(peer);
       const factor = error instanceof SnapshotCancelled ? backoffFactorMax : (this.backoffFactors.get(peer) ?? 1);
@@ -86,7 +86,7 @@ export class SnapshotSender {
     step({ kind: "snapshotSent", peer, ok });
   }
 
-  /** Resolves to the last entry that the snapshot holds. */
+  /** Sends a snapshot and resolves to its last index. */
   private async deliver(peer: MemberId): Promise<number> {
     const { core, memberId, peers, source } = this.options;
     this.pins.set(peer, { index: core.appliedIndex });

@@ -1,7 +1,8 @@
 /**
- * Opens the snapshots that are streamed to clients and peers. A snapshot is read from the live state file at a read point and needs no
- * disk space of its own, but the write-ahead log (WAL) cannot be reset until the read point is released. Transfers are therefore cancelled
- * when they stall, or when the WAL would fill the disk. While older members need an older schema, a converted copy is streamed instead.
+ * Opens the snapshots that are streamed to clients and peers. A snapshot is read from the live state file at a read point (an open read
+ * transaction), so it needs no disk space of its own. However, the WAL cannot be reset until the read point is released. Transfers are
+ * therefore cancelled when they stall or the WAL would fill the disk. While older members need an older schema, a converted copy is
+ * streamed instead.
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -29,25 +30,25 @@ export interface SnapshotSourceOptions {
 }
 
 const mebibyte = 1024 * 1024;
-/** Interval of the checks for stalls and disk space, and of a queued transfer's checks for its turn. */
+/** Poll interval for stalls, for disk space, and for starting a queued transfer. */
 const checkMs = 50;
-/** Counted in checks, so that a pause of this process is not blamed on the reader. */
+/** Maximum time without a read. It is counted in polls, so that a pause of this process is not blamed on the reader. */
 export const stallMs = 60_000;
 const queuedMsMax = 5 * 60_000;
-/** With a longer WAL, new transfers wait for the open ones: overlapping read points would keep it from ever being reset. */
+/** Above this WAL size, new transfers wait for the open ones, because overlapping read points would prevent a WAL reset forever. */
 export const longWalBytes = 256 * mebibyte;
 
-/** Converted copies, and the copies of earlier releases. */
+/** Matches converted copies, and copies left by earlier releases. */
 const copyName = /^(snapshot|outgoing)-\d+\.db\.tmp(-journal|-wal|-shm)?$/;
 
-/** A transfer was cancelled or refused. The code tells clients not to retry by themselves. */
+/** A transfer was cancelled or refused. The status code keeps clients from retrying automatically. */
 export class SnapshotCancelled extends WireError {
   constructor(message: string) {
     super({ code: Code.FAILED_PRECONDITION, message });
   }
 }
 
-/** An image and the transfers that read it. It is closed with the last of them. */
+/** An image and the transfers that read it. It is closed when the last transfer ends. */
 interface SharedImage {
   readonly image: StateImage;
   readonly isLive: boolean;
@@ -59,7 +60,7 @@ export class SnapshotSource {
   private readonly images = new Set<SharedImage>();
   /** Images that are being closed. Closing the last read point includes resetting the WAL. */
   private readonly closing = new Map<SharedImage, Promise<void>>();
-  /** Sizes from before the oldest of the overlapping read points. */
+  /** The sizes before the oldest of the overlapping read points was opened. */
   private baseline = { walBytes: 0, stateBytes: 0 };
   private isOpening = false;
   private copyNumber = 0;
@@ -75,7 +76,7 @@ export class SnapshotSource {
     return [...this.images].filter(({ isLive }) => isLive).length + Number(this.isOpening);
   }
 
-  /** A snapshot with at least everything that was applied before the call. The caller closes it. Rejects with a WireError. */
+  /** Opens a snapshot that includes everything applied before the call. The caller must close it. Rejects with a WireError. */
   async open(wait: Partial<WaitOptions> = {}): Promise<SnapshotStream> {
     const { core, clock, reports } = this.options;
     const index = core.appliedIndex;
@@ -90,7 +91,7 @@ export class SnapshotSource {
     throw new WireError(status.TooManyRequests);
   }
 
-  /** Cancels all transfers. Resolves when the copies are closed; read points end with the state, also after a failure. */
+  /** Cancels all transfers and waits until the copies are closed. Read points are released when the state closes, even after a failure. */
   async close(): Promise<void> {
     this.options.reports.close();
     for (const shared of this.images) cancel(shared, new WireError(status.Stopped));
@@ -169,7 +170,7 @@ export class SnapshotSource {
     this.images.delete(shared);
     const closed = shared.image
       .close()
-      .catch((error: unknown) => this.options.logger.warn("failed to delete the copy for a snapshot", { error }))
+      .catch((error: unknown) => this.options.logger.warn("failed to delete a snapshot copy", { error }))
       .finally(() => this.closing.delete(shared));
     this.closing.set(shared, closed);
     if (this.images.size > 0) return;
@@ -193,7 +194,7 @@ export class SnapshotSource {
     if (this.liveImages().length === 0) return;
     diskSpace?.().then(
       (space) => this.checkSpace(space),
-      // Without the free space, nothing bounds the WAL.
+      // Without a measurement, nothing limits the growth of the WAL.
       (error: unknown) => this.cancelLive(`cannot measure the free disk space (${String(error)})`),
     );
   }
@@ -211,7 +212,7 @@ export class SnapshotSource {
     );
   }
 
-  /** All of them: a single read point is enough to keep the WAL growing. */
+  /** Cancels all transfers from the live file, because a single read point is enough to keep the WAL growing. */
   private cancelLive(reason: string): void {
     this.options.logger.warn("cancelled the snapshots in progress to protect the disk", { reason });
     for (const shared of this.liveImages()) cancel(shared, new SnapshotCancelled(`snapshot cancelled: ${reason}`));
@@ -219,8 +220,9 @@ export class SnapshotSource {
 }
 
 /**
- * Disk space that writes may take during transfers, given what would be free without them: most of the space above the member's reserve.
- * Near or below the reserve a small share is allowed, since that is when the data has to be moved elsewhere.
+ * Returns the disk space that writes may use during transfers, given the space that would be free otherwise. That is most of the space
+ * above the member's reserve. Near or below the reserve a small share is still allowed, since that is when the data has to be moved
+ * elsewhere.
  */
 function growthBytesMax(space: DiskSpace): number {
   const reserveBytes = freeBytesMin(space);

@@ -1,4 +1,4 @@
-/** The files that snapshots are received in and sent from, and the lock on the next state file. */
+/** File I/O for sending and receiving snapshots, and the lock on the next state file. */
 import { readdirSync, renameSync } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,14 +9,14 @@ import { removeDatabase } from "../sqlite/files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
 
 /**
- * Lets one at a time write the next state file, be it a snapshot that comes in or a defragmentation: both use the same
- * name, and both end by moving the pointer.
+ * A mutex for writing the next state file. Incoming snapshots and defragmentation use the same file name, and both end by switching the
+ * state file pointer.
  */
 export class FileLock {
   private taken = false;
   private readonly waiting: (() => void)[] = [];
 
-  /** The function that gives the lock back; undefined if it is taken. */
+  /** Returns the release function, or undefined if the lock is held. */
   tryTake(): (() => void) | undefined {
     if (this.taken) return undefined;
     this.taken = true;
@@ -29,7 +29,7 @@ export class FileLock {
     return () => this.release();
   }
 
-  /** Goes over to the next one in line without a moment in which it is free. */
+  /** Passes the lock directly to the next waiter, so that it is never free in between. */
   private release(): void {
     const next = this.waiting.shift();
     if (next === undefined) this.taken = false;
@@ -39,18 +39,18 @@ export class FileLock {
 
 const fileMode = 0o600;
 /**
- * So much is written at once, and synced. To sync a gigabyte only at its end would make every other fsync of the machine
- * wait for a fifth of a second, and may keep it in memory until then.
+ * Bytes per write and fsync. Syncing a gigabyte only at the end could hold it all in memory, and would block every other fsync on the
+ * machine for about 200 ms.
  */
 const writeBytes = 4 * 1024 * 1024;
 const removedName = /^removed-\d+\.tmp$/;
 
 interface LocalSnapshotFiles extends SnapshotFiles {
-  /** Resolves when what was removed so far has left the disk, or cannot: the next start tries again. */
+  /** Resolves when all background deletions have finished or failed. The next start retries the failed ones. */
   settled(): Promise<void>;
 }
 
-/** Snapshot files in a directory of this machine. Goes on with deletions that an earlier process did not finish. */
+/** Returns the snapshot files in a local directory. Resumes deletions that an earlier process did not finish. */
 export function snapshotFilesIn(dir: string, logger: Pick<Logger, "warn">): LocalSnapshotFiles {
   const removals = new Removals(dir, logger);
   const remove = (name: string): void => removals.remove(name);
@@ -72,7 +72,7 @@ function readerOf(file: FileHandle): FileReader {
     read: async (target, position) => {
       for (let at = 0; at < target.length; ) {
         const { bytesRead } = await file.read(target, at, target.length - at, position + at);
-        if (bytesRead === 0) throw new Error(`the copy of the state ends early, at ${position + at} bytes`);
+        if (bytesRead === 0) throw new Error(`unexpected end of the state copy after ${position + at} bytes`);
         at += bytesRead;
       }
     },
@@ -81,8 +81,8 @@ function readerOf(file: FileHandle): FileReader {
 }
 
 /**
- * Deletes files in two steps: the name is free at once, the space is freed in the background. To free a gigabyte takes
- * a file system a quarter of a second, in which no heartbeat would leave.
+ * Deletes a file in two steps: renames it immediately, then unlinks it in the background. Freeing a gigabyte takes a file system about 250
+ * ms, which would block heartbeats.
  */
 class Removals {
   private readonly dir: string;
@@ -99,7 +99,7 @@ class Removals {
     }
   }
 
-  /** The write-ahead log may be as large as its database. */
+  /** Also removes the WAL in the background, since it can be as large as the database. */
   remove(name: string): void {
     for (const doomed of [name, `${name}-wal`]) this.moveAway(join(this.dir, doomed));
     removeDatabase(join(this.dir, name));
@@ -138,11 +138,11 @@ interface FileOptions {
 class LocalFileWriter implements FileWriter {
   private readonly file: FileHandle;
   private readonly options: FileOptions;
-  /** What came since the last write, and memory for what comes during the next one. */
+  /** Double buffering: `filling` collects incoming data while `spare` is being written. */
   private filling = Buffer.allocUnsafeSlow(writeBytes);
   private spare = Buffer.allocUnsafeSlow(writeBytes);
   private filledBytes = 0;
-  /** The write under way, with its sync. */
+  /** The write in flight, including its fsync. */
   private written: Promise<void> = Promise.resolve();
 
   constructor(file: FileHandle, options: FileOptions) {
@@ -177,20 +177,20 @@ class LocalFileWriter implements FileWriter {
   }
 
   async discard(): Promise<void> {
-    // Whether it succeeds does not matter any more.
+    // The result of the pending write is irrelevant.
     await Promise.allSettled([this.written]);
     await this.file.close();
     this.options.remove(this.options.name);
   }
 
-  /** Begins to write what is there, once the write before it has ended. Rejects if that one has failed. */
+  /** Waits for the previous write, then starts writing the buffered data. Rejects if the previous write failed. */
   private async flush(): Promise<void> {
     await this.written;
     const bytes = this.filling.subarray(0, this.filledBytes);
     [this.filling, this.spare] = [this.spare, this.filling];
     this.filledBytes = 0;
     this.written = this.store(bytes);
-    // The failure is told to the next flush, or to `finish`.
+    // The next `flush` or `finish` reports the failure.
     this.written.catch(() => undefined);
   }
 
@@ -199,12 +199,12 @@ class LocalFileWriter implements FileWriter {
       const { bytesWritten } = await this.file.write(bytes, from);
       from += bytesWritten;
     }
-    // What is left at the end is synced there.
+    // `finish` syncs the last, partial buffer.
     if (bytes.byteLength === writeBytes) await this.file.datasync();
   }
 }
 
-/** Calls that wait for a runner's report. They end with the member, since after a failure no report comes. */
+/** Wraps runner callbacks in promises, and rejects them when the member stops, since a failed runner never calls back. */
 export class Reports {
   private readonly stops = new Set<() => void>();
   private stopped = false;
@@ -213,7 +213,7 @@ export class Reports {
     return this.stopped;
   }
 
-  /** Resolves to what is reported; rejects with Stopped when the member ends before that. */
+  /** Resolves to the value passed to `done`. Rejects with Stopped if the member stops first. */
   wait<T>(ask: (done: (value: T) => void) => void): Promise<T> {
     return new Promise((resolve, reject) => {
       const stop = (): void => reject(new WireError(status.Stopped));

@@ -1,9 +1,9 @@
 /**
- * Writes the leader's clock into the log, from which the state takes revision timestamps. A mark precedes the first command of each
- * millisecond. Under sustained load one mark covers 20 ms, so that marks add almost nothing per write. An idle cluster writes none.
+ * Writes the leader's clock into the log as time marks, from which the state derives revision timestamps. A mark precedes the first command
+ * of each millisecond. Under sustained load one mark covers 20 ms, so marks add almost no cost per write. An idle cluster writes none.
  *
- * A member of an older litecd stops at an entry that it does not know. So no mark is written before the cluster's version says that
- * all members know marks, nor behind an entry that changes this version, before it is applied.
+ * An older litecd stops at an entry that it does not recognize. So marks are written only once the cluster version shows that all members
+ * support them, and never while a change of the cluster version is proposed but not yet applied.
  */
 import type { RaftEvent } from "../raft/types.js";
 import { encodeTimeMark } from "../state/command.js";
@@ -22,24 +22,24 @@ export interface TimeMarksOptions extends Pick<ReplicaOptions, "core" | "clock" 
 
 export class TimeMarks {
   private readonly options: TimeMarksOptions;
-  /** In which marks may be written; undefined if they may not. */
+  /** The term in which marks may be written. Undefined while they are disabled. */
   private term: number | undefined;
-  /** What the newest mark covers. */
+  /** The time span that the latest mark covers. */
   private span: TimeSpan | undefined;
   /** The monotonic time at which the bucket is full again. */
   private fullAtMs = 0;
   private readonly clockCheck = new ClockCheck();
   private newest: number | undefined;
-  /** The request that changes the cluster's version: behind it no mark may stand before it is known what it has changed. */
+  /** The pending change of the cluster version. No mark may follow it in the log until its result is known. */
   private version: { readonly requestId: number; readonly term: number } | undefined;
 
   constructor(options: TimeMarksOptions) {
     this.options = options;
   }
 
-  /** This member leads, and its state has all that earlier leaders have written. */
+  /** Called once this member is the leader and has applied all entries of earlier terms. */
   termBegan(): void {
-    // A request of an earlier term is applied by now, or never will be.
+    // By now, a request from an earlier term has been applied or never will be.
     if (this.version?.term !== this.options.core.term) this.begin();
   }
 
@@ -49,11 +49,11 @@ export class TimeMarks {
     this.term = core.role === "leader" && knowMarks(state.reader.clusterVersion()) ? core.term : undefined;
     this.span = undefined;
     this.clockCheck.startFrom(state.reader.sureSeconds());
-    // What was written since the last mark gets its time from this one, and must not wait for another command.
+    // Writes since the last mark get their timestamp from the next mark, so write it without waiting for a command.
     this.beforeCommand();
   }
 
-  /** To be called before a command is given to the core. One that is refused for lack of disk space writes no mark either. */
+  /** Must be called before a command is proposed. Writes no mark for a command that will be rejected for lack of disk space. */
   beforeCommand(data?: Uint8Array): void {
     const { core, clock } = this.options;
     if (core.role !== "leader" || this.term !== core.term) return;
@@ -69,9 +69,9 @@ export class TimeMarks {
     const bucketMs = rate.burst * rate.intervalMs;
     this.fullAtMs = Math.min(Math.max(this.fullAtMs, monotonicMs) + rate.intervalMs, monotonicMs + bucketMs);
     const isEmpty = this.fullAtMs - monotonicMs > bucketMs - rate.intervalMs;
-    // A span ends with its second.
+    // A span never crosses a second boundary.
     this.span = { startMs: wallMs, spanMs: isEmpty ? Math.min(rate.intervalMs, 1000 - (wallMs % 1000)) : 1 };
-    // To the state, 0 means that the time is not known.
+    // The state treats 0 as an unknown time.
     const seconds = this.clockCheck.isSuspect({ wallMs, monotonicMs }) ? 0 : Math.floor(wallMs / 1000);
     const sequence = nextRequestId();
     this.newest = sequence;
@@ -83,7 +83,7 @@ export class TimeMarks {
     });
   }
 
-  /** The cluster's version is about to change. */
+  /** Suspends marks because a change of the cluster version is being proposed. */
   versionProposed(requestId: number): void {
     this.term = undefined;
     this.version = { requestId, term: this.options.core.term };
@@ -93,7 +93,7 @@ export class TimeMarks {
     if (requestId === this.version?.requestId) this.begin();
   }
 
-  /** The core has not taken it. */
+  /** Called when the core has rejected a request. */
   refused(requestId: number): void {
     if (requestId === this.newest) this.span = undefined;
     this.applied(requestId);

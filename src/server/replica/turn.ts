@@ -1,6 +1,6 @@
 /**
- * The driver of the core: once per turn of the event loop it takes what the core decided and makes it happen, in the
- * order that the core asks for (raft/core.ts). Inbound work only steps the core and calls {@link Turn.schedule}.
+ * The Raft driver, which runs the Ready loop. Once per event-loop iteration it takes the core's effects and performs them in the required
+ * order (see raft/core.ts). Incoming work only steps the core and calls {@link Turn.schedule}.
  */
 import type { RaftCore } from "../raft/core.js";
 import type {
@@ -23,39 +23,39 @@ export interface TurnOptions {
   readonly state: StateRunner;
   readonly schedule: (work: () => void) => void;
   readonly send: (messages: readonly Message[]) => void;
-  /** First thing in every turn: the last chance to add work to this batch. */
+  /** Called at the start of each iteration, as the last chance to add work to its batch. */
   readonly onTurn: () => void;
-  /** After each applied batch; `changed` if it held a change of the membership. */
+  /** Called after each applied batch. `changed` is true if the batch contained a membership change. */
   readonly onApplied: (batch: readonly Applied[], changed: boolean) => void;
   readonly onRole: (change: RoleChange) => void;
   readonly onRead: (read: Effects["reads"][number]) => void;
   readonly onRejected: (rejected: Effects["rejected"][number]) => void;
   readonly onNeedSnapshot: (peers: readonly MemberId[]) => void;
-  /** The snapshot has taken the place of the state. */
+  /** Called when a snapshot has replaced the state. */
   readonly onInstalled: (snapshot: SnapshotMeta) => void;
-  /** An error here means that memory and disk may differ: the process must end. */
+  /** Called when memory and disk may have diverged. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
 interface Write {
   readonly append: Append;
-  /** Ticks of the owner since it was handed out. */
+  /** Raft ticks since the write started. */
   ticks: number;
   done: boolean;
 }
 
 export class Turn {
   private readonly options: TurnOptions;
-  /** Appends that are not reported to the core yet, in order. */
+  /** Appends not yet reported to the core as durable, in order. */
   private readonly writes: Write[] = [];
-  /** Entries that the state was given, and of which the core does not know yet that they are applied. */
+  /** Number of entries submitted to the state machine but not yet reported to the core as applied. */
   private applying = 0;
-  /** The last entry that the state was given. */
+  /** Index of the last entry submitted to the state machine. */
   private given: number;
-  /** Results of entries that the state was given before the core handed them out. */
+  /** Results of entries that were applied before the core emitted them in an `apply` effect. */
   private readonly early: Applied[] = [];
   private claimEarly: (() => void) | undefined;
-  /** Applies that wait for the end of a pause; undefined while there is none. */
+  /** Applies that are deferred while applying is paused. Undefined if it is not paused. */
   private held: Apply[] | undefined;
   private whenIdle: (() => void)[] = [];
   private scheduled = false;
@@ -67,7 +67,7 @@ export class Turn {
     this.given = options.core.appliedIndex;
   }
 
-  /** Feeds the core one event and makes sure that a turn follows. */
+  /** Steps the core with one event and schedules an iteration. */
   step(event: RaftEvent): void {
     if (this.stopped) return;
     this.guard(() => this.options.core.step(event));
@@ -87,13 +87,13 @@ export class Turn {
     this.stopped = true;
   }
 
-  /** Once a Raft tick: for how many ticks the oldest write has been under way; 0 if there is none. */
+  /** Called on every Raft tick. Returns the age of the oldest in-flight write in ticks, or 0 if there is none. */
   tickWrites(): number {
     for (const write of this.writes) write.ticks += 1;
     return this.writes[0]?.ticks ?? 0;
   }
 
-  /** Nothing is applied from the moment this resolves until the returned function is called. One pause at a time. */
+  /** Pauses applying. Resolves, once no apply is in flight, to a function that resumes it. Pauses must not overlap. */
   async pauseApplying(): Promise<() => void> {
     this.held ??= [];
     if (this.applying > 0) await new Promise<void>((resolve) => this.whenIdle.push(resolve));
@@ -119,7 +119,7 @@ export class Turn {
 
   private perform(effects: Effects): void {
     if (effects.role !== undefined) this.options.onRole(effects.role);
-    // Clients wait for what is applied, and none for messages about a commit.
+    // Apply before sending: clients wait for the apply, not for the messages that announce a commit.
     if (effects.apply !== undefined) this.apply(effects.apply);
     if (effects.send.length > 0) this.options.send(effects.send);
     if (effects.append !== undefined) this.append(effects.append);
@@ -141,8 +141,8 @@ export class Turn {
   }
 
   /**
-   * The state performs its work after what the log was given before: so what is decided once it is durable can follow
-   * the write at once, and is there when the core asks for it.
+   * Submits entries that will be committed as soon as they are durable. This is safe because the state runner starts work only after all
+   * earlier log writes have finished. The results are then ready when the core emits the `apply` effect.
    */
   private applyEarly(): void {
     const { core } = this.options;
@@ -154,7 +154,7 @@ export class Turn {
     }
   }
 
-  /** The pointer names the new file already; the state follows when everything handed out before is applied. */
+  /** The pointer already refers to the new file. The state switches to it after all entries submitted earlier are applied. */
   private install(snapshot: SnapshotMeta, write: Write): void {
     this.options.state.open(snapshot.file, () => {
       if (this.stopped) return;
@@ -164,7 +164,7 @@ export class Turn {
     });
   }
 
-  /** Reports in order: a write that came after an install waits for the state to follow. */
+  /** Reports writes to the core in order, so a write that follows an install waits until the state has switched. */
   private finished(write: Write): void {
     write.done = true;
     for (let first = this.writes[0]; first?.done === true; first = this.writes[0]) {
@@ -192,7 +192,7 @@ export class Turn {
     this.options.state.apply(entries, done);
   }
 
-  /** The first `count` entries of a range were given to the state before. */
+  /** Completes an apply whose first `count` entries were submitted early. */
   private claim({ entries, last }: Apply, count: number): void {
     this.claimEarly = () => {
       if (this.early.length < count) return;
@@ -208,7 +208,7 @@ export class Turn {
   private applied(entries: readonly Entry[], batch: readonly Applied[]): void {
     this.step({ kind: "applied", index: entries.at(-1)?.index ?? 0 });
     if (!this.stopped) this.guard(() => this.options.onApplied(batch, entries.some(isChange)));
-    // Also when the member stops: a caller that waits for this holds the files.
+    // Do this even if the member is stopping, because a caller of `pauseApplying` holds the file lock while it waits.
     this.applying -= entries.length;
     if (this.applying > 0) return;
     const waiting = this.whenIdle;

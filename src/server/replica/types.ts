@@ -1,7 +1,4 @@
-/**
- * The replica as the API sees it (propose a command, wait until reads are linearizable, read the state), and what it
- * needs of the other members.
- */
+/** The replica's interface to the API layer (proposals, linearizable reads, local state), and its interface to the peer transport. */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import type { MemberId, Message, Role } from "../raft/types.js";
@@ -10,19 +7,16 @@ import type { Applied, CommandBody, CommandResponse, HashResult, Member, StateRe
 
 export interface WaitOptions {
   readonly signal: AbortSignal;
-  /**
-   * Whether the signal is aborted, without the cost of making one, which most calls never need. If absent, the signal
-   * tells.
-   */
+  /** Whether `signal` is aborted. Reading this avoids creating the signal, which most calls never need. If absent, use the signal. */
   readonly isAborted?: boolean;
 }
 
 export interface ProposeOptions extends WaitOptions {
-  /** On whose behalf; a caller without credentials if not given. */
+  /** The user on whose behalf the command runs. Default: a caller without credentials. */
   readonly caller?: Caller;
 }
 
-/** What a proposal came to: the response, and the revision for its header. Failures reject with a WireError. */
+/** The result of a successful proposal: the response, and the revision for its header. */
 export interface Outcome<K extends CommandResponse["kind"] = CommandResponse["kind"]> {
   readonly revision: number;
   readonly response: Extract<CommandResponse, { kind: K }>;
@@ -39,13 +33,13 @@ export interface ReplicaStatus {
   readonly appliedIndex: number;
   /** Present while a disk of this member is low on space. */
   readonly diskShortage?: DiskShortage | undefined;
-  /** For lack of disk space this member does not follow the log, and refuses what needs a leader with NoLeader. */
+  /** Whether this member has paused replication for lack of disk space. Requests that need a leader then fail with NoLeader. */
   readonly paused?: boolean;
 }
 
 export interface Replica {
   status(): ReplicaStatus;
-  /** Local state, as fresh as what has been applied. */
+  /** The local state, as of the applied index. */
   readonly state: StateReader;
   /**
    * Replicates a command and waits for its result.
@@ -53,11 +47,11 @@ export interface Replica {
    */
   propose<K extends CommandResponse["kind"]>(body: CommandBody, options: ProposeOptions): Promise<Outcome<K>>;
   /**
-   * Proposes what rests on being the leader: appended by this member in its present term or not at all, and never
-   * forwarded. The command is the server's own. Rejects with NotLeader if it does not lead, else as `propose`.
+   * Proposes a leader-only command on behalf of the server itself. This member appends it in its current term or not at all, and never
+   * forwards it. Rejects with NotLeader if this member is not the leader, and otherwise like `propose`.
    */
   proposeAsLeader<K extends CommandResponse["kind"]>(body: CommandBody, options: WaitOptions): Promise<Outcome<K>>;
-  /** Resolves when the local state holds everything that was acknowledged before the call (read index). */
+  /** Resolves when the local state includes every write that was acknowledged before the call (ReadIndex). */
   linearizableRead(options: WaitOptions): Promise<void>;
   readonly leases: LeaseClock;
   readonly maintenance: ReplicaMaintenance;
@@ -65,11 +59,11 @@ export interface Replica {
 }
 
 /**
- * Changes of the membership and of the leadership. Each is decided by the leader, whichever member is asked, and
- * resolves when this member has applied it. Rejects with the WireErrors that etcd has for what is refused.
+ * Membership changes and leadership transfer. Any member accepts a change, forwards it to the leader, and resolves once it has applied the
+ * change locally. Rejects with the same errors as etcd.
  */
 export interface MembershipControl {
-  /** Resolves to the new member, whose id is chosen here. */
+  /** Resolves to the new member, including its generated id. */
   add(
     member: { readonly peerUrls: readonly string[]; readonly learner: boolean },
     options: WaitOptions,
@@ -77,16 +71,16 @@ export interface MembershipControl {
   remove(id: bigint, options: WaitOptions): Promise<void>;
   update(id: bigint, peerUrls: readonly string[], options: WaitOptions): Promise<void>;
   promote(id: bigint, options: WaitOptions): Promise<void>;
-  /** Resolves when `to` leads. Only the leader can: NotLeader, BadLeaderTransferee, LeaderTransferTimeout. */
+  /** Resolves when `to` is the leader. Rejects with NotLeader, BadLeaderTransferee or LeaderTransferTimeout. */
   transfer(to: bigint, options: WaitOptions): Promise<void>;
 }
 
-/** The files of the data directory in which snapshots of peers come and go. Names have no directory. */
+/** The snapshot files in the data directory. Names are relative to that directory. */
 export interface SnapshotFiles {
   names(): readonly string[];
-  /** Deletes a file, and what a database leaves beside it: the name is free at once, the space some time later. */
+  /** Deletes a file and its SQLite sidecar files. The name can be reused immediately, but the space is freed later. */
   remove(name: string): void;
-  /** Opens a new file; an old one of this name is replaced. */
+  /** Creates a file, replacing any existing file with that name. */
   create(name: string): Promise<FileWriter>;
   open(name: string): Promise<FileReader>;
 }
@@ -105,7 +99,7 @@ export interface SnapshotContent {
   readonly signal: AbortSignal;
 }
 
-/** A consistent state file, as of the entry with this index and term. */
+/** A consistent state file as of the entry with this index and term. */
 export interface SnapshotStream extends SnapshotContent {
   readonly index: number;
   readonly term: number;
@@ -115,28 +109,28 @@ export interface SnapshotStream extends SnapshotContent {
 
 export interface FileWriter {
   write(chunk: Uint8Array): Promise<void>;
-  /** Closes the file; resolves when its bytes and its name survive a power cut. */
+  /** Closes the file. Resolves when its contents and directory entry are durable. */
   finish(): Promise<void>;
   /** Closes and deletes the file. */
   discard(): Promise<void>;
 }
 
-/** The time of leases, which only the leader keeps. */
+/** Lease timing, which only the leader tracks. */
 export interface LeaseClock {
   /**
-   * Restarts the lease's time at the leader, wherever that is. Resolves to the full TTL in seconds, or 0 if the lease
-   * does not exist. Rejects with NoLeader, NotPrimaryLessor or a timeout.
+   * Renews a lease on the leader. Resolves to its TTL in seconds, or 0 if the lease does not exist. Rejects with NoLeader, NotPrimaryLessor
+   * or a timeout.
    */
   renew(id: bigint, options: WaitOptions): Promise<number>;
-  /** The same without a wait, where no other member has to be asked: undefined if {@link renew} has to find out. */
+  /** Synchronous fast path of {@link renew} for when no other member is involved. Returns undefined if `renew` must be used. */
   renewAtOnce(id: bigint): number | undefined;
-  /** What is left, as the leader knows it; undefined when the lease does not exist. Never a guess. */
+  /** Resolves to the remaining time according to the leader, never an estimate, or to undefined if the lease does not exist. */
   timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined>;
   /** Leases ordered by remaining time. */
   ordered(): readonly bigint[];
-  /** Lowest TTL in seconds that is granted: ceil(3 x election ticks / 2 x heartbeat). */
+  /** Minimum TTL in seconds: ceil(3 x election ticks / 2 x heartbeat). */
   readonly ttlSecondsMin: number;
-  /** A new positive id. */
+  /** Returns a new, positive lease id. */
   nextId(): bigint;
 }
 
@@ -149,43 +143,43 @@ export interface LeaseTime {
 export interface ReplicaMaintenance {
   /** Rewrites the state file without free pages and switches to it. */
   defragment(): Promise<void>;
-  /** A snapshot with every write that was acknowledged before, if a quorum is reachable. The caller closes it. */
+  /** Opens a snapshot. If a quorum is reachable, it includes every write acknowledged before the call. The caller must close it. */
   openSnapshot(options: WaitOptions): Promise<SnapshotStream>;
   /**
-   * etcd's HashKV at a revision (0: the newest), of this member; at the revision of a compaction since its start, as it
-   * was before. Rejects with FutureRev, Compacted or Stopped.
+   * etcd's HashKV for this member at a revision (0 for the current one). At the revision of a compaction since startup, returns the hash
+   * from before that compaction. Rejects with FutureRev, Compacted or Stopped.
    */
   hashKv(revision: number): Promise<HashResult>;
-  /** Hash over the whole state of this member; comparable between members of this implementation only. */
+  /** Hashes this member's whole state. The result is comparable only between litecd members. */
   hashAll(): Promise<number>;
-  /** Resolves when nothing is left to delete physically below the compact revision. */
+  /** Resolves when physical compaction has deleted everything below the compact revision. */
   compactionFinished(options: WaitOptions): Promise<void>;
 }
 
-/** Called after each applied batch, before any waiting call is answered. */
+/** Called after each applied batch, before any waiting call is settled. */
 export type AppliedListener = (batch: readonly Applied[]) => void;
 
-/** What a member can do with the others. `peer/` implements it over the network, the simulator in its own world. */
+/** The peer transport. `peer/` implements it over the network, and the simulator has its own implementation. */
 export interface Peers {
   /**
-   * Returns at once. May lose, repeat and reorder messages, and says so where it can (`PeerListener.unreachable` and
-   * `unsent`). All are from this member.
+   * Sends messages from this member without blocking. They may be lost, duplicated or reordered. Known losses are reported through
+   * `PeerListener.unreachable` and `unsent`.
    */
   send(messages: readonly Message[]): void;
-  /** Keeps links to exactly these members; called with all others whenever the membership or a URL changes. */
+  /** Maintains links to exactly these members. Called with all peers whenever the membership or a URL changes. */
   setMembers(others: readonly PeerAddress[]): void;
-  /** Resolves when the peer has the whole file, verified; rejects if it could not be sent or was not wanted. */
+  /** Resolves when the peer has received and verified the whole file. Rejects if the transfer fails or the peer refuses it. */
   sendSnapshot(to: MemberId, snapshot: OutgoingSnapshot): Promise<void>;
   /**
-   * Asks once. Rejects with WireError Unavailable if there is no link to this peer now, if the question may not have
-   * been heard, or after `timeoutMs`.
+   * Sends a unary RPC without retries. Rejects with WireError Unavailable if there is no link to the peer, the request may have been lost,
+   * or `timeoutMs` passes.
    */
   ask(to: MemberId, question: Question, options: { readonly timeoutMs: number }): Promise<Answer>;
-  /** Monotonic milliseconds since which messages to and from this peer pass; undefined while they do not. */
+  /** Returns the monotonic time since which traffic has flowed in both directions, or undefined if the peer is disconnected. */
   connectedSinceMs(id: MemberId): number | undefined;
   /**
-   * Monotonic milliseconds since which this peer has been there: its connection has not been broken, and it has not been
-   * silent for 5 s. Undefined while it is away.
+   * Returns the monotonic time since which the peer has been active, or undefined if it is inactive. A peer is active while its connection
+   * is unbroken and it has not been silent for 5 s.
    */
   activeSinceMs(id: MemberId): number | undefined;
 }
@@ -195,9 +189,7 @@ export interface PeerAddress {
   readonly peerUrls: readonly string[];
 }
 
-/**
- * Identifies a snapshot on its way: the sender's term, and the index and term of the last entry that the state holds.
- */
+/** The header of a snapshot transfer: the sender's term, and the index and term of the snapshot's last entry. */
 export interface SnapshotHead {
   readonly from: MemberId;
   readonly senderTerm: number;
@@ -210,35 +202,34 @@ export interface OutgoingSnapshot extends SnapshotHead {
   readonly content: SnapshotContent;
 }
 
-/** A proposal on its way to the leader. */
+/** A proposal that is forwarded to the leader. */
 export type ForwardedProposal = Extract<Message, { kind: "proposeForward" }>;
 
-/** Takes what the other members send. */
+/** Receives incoming peer traffic. */
 export interface PeerListener {
   messages(messages: readonly Message[]): void;
-  /** Messages to this peer were dropped. Comes later than the call that dropped them, and not for every one. */
+  /** Messages to this peer were dropped. Called asynchronously, and not for every drop. */
   unreachable(id: MemberId): void;
-  /** These have certainly not left this member, and are given up. Comes later than the call that sent them. */
+  /** These proposals were dropped and definitely not sent. Called asynchronously. */
   unsent(proposals: readonly ForwardedProposal[]): void;
-  /** The peer's host answers and refuses connections: its process is gone. */
+  /** The peer's host refuses connections, so its process is down. */
   refused(id: MemberId): void;
-  /** A peer says that this member was removed from the cluster. May come more than once. */
+  /** A peer reported that this member was removed from the cluster. May be called more than once. */
   removed(): void;
-  /** A snapshot arrives. Throws if it is not wanted; the sender is told why. */
+  /** Starts receiving a snapshot. Throws to refuse it, and the error message is sent to the peer. */
   receiveSnapshot(head: SnapshotHead): SnapshotSink;
   /**
-   * Never rejects: a failure is an answer. `from` is undefined for a stranger, who may only ask for the cluster view.
+   * Handles a unary RPC. Never rejects: failures are returned as responses. `from` is undefined for a non-member, which may only request
+   * the cluster view.
    */
   answer(from: MemberId | undefined, question: Question): Promise<Answer>;
 }
 
-/** Takes the bytes of one snapshot, in order. */
+/** Receives the bytes of one snapshot, in order. */
 export interface SnapshotSink {
-  /** Resolves when more may come. The chunk may be a view into a larger buffer. */
+  /** Resolves when the sink is ready for more. The chunk may be a view into a larger buffer. */
   write(chunk: Uint8Array): Promise<void>;
-  /**
-   * All bytes have come, and their number and SHA-256 are right. Resolves when the snapshot is installed or refused.
-   */
+  /** Called once all bytes have arrived and their size and SHA-256 are verified. Resolves when the snapshot is installed or refused. */
   finish(): Promise<void>;
   abort(reason: unknown): void;
 }

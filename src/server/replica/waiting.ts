@@ -1,27 +1,27 @@
-/** How calls wait, and how they end when their caller goes away or their time is up. */
+/** Cancellation, deadlines and wake-ups for waiting calls. */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Caller } from "../state/auth-types.js";
 import type { ProposeOptions, WaitOptions } from "./types.js";
 
-/** The error for an aborted call: the reason that the abort carries if it is a wire error, else `otherwise`. */
+/** Returns the error for an aborted call: the abort reason if it is a WireError, or else a WireError with status `otherwise`. */
 export function abortErrorOr(signal: AbortSignal, otherwise: WireStatus): WireError {
   return signal.reason instanceof WireError ? signal.reason : new WireError(otherwise, { cause: signal.reason });
 }
 
-/** The same with etcd's "request canceled". */
+/** Like {@link abortErrorOr}, with etcd's "request canceled" as the fallback. */
 export function abortError(signal: AbortSignal): WireError {
   return abortErrorOr(signal, status.Canceled);
 }
 
-/** The error for a call whose caller is gone; undefined while the caller waits. */
+/** Returns the error for a cancelled call, or undefined if the call was not cancelled. */
 export function abortionOf(options: Partial<WaitOptions>): WireError | undefined {
   const isAborted = options.isAborted ?? options.signal?.aborted;
   return isAborted === true && options.signal !== undefined ? abortError(options.signal) : undefined;
 }
 
-/** Settles as `work` does, or rejects as soon as the signal aborts; the outcome of `work` is ignored then. */
+/** Settles like `work`, or rejects as soon as the signal aborts. The outcome of `work` is then ignored. */
 export function orAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
@@ -30,12 +30,12 @@ export function orAborted<T>(work: Promise<T>, signal: AbortSignal | undefined):
   });
 }
 
-/** Resolves after a time, or rejects as soon as the signal aborts. */
+/** Resolves after `delayMs`, or rejects as soon as the signal aborts. */
 export function pause(clock: Pick<Clock, "after">, delayMs: number, signal?: AbortSignal): Promise<void> {
   return orAborted(new Promise((resolve) => clock.after(delayMs, resolve)), signal);
 }
 
-/** Aborts with Timeout after a time. The caller cancels it. */
+/** Returns a signal that aborts with Timeout after `delayMs`. The caller must call `cancel` when it is done. */
 export function deadline(
   clock: Pick<Clock, "after">,
   delayMs: number,
@@ -45,7 +45,7 @@ export function deadline(
   return { signal: controller.signal, cancel };
 }
 
-/** What a call proposes with: its caller, and a signal that is not made before it is needed. */
+/** Proposal options for an API call: the caller, and a signal that is created lazily. */
 export class CallOptions implements ProposeOptions {
   readonly caller: Caller;
   private readonly context: WaitOptions;
@@ -64,12 +64,12 @@ export class CallOptions implements ProposeOptions {
   }
 }
 
-/** Lets the event loop do other work. */
+/** Yields to the event loop. */
 export function nextTurn(clock: Clock): Promise<void> {
   return new Promise((resolve) => clock.after(0, resolve));
 }
 
-/** Wakes one waiter. A wake-up that comes while there is none is kept for the next. */
+/** Wakes one waiter. If there is no waiter, the wake-up is saved for the next one. */
 export class WakeUp {
   private waiter: (() => void) | undefined;
   private woken = false;
@@ -79,7 +79,7 @@ export class WakeUp {
     this.waiter?.();
   }
 
-  /** Resolves at the next wake-up, or at once if there was one since the last wait. */
+  /** Resolves at the next wake-up, or immediately if there was one since the last wait. */
   async wait(): Promise<void> {
     if (!this.woken) await new Promise<void>((resolve) => (this.waiter = resolve));
     this.waiter = undefined;
