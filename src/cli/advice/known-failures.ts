@@ -145,7 +145,7 @@ const data: readonly Remedy[] = [
 
 const cluster: readonly Remedy[] = [
   [
-    / is at the destination already and differs/,
+    / already exists at the destination and differs/,
     "Use --existing skip to keep existing keys, or --existing overwrite to replace them.",
   ],
   [
