@@ -112,7 +112,7 @@ export class IncomingCall {
       const chunk = chunks.shift();
       if (chunk !== undefined) yield* messagesIn(reader, chunk);
       else if (end === "complete") return;
-      else if (end === "aborted") throw new Error("the caller left in the middle of the call");
+      else if (end === "aborted") throw new Error("the caller disconnected during the call");
       else {
         const more = new Promise<void>((resolve) => {
           wake = resolve;

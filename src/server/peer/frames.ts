@@ -104,10 +104,10 @@ export function encodeFramePieces(
 /** Decodes a frame sent by `from`. Payloads are views into `bytes` only if they fill most of its buffer. Throws {@link FrameError}. */
 export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
   const { to, messages, pingMs, data } = parse(bytes);
-  if (!Number.isFinite(pingMs)) throw new FrameError("its clock is no number");
+  if (!Number.isFinite(pingMs)) throw new FrameError("the ping time is not a finite number");
   const reader = new DataReader(data);
   const decoded = messages.map((message) => messageOf(message, { from, to }, reader));
-  if (reader.left > 0) throw new FrameError("it holds data of no message");
+  if (reader.left > 0) throw new FrameError("it has payloads that belong to no message");
   return { to, messages: decoded, pingMs };
 }
 
@@ -121,7 +121,7 @@ function parse(bytes: Uint8Array): Frame {
   try {
     return Frame.decode(bytes);
   } catch (error) {
-    throw new FrameError("it cannot be read", { cause: error });
+    throw new FrameError("failed to decode it", { cause: error });
   }
 }
 
@@ -257,7 +257,7 @@ function messageOf(message: RaftMessage, ends: Ends, data: DataReader): Message 
     case "proposeRejected":
       return { ...head, ...forwardFrom(kind, data) };
     case undefined:
-      throw new FrameError("it holds a message of an unknown kind");
+      throw new FrameError("unknown message kind");
   }
 }
 
@@ -297,7 +297,7 @@ function forwardFrom(
     }
     case "proposeRejected": {
       const reason = kind.value.noSpace ? "noSpace" : reasonFromWire.get(kind.value.reason);
-      if (reason === undefined) throw new FrameError("it holds an unknown reason");
+      if (reason === undefined) throw new FrameError("unknown rejection reason");
       return { kind: "proposeRejected", ...request, reason } as const;
     }
   }
@@ -307,22 +307,22 @@ function appendFromWire(append: AppendWire, messageTerm: number, reader: DataRea
   const previousIndex = safe(append.previousIndex);
   const previousTerm = safe(append.previousTerm);
   const count = append.runs.reduce((sum, run) => sum + run.count, 0);
-  if (!Number.isSafeInteger(previousIndex + count)) throw new FrameError("its entries have no index");
+  if (!Number.isSafeInteger(previousIndex + count)) throw new FrameError("an entry index exceeds 2^53");
   const data = reader.take(count);
   const entries: Entry[] = [];
   let lastTerm = previousTerm;
   for (const run of append.runs) {
     const term = safe(run.term);
     const kind = kindFromWire.get(run.kind);
-    if (kind === undefined || run.count === 0) throw new FrameError("it holds entries of an unknown kind");
-    if (term < lastTerm) throw new FrameError("the terms of its entries go backwards");
+    if (kind === undefined || run.count === 0) throw new FrameError("unknown entry kind");
+    if (term < lastTerm) throw new FrameError("entry terms decrease");
     const end = entries.length + run.count;
     while (entries.length < end) {
       entries.push({ index: previousIndex + 1 + entries.length, term, kind, data: data[entries.length] ?? nothing });
     }
     lastTerm = term;
   }
-  if (lastTerm > messageTerm) throw new FrameError("its entries are of a later term than the message");
+  if (lastTerm > messageTerm) throw new FrameError("an entry has a later term than its message");
   const decoded = { kind: "append", previousIndex, previousTerm, commit: safe(append.commit), entries } as const;
   return append.quiet ? ({ ...decoded, quiet: true } as const) : decoded;
 }
@@ -332,7 +332,7 @@ const nothing = new Uint8Array(0);
 /** Converts to a number. Throws {@link FrameError} if the value is not a safe integer. */
 function safe(value: bigint): number {
   const number = Number(value);
-  if (!Number.isSafeInteger(number)) throw new FrameError("it holds a number beyond 2^53");
+  if (!Number.isSafeInteger(number)) throw new FrameError("an integer exceeds 2^53");
   return number;
 }
 
@@ -389,7 +389,7 @@ export class DataReader {
    * the network buffer are not copied.
    */
   take(count: number): readonly Uint8Array[] {
-    if (count > this.left) throw new FrameError("it does not hold its data");
+    if (count > this.left) throw new FrameError("payloads are missing");
     const parts = this.data.slice(this.position, this.position + count);
     this.position += count;
     const bytes = parts.reduce((sum, part) => sum + part.length, 0);

@@ -107,18 +107,25 @@ export function refusalOf(hello: Hello, gate: Gate): Refusal | undefined {
     return {
       kind: "protocol",
       reason:
-        `it speaks version ${protocol} of the protocol, this member ${protocolVersion}: ` +
-        "members may be one version apart, so upgrade step by step",
+        `the caller uses peer protocol version ${protocol}, the receiver ${protocolVersion}: ` +
+        "members can be at most one version apart, so upgrade one version at a time",
     };
   }
   if (clusterId !== gate.clusterId) {
     const theirs = clusterId?.toString(16) ?? "none";
-    return { kind: "cluster", reason: `its cluster is ${theirs}, this member's is ${gate.clusterId.toString(16)}` };
+    return {
+      kind: "cluster",
+      reason: `cluster id mismatch: the caller has ${theirs}, the receiver has ${gate.clusterId.toString(16)}`,
+    };
   }
-  if (from === undefined || to === undefined) return { kind: "target", reason: "it does not say who speaks to whom" };
-  if (gate.isRemoved(from)) return { kind: "removed", reason: "it was removed from the cluster" };
+  if (from === undefined || to === undefined)
+    return { kind: "target", reason: "the sender or recipient id is missing" };
+  if (gate.isRemoved(from)) return { kind: "removed", reason: "the caller was removed from the cluster" };
   if (to !== gate.memberId) {
-    return { kind: "target", reason: `it looks for ${to.toString(16)}, this member is ${gate.memberId.toString(16)}` };
+    return {
+      kind: "target",
+      reason: `member id mismatch: the caller expected ${to.toString(16)}, but reached ${gate.memberId.toString(16)}`,
+    };
   }
   return originRefusal(from, hello.origin, gate);
 }

@@ -70,7 +70,7 @@ export class PeerHost {
   cutRemoved(): void {
     for (const [call, from] of this.streams) {
       if (this.options.gate.isRemoved(from)) {
-        this.refuse(call, { kind: "removed", reason: "it was removed from the cluster" });
+        this.refuse(call, { kind: "removed", reason: "the caller was removed from the cluster" });
       }
     }
   }
@@ -90,7 +90,7 @@ export class PeerHost {
     if (path === methods.raft.path) this.raft(call);
     else if (path === methods.snapshot.path) void this.snapshot(call);
     else if (path === methods.ask.path) void this.ask(call);
-    else call.finish({ code: Code.UNIMPLEMENTED, message: `there is no method ${path}` });
+    else call.finish({ code: Code.UNIMPLEMENTED, message: `unknown method ${path}` });
   }
 
   private raft(call: IncomingCall): void {
@@ -114,7 +114,7 @@ export class PeerHost {
     const { clock, gate, listener, observer, onFrame } = this.options;
     observer?.received(from, bytes.length);
     const { to, messages, pingMs } = decodeFrame(bytes, from);
-    if (to !== gate.memberId) throw new FrameError(`it is for ${to.toString(16)}`);
+    if (to !== gate.memberId) throw new FrameError(`it is addressed to member ${to.toString(16)}`);
     onFrame(from, clock.monotonicMs());
     if (pingMs !== 0 && !call.isBehind) call.write(Receipt, { pingMs });
     if (messages.length > 0) listener()?.messages(messages);
@@ -123,7 +123,7 @@ export class PeerHost {
   /** Ends a stream that delivered an invalid frame. */
   private broken(call: IncomingCall, error: unknown): void {
     if (error instanceof FrameError) {
-      this.refuse(call, { kind: "frame", reason: `a frame is wrong: ${error.message}` });
+      this.refuse(call, { kind: "frame", reason: `invalid frame: ${error.message}` });
     } else if (error instanceof WireError) {
       this.ended(call);
       call.finish(error);
@@ -142,7 +142,7 @@ export class PeerHost {
     const listener = this.options.listener();
     if (listener === undefined) return call.finish(notReady);
     if (this.arriving.has(from)) {
-      return call.finish(failed("a snapshot of this member is arriving already"));
+      return call.finish(failed("already receiving a snapshot from this member"));
     }
     this.arriving.add(from);
     call.respond(helloHeaders());
@@ -156,7 +156,7 @@ export class PeerHost {
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       this.options.logger.warn("failed to receive a snapshot", { member: from, reason });
-      call.finish(failed(`the snapshot was not taken: ${reason}`));
+      call.finish(failed(`failed to receive the snapshot: ${reason}`));
       if (error instanceof InvariantError) throw error;
     } finally {
       this.arriving.delete(from);
@@ -168,11 +168,11 @@ export class PeerHost {
     if (listener === undefined) return call.finish(notReady);
     const question = await questionOf(call);
     if (question === undefined) {
-      return call.finish({ code: Code.INVALID_ARGUMENT, message: "the question cannot be read" });
+      return call.finish({ code: Code.INVALID_ARGUMENT, message: "failed to read the request" });
     }
     const from = this.memberIn(readHello(call.headers));
     if (from === undefined && question.kind?.$case !== "clusterView") {
-      return call.finish({ code: Code.PERMISSION_DENIED, message: "a stranger may only ask for the cluster view" });
+      return call.finish({ code: Code.PERMISSION_DENIED, message: "a non-member may only request the cluster view" });
     }
     call.finishWith(Answer, this.withOrigin(await listener.answer(from, question)));
   }

@@ -263,9 +263,9 @@ export async function receiveSnapshotParts(
 ): Promise<void> {
   const iterator = parts[Symbol.asyncIterator]();
   const first = partOf(await next(iterator));
-  if (first?.$case !== "start") throw new SnapshotBroken("it does not begin with a head");
+  if (first?.$case !== "start") throw new SnapshotBroken("the snapshot does not start with a header");
   const head = headOf(first.value);
-  if (head.from !== from) throw new SnapshotBroken("its head names another sender");
+  if (head.from !== from) throw new SnapshotBroken("the snapshot header has the wrong sender");
   const sink = openFile(head);
   try {
     await copy(iterator, head, sink);
@@ -284,7 +284,8 @@ async function copy(iterator: AsyncIterator<Uint8Array>, head: SnapshotHead, sin
     switch (part?.$case) {
       case "data":
         sizeBytes += part.value.length;
-        if (sizeBytes > head.sizeBytes) throw new SnapshotBroken(`it is longer than its ${head.sizeBytes} bytes`);
+        if (sizeBytes > head.sizeBytes)
+          throw new SnapshotBroken(`the snapshot is longer than the announced ${head.sizeBytes} bytes`);
         hash.update(part.value);
         await sink.write(part.value);
         break;
@@ -293,7 +294,7 @@ async function copy(iterator: AsyncIterator<Uint8Array>, head: SnapshotHead, sin
         return;
       case "start":
       case undefined:
-        throw new SnapshotBroken("it holds a part that does not belong there");
+        throw new SnapshotBroken("unexpected message in the snapshot stream");
     }
   }
 }
@@ -301,14 +302,14 @@ async function copy(iterator: AsyncIterator<Uint8Array>, head: SnapshotHead, sin
 function verify(end: SnapshotEnd, received: { head: SnapshotHead; sizeBytes: number; sha256: Buffer }): void {
   const { head, sizeBytes, sha256 } = received;
   if (sizeBytes !== head.sizeBytes || end.sizeBytes !== BigInt(sizeBytes)) {
-    throw new SnapshotBroken(`${sizeBytes} of ${head.sizeBytes} bytes came`);
+    throw new SnapshotBroken(`received ${sizeBytes} of ${head.sizeBytes} bytes`);
   }
-  if (!sha256.equals(end.sha256)) throw new SnapshotBroken("its SHA-256 is wrong: it was changed on the way");
+  if (!sha256.equals(end.sha256)) throw new SnapshotBroken("SHA-256 mismatch: the snapshot was corrupted in transit");
 }
 
 async function next(iterator: AsyncIterator<Uint8Array>): Promise<Uint8Array> {
   const { done, value } = await iterator.next();
-  if (done === true) throw new SnapshotBroken("it ends too early");
+  if (done === true) throw new SnapshotBroken("unexpected end of the snapshot stream");
   return value;
 }
 
@@ -316,7 +317,7 @@ function partOf(bytes: Uint8Array): SnapshotPart["kind"] {
   try {
     return SnapshotPart.decode(bytes).kind;
   } catch (error) {
-    throw new SnapshotBroken("it holds a part that cannot be read", { cause: error });
+    throw new SnapshotBroken("failed to decode a snapshot message", { cause: error });
   }
 }
 
@@ -328,6 +329,6 @@ function headOf(start: SnapshotStart): SnapshotHead {
     sizeBytes: Number(start.sizeBytes),
   };
   if (!Object.values(numbers).every(Number.isSafeInteger))
-    throw new SnapshotBroken("its head holds impossible numbers");
+    throw new SnapshotBroken("the snapshot header has an integer above 2^53");
   return { from: start.from, ...numbers };
 }

@@ -41,7 +41,7 @@ export class Questions {
     try {
       if (question === undefined) throw new WireError(status.UnknownMethod);
       if (from === undefined && question.$case !== "clusterView") {
-        throw new WireError({ code: Code.PERMISSION_DENIED, message: "only members may ask this" });
+        throw new WireError({ code: Code.PERMISSION_DENIED, message: "only members may send this request" });
       }
       return { kind: await this.answerTo(question) };
     } catch (error) {

@@ -58,8 +58,9 @@ export class SnapshotReceiver {
   receive(head: SnapshotHead): SnapshotSink {
     const { core } = this.options;
     if (head.senderTerm < core.term)
-      throw new SnapshotRefused(`its sender leads in term ${head.senderTerm}, now is ${core.term}`);
-    if (head.index <= core.commitIndex) throw new SnapshotRefused(`index ${head.index} is committed here already`);
+      throw new SnapshotRefused(`the sender's term ${head.senderTerm} is older than the current term ${core.term}`);
+    if (head.index <= core.commitIndex)
+      throw new SnapshotRefused(`index ${head.index} is already committed on this member`);
     const incoming = new IncomingSnapshot({
       ...this.options,
       head,
@@ -88,7 +89,7 @@ export class SnapshotReceiver {
   /** Resolves when no file is being written. Refuses a snapshot that is waiting for a runner, which may never respond. */
   async close(): Promise<void> {
     this.stop();
-    this.incoming?.abort(new SnapshotRefused("this member stops"));
+    this.incoming?.abort(new SnapshotRefused("this member is stopping"));
     await this.settled;
   }
 
@@ -99,7 +100,7 @@ export class SnapshotReceiver {
     if (free !== undefined) return Promise.resolve(free);
     const { incoming } = this;
     if (incoming !== undefined && isNewer(head, incoming.head)) {
-      incoming.abort(new SnapshotRefused("a newer snapshot came"));
+      incoming.abort(new SnapshotRefused("superseded by a newer snapshot"));
       if (incoming.aborted) return lock.take();
     }
     throw new SnapshotRefused("another state file is being written");
@@ -164,7 +165,7 @@ class IncomingSnapshot implements SnapshotSink {
     this.assertWriting();
     this.writtenBytes += chunk.byteLength;
     try {
-      if (this.writtenBytes > this.head.sizeBytes) throw new SnapshotRefused("it is longer than announced");
+      if (this.writtenBytes > this.head.sizeBytes) throw new SnapshotRefused("the snapshot is longer than announced");
       const { writer } = await this.opened;
       this.assertWriting();
       await writer.write(chunk);
@@ -252,7 +253,7 @@ class IncomingSnapshot implements SnapshotSink {
     const { state, dataDir, stopped } = this.options;
     const reception = new Promise<Reception>((resolve) => state.receive(join(dataDir, name), resolve));
     const stop = stopped.then(() => {
-      throw new SnapshotRefused("this member stops");
+      throw new SnapshotRefused("this member is stopping");
     });
     return Promise.race([reception, stop]);
   }
@@ -262,15 +263,16 @@ class IncomingSnapshot implements SnapshotSink {
     const { head, options } = this;
     if (reception.kind === "refused") throw new SnapshotRefused(reception.why);
     const { facts } = reception;
-    if (facts.clusterId !== options.clusterId) throw new SnapshotRefused("it belongs to another cluster");
+    if (facts.clusterId !== options.clusterId) throw new SnapshotRefused("the snapshot belongs to another cluster");
     const { appliedIndex: index, appliedTerm: term, membership } = facts;
-    if (index !== head.index || term !== head.term) throw new SnapshotRefused("it is not the one that was announced");
+    if (index !== head.index || term !== head.term)
+      throw new SnapshotRefused("the snapshot's index or term differs from its header");
     return { index, term, membership, file: name };
   }
 
   private assertWriting(): void {
     if (this.stage === "writing") return;
-    if (this.failure === undefined) throw new SnapshotRefused("it has ended already");
+    if (this.failure === undefined) throw new SnapshotRefused("the transfer has already ended");
     throw this.failure;
   }
 }
