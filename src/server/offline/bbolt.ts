@@ -1,20 +1,23 @@
 /**
- * Reads bbolt, the file format of etcd's backend: a copy-on-write B+ tree of pages, in which a bucket is a tree of its own. Files
- * may be hostile: each page is visited once, so that none can make the reader go round in circles, every offset is checked before
- * it is followed, and one page with its overflow is all that is in memory.
+ * Reader for bbolt, the file format of etcd's backend: a copy-on-write B+ tree of pages in which each bucket is its own tree. Input is
+ * untrusted: each page is visited once, which rules out cycles, every offset is bounds-checked before use, and only one page with its
+ * overflow pages is held in memory.
  */
 import { fstatSync, readSync } from "node:fs";
 
-/** Root and sequence of a bucket, in front of its page if that is inline. */
+/** Size of a bucket's root page number and sequence. An inline bucket's page follows them. */
 const bucketHeaderBytes = 16;
-/** In front of the elements of every page. */
+/** Size of the header that precedes the elements of every page. */
 const pageHeadBytes = 16;
-/** No sound tree is so high: the lowest branches have two children. */
+/** No valid tree is this high, since every branch has at least two children. */
 const heightMax = 64;
-/** A page has to hold its largest pair, and a pair of etcd is no larger than a request: 1.5 MiB, unless a flag has raised that. */
+/**
+ * Maximum size of a page with its overflow pages. A page must fit its largest pair, which etcd's request size limit bounds (1.5 MiB by
+ * default).
+ */
 const runBytesMax = 512 * 1024 * 1024;
 
-/** What a bucket holds, in byte order of key. Keys and values share the memory of their page. */
+/** An entry of a bucket. Entries are sorted bytewise by key. Keys and values share memory with their page. */
 export type Item =
   | { readonly kind: "pair"; readonly key: Buffer; readonly value: Buffer }
   | { readonly kind: "bucket"; readonly key: Buffer; readonly bucket: Bucket };
@@ -24,19 +27,19 @@ export class BboltDatabase {
   readonly #meta: Meta;
   readonly #runBytesMax: number;
 
-  /** Throws BboltDamaged if there is no sound meta page, or less of the file than that says. */
+  /** Throws BboltDamaged if there is no valid meta page, or if the file is shorter than the meta page says. */
   constructor(source: ByteSource, limits: { readonly runBytesMax?: number } = {}) {
     this.#source = source;
     this.#meta = readMeta(source);
     this.#runBytesMax = limits.runBytesMax ?? runBytesMax;
   }
 
-  /** Bytes up to the last page that was ever in use; the file may be longer. */
+  /** Size up to the last page ever used. The file may be longer. */
   get sizeBytes(): number {
     return this.#meta.pages * this.#meta.pageBytes;
   }
 
-  /** The bucket of all buckets, to be walked once: what is in it twice is an error. */
+  /** Returns the root bucket. It can be traversed only once: visiting a page twice is an error. */
   walk(): Bucket {
     const visited = new Uint8Array(Math.ceil(this.#meta.pages / 8));
     const pages: PageReader = { read: (number) => this.#read(number, visited) };
@@ -46,14 +49,15 @@ export class BboltDatabase {
   #read(number: number, visited: Uint8Array): Page {
     const { pages, pageBytes } = this.#meta;
     const where = `page ${number}`;
-    if (number < 2 || number >= pages) throw new BboltDamaged(`${where} is referred to, and there are ${pages}`);
+    if (number < 2 || number >= pages)
+      throw new BboltDamaged(`${where} is referenced but out of range (the file has ${pages} pages)`);
     const first = this.#source.read(number * pageBytes, pageBytes);
     const { id, overflow } = headOf(first, where);
-    if (id !== number) throw new BboltDamaged(`${where} calls itself ${id}`);
-    if (number + overflow >= pages) throw new BboltDamaged(`${where} flows over the end of the file`);
+    if (id !== number) throw new BboltDamaged(`${where} has the wrong page ID ${id} in its header`);
+    if (number + overflow >= pages) throw new BboltDamaged(`${where} overflows past the end of the file`);
     const runBytes = (overflow + 1) * pageBytes;
     if (runBytes > this.#runBytesMax) {
-      throw new BboltDamaged(`${where} is ${runBytes} bytes long; at most ${this.#runBytesMax} are read`);
+      throw new BboltDamaged(`${where} is ${runBytes} bytes long; the limit is ${this.#runBytesMax}`);
     }
     for (let each = number; each <= number + overflow; each++) visit(visited, each);
     return new Page(overflow === 0 ? first : this.#source.read(number * pageBytes, runBytes), where);
@@ -63,7 +67,7 @@ export class BboltDatabase {
 function visit(visited: Uint8Array, page: number): void {
   const bit = 1 << (page & 7);
   const byte = visited[page >> 3] ?? 0;
-  if ((byte & bit) !== 0) throw new BboltDamaged(`page ${page} is in use twice`);
+  if ((byte & bit) !== 0) throw new BboltDamaged(`page ${page} is referenced twice`);
   visited[page >> 3] = byte | bit;
 }
 
@@ -82,7 +86,7 @@ export class Bucket {
     this.#root = root;
   }
 
-  /** Everything in the bucket, once. Throws BboltDamaged where the file is not sound. */
+  /** Yields every entry of the bucket. Can be called only once. Throws BboltDamaged if the file is corrupt. */
   *items(): Generator<Item> {
     let previous: Buffer | undefined;
     for (const leaf of this.#leaves()) {
@@ -95,7 +99,7 @@ export class Bucket {
     }
   }
 
-  /** In order, by a stack and not by recursion: the file decides how high the tree is. */
+  /** Yields the leaves in key order. Uses an explicit stack because the untrusted file determines the depth. */
   *#leaves(): Generator<Page> {
     const root = this.#root.kind === "inline" ? this.#root.page : this.#pages.read(this.#root.number);
     const path = [{ page: root, next: 0 }];
@@ -105,7 +109,7 @@ export class Bucket {
         path.pop();
         continue;
       }
-      if (path.length === heightMax) throw new BboltDamaged(`a tree is higher than ${heightMax} pages`);
+      if (path.length === heightMax) throw new BboltDamaged(`a tree has more than ${heightMax} levels`);
       path.push({ page: this.#pages.read(top.page.child(top.next)), next: 0 });
       top.next += 1;
     }
@@ -117,12 +121,12 @@ export class Bucket {
     if (number !== 0) return new Bucket(this.#pages, { kind: "page", number });
     if (value.length < bucketHeaderBytes + pageHeadBytes) throw new BboltDamaged("an inline bucket has no page");
     const page = new Page(value.subarray(bucketHeaderBytes), "the page of an inline bucket");
-    if (page.kind !== "leaf") throw new BboltDamaged("the page of an inline bucket is no leaf");
+    if (page.kind !== "leaf") throw new BboltDamaged("the page of an inline bucket is not a leaf");
     return new Bucket(this.#pages, { kind: "inline", page });
   }
 }
 
-/** The file is truncated, damaged, or written to be harmful. The message says what is wrong and where. */
+/** The file is truncated, corrupt or malicious. The message says what is wrong and where. */
 export class BboltDamaged extends Error {
   override readonly name = "BboltDamaged";
 }
@@ -130,11 +134,11 @@ export class BboltDamaged extends Error {
 /** Random access to a file's bytes. */
 export interface ByteSource {
   readonly length: number;
-  /** Memory of its own, exactly as long as asked for. Throws BboltDamaged if the file has no such bytes. */
+  /** Returns a new buffer of exactly `length` bytes. Throws BboltDamaged if the range is outside the file. */
   read(at: number, length: number): Buffer;
 }
 
-/** The bytes of an open file, as long as it was when this was called. Throws the system's errors. */
+/** Wraps an open file, fixing its length at the time of the call. Throws system errors. */
 export function bytesOf(descriptor: number): ByteSource {
   const { size } = fstatSync(descriptor);
   const read = (at: number, length: number): Buffer => {
@@ -142,7 +146,7 @@ export function bytesOf(descriptor: number): ByteSource {
     const bytes = Buffer.allocUnsafeSlow(length);
     for (let done = 0; done < length; ) {
       const count = readSync(descriptor, bytes, done, length - done, at + done);
-      if (count === 0) throw new BboltDamaged(`the file became shorter than ${size} bytes while it was read`);
+      if (count === 0) throw new BboltDamaged(`the file shrank below ${size} bytes while it was being read`);
       done += count;
     }
     return bytes;
@@ -152,10 +156,10 @@ export function bytesOf(descriptor: number): ByteSource {
 
 function assertWithin(size: number, at: number, length: number): void {
   if (at >= 0 && length >= 0 && at + length <= size) return;
-  throw new BboltDamaged(`the file has ${size} bytes; ${length} are expected at ${at}`);
+  throw new BboltDamaged(`cannot read ${length} bytes at offset ${at}: the file has ${size} bytes`);
 }
 
-/** A 64-bit number that is only compared with smaller bounds: beyond 2^53 it is not exact. */
+/** Reads a uint64. The result is inexact above 2^53, which is safe because it is only compared with smaller bounds. */
 function unsigned64(bytes: Buffer, at: number): number {
   return bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 2 ** 32;
 }
@@ -164,23 +168,26 @@ const magic = 0xed0cdaed;
 const formatVersion = 2;
 const metaBytes = 64;
 const checksumAt = 56;
-/** The second meta page stands where the page size says, which only the first one tells; if that is broken, all are tried. */
+/**
+ * The offset of the second meta page is the page size, which is stored in the first. If the first is corrupt, all sizes in this range are
+ * tried.
+ */
 const pageBytesMin = 512;
 const pageBytesMax = 64 * 1024;
 
-/** What a meta page says. */
+/** Contents of a meta page. */
 interface Meta {
   readonly pageBytes: number;
   /** Page of the root bucket. */
   readonly root: number;
-  /** Pages that are in use or were: every page has a lower number. */
+  /** High-water mark: every page ever used has a lower number. */
   readonly pages: number;
   readonly transaction: bigint;
 }
 
 /**
- * The two meta pages stand at the start of the file. A transaction writes one of them last, in turn; the newer one whose checksum
- * is right says where everything else is. Throws BboltDamaged if neither is sound, or the file is shorter than it says.
+ * Returns the newest meta page with a valid checksum. The file starts with two meta pages, and transactions alternate between them for
+ * their last write. Throws BboltDamaged if neither is valid or the file is truncated.
  */
 function readMeta(source: ByteSource): Meta {
   const found = candidates(source).toSorted((a, b) => (a.transaction < b.transaction ? 1 : -1));
@@ -188,7 +195,7 @@ function readMeta(source: ByteSource): Meta {
   if (newest === undefined) throw new BboltDamaged("both meta pages are damaged");
   const { pages, pageBytes } = newest;
   if (pages * pageBytes > source.length) {
-    throw new BboltDamaged(`the file is truncated: it has ${source.length} bytes of ${pages * pageBytes}`);
+    throw new BboltDamaged(`the file is truncated: it has ${source.length} of ${pages * pageBytes} bytes`);
   }
   return newest;
 }
@@ -203,7 +210,7 @@ function candidates(source: ByteSource): readonly Meta[] {
   return [];
 }
 
-/** Undefined unless there is a whole and sound one. */
+/** Returns undefined unless a complete, valid meta page is at this offset. */
 function metaAt(source: ByteSource, at: number): Meta | undefined {
   if (at + pageHeadBytes + metaBytes > source.length) return undefined;
   const bytes = source.read(at + pageHeadBytes, metaBytes);
@@ -224,7 +231,7 @@ function metaAt(source: ByteSource, at: number): Meta | undefined {
   };
 }
 
-/** FNV-1a with 64 bits. */
+/** 64-bit FNV-1a. */
 function fnv1a(bytes: Uint8Array): bigint {
   let hash = 0xcbf29ce484222325n;
   for (const byte of bytes) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
@@ -236,21 +243,20 @@ const branchFlag = 0x01;
 const leafFlag = 0x02;
 const bucketFlag = 0x01;
 
-/** The head of a page. */
 interface PageHead {
   readonly id: number;
   readonly kind: "branch" | "leaf";
   readonly count: number;
-  /** Pages after this one that belong to it. */
+  /** Number of overflow pages that follow this page. */
   readonly overflow: number;
 }
 
-/** `where` names the page in errors. Throws BboltDamaged if it is no page of a tree. */
+/** `where` identifies the page in error messages. Throws BboltDamaged unless it is a branch or leaf page. */
 function headOf(bytes: Buffer, where: string): PageHead {
-  if (bytes.length < pageHeadBytes) throw new BboltDamaged(`${where} has no room for a page`);
+  if (bytes.length < pageHeadBytes) throw new BboltDamaged(`${where} is too short for a page header`);
   const flags = bytes.readUInt16LE(8);
   if (flags !== branchFlag && flags !== leafFlag) {
-    throw new BboltDamaged(`${where} is no branch and no leaf, its flags are 0x${flags.toString(16)}`);
+    throw new BboltDamaged(`${where} is neither a branch nor a leaf (flags 0x${flags.toString(16)})`);
   }
   return {
     id: unsigned64(bytes, 0),
@@ -260,14 +266,14 @@ function headOf(bytes: Buffer, where: string): PageHead {
   };
 }
 
-/** A page of a bucket's tree with the pages that it flows over into. Every offset is checked before it is followed. */
+/** A branch or leaf page with its overflow pages. Every offset is bounds-checked before use. */
 class Page {
   readonly kind: PageHead["kind"];
   readonly count: number;
   readonly #bytes: Buffer;
   readonly #where: string;
 
-  /** `bytes` are the page and what it flows over into. Throws BboltDamaged. */
+  /** `bytes` includes the overflow pages. Throws BboltDamaged. */
   constructor(bytes: Buffer, where: string) {
     const { kind, count } = headOf(bytes, where);
     this.kind = kind;
@@ -275,23 +281,23 @@ class Page {
     this.#bytes = bytes;
     this.#where = where;
     if (pageHeadBytes + count * elementBytes > bytes.length) {
-      throw new BboltDamaged(`${where} has no room for its ${count} elements`);
+      throw new BboltDamaged(`${where} is too short for its ${count} elements`);
     }
   }
 
-  /** Number of the page that an element of a branch points to. */
+  /** Returns the page number that a branch element points to. */
   child(index: number): number {
     return unsigned64(this.#bytes, pageHeadBytes + index * elementBytes + 8);
   }
 
-  /** An element of a leaf. Shares the page's memory. Throws BboltDamaged. */
+  /** Returns a leaf element, which shares memory with the page. Throws BboltDamaged. */
   element(index: number): { readonly isBucket: boolean; readonly key: Buffer; readonly value: Buffer } {
     const at = pageHeadBytes + index * elementBytes;
     const keyAt = at + this.#bytes.readUInt32LE(at + 4);
     const valueAt = keyAt + this.#bytes.readUInt32LE(at + 8);
     const end = valueAt + this.#bytes.readUInt32LE(at + 12);
     if (keyAt < pageHeadBytes + this.count * elementBytes || end > this.#bytes.length) {
-      throw new BboltDamaged(`element ${index} of ${this.#where} lies outside of it`);
+      throw new BboltDamaged(`element ${index} of ${this.#where} is out of bounds`);
     }
     return {
       isBucket: (this.#bytes.readUInt32LE(at) & bucketFlag) !== 0,

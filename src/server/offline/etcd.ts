@@ -1,6 +1,6 @@
 /**
- * Databases of etcd, read and never written: described as etcdutl does, and turned into state files of ours. The layout of
- * their pages is in bbolt.ts.
+ * Read-only support for etcd databases: reports their status as etcdutl does, and converts them to litecd state files. The page format is
+ * in bbolt.ts.
  */
 import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -20,8 +20,8 @@ import { OfflineRefused } from "./files.js";
 import type { SnapshotStatus } from "./read.js";
 
 /**
- * Opens a database file that no etcd writes. Rejects with OfflineRefused for all that is wrong with the file, with the system's
- * errors, and with those of `work`.
+ * Opens a database file that no running etcd is using. Rejects with OfflineRefused for any problem with the file, with system errors, and
+ * with errors from `work`.
  */
 export async function withBackend<T>(path: string, work: (backend: EtcdBackend) => T | Promise<T>): Promise<T> {
   const descriptor = openSync(path, "r");
@@ -38,16 +38,17 @@ export async function withBackend<T>(path: string, work: (backend: EtcdBackend) 
 function refusalOf(error: unknown, path: string): unknown {
   const cause = { cause: error };
   if (error instanceof NoEtcd) {
-    return new OfflineRefused("damaged", `${path} is a bbolt database, but none of etcd: ${error.message}`, cause);
+    return new OfflineRefused(
+      "damaged",
+      `${path} is a bbolt database, but not an etcd database: ${error.message}`,
+      cause,
+    );
   }
   if (!(error instanceof BboltDamaged)) return error;
   return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path}: ${error.message}`, cause);
 }
 
-/**
- * Reads the history by way of a state file of ours, which is deleted again: an index of all keys belongs on a disk, since a file
- * may have more of them than fit into memory.
- */
+/** Reads the history by converting it to a temporary state file. The key index has to be on disk because the keys may not fit in memory. */
 export async function readingBackend<T>(backend: EtcdBackend, work: (reader: StateReader) => T): Promise<T> {
   const dir = createScratchDirectory();
   try {
@@ -63,12 +64,12 @@ export async function readingBackend<T>(backend: EtcdBackend, work: (reader: Sta
   }
 }
 
-/** An etcd that runs holds a lock on its database. Only Linux lists locks; elsewhere the page checks have to do. */
+/** A running etcd holds a lock on its database. Only Linux lists locks; on other systems we rely on the page checks. */
 function assertAtRest(descriptor: number, path: string): void {
   const { ino } = fstatSync(descriptor);
   if (!locks().some((line) => line.includes(" WRITE ") && line.includes(`:${ino} `))) return;
-  const advice = "take a snapshot with `etcdctl snapshot save`, or stop it first";
-  throw new OfflineRefused("place", `${path} is in use by another process, an etcd that runs; ${advice}`);
+  const advice = "take a snapshot with `etcdctl snapshot save`, or stop etcd first";
+  throw new OfflineRefused("place", `${path} is in use by a running etcd; ${advice}`);
 }
 
 function locks(): readonly string[] {
@@ -81,21 +82,21 @@ function locks(): readonly string[] {
   }
 }
 
-/** etcd itself has ten. */
+/** etcd uses ten buckets. */
 const bucketsMax = 1000;
 
-/** The file is sound, but no etcd has written it. */
+/** The file is a valid bbolt database, but was not written by etcd. */
 export class NoEtcd extends Error {
   override readonly name = "NoEtcd";
 }
 
-/** What a backend says of its history as a whole. */
+/** Metadata from the `meta` bucket. */
 export interface EtcdMeta {
-  /** Below it, history is gone or about to go; -1 if nothing was ever compacted. */
+  /** History below this revision is deleted or about to be. -1 if the store was never compacted. */
   readonly compactRevision: number;
-  /** Whether changes may be left that the last compaction is still to delete. */
+  /** Whether the last compaction is unfinished, so that compacted changes may still be present. */
   readonly isCompacting: boolean;
-  /** x.y.z; empty before etcd 3.6, which does not say it. */
+  /** x.y.z, or empty before etcd 3.6, which introduced the field. */
   readonly storageVersion: string;
 }
 
@@ -117,11 +118,11 @@ export class EtcdBackend {
     return this.#database.sizeBytes;
   }
 
-  /** All buckets in byte order of name. Each can be read once; to read again, call this again. */
+  /** Returns all buckets, sorted bytewise by name. Each can be read only once; call this again for another pass. */
   buckets(): ReadonlyMap<string, Bucket> {
     const buckets = new Map<string, Bucket>();
     for (const item of this.#database.walk().items()) {
-      if (item.kind === "pair") throw new BboltDamaged("there is a pair among the buckets");
+      if (item.kind === "pair") throw new BboltDamaged("the root bucket contains a key-value pair");
       if (buckets.size === bucketsMax) throw new BboltDamaged(`there are more than ${bucketsMax} buckets`);
       buckets.set(item.key.toString("latin1"), item.bucket);
     }
@@ -129,10 +130,10 @@ export class EtcdBackend {
   }
 }
 
-/** The pairs of a bucket that is there; etcd's buckets have no buckets in them. Throws BboltDamaged. */
+/** Yields the pairs of a bucket, or nothing if it is undefined. Throws BboltDamaged, also for a nested bucket, which etcd never creates. */
 export function* pairsOf(bucket: Bucket | undefined): Generator<Extract<Item, { kind: "pair" }>> {
   for (const item of bucket?.items() ?? []) {
-    if (item.kind === "bucket") throw new BboltDamaged("there is a bucket among the pairs");
+    if (item.kind === "bucket") throw new BboltDamaged("unexpected nested bucket");
     yield item;
   }
 }
@@ -146,7 +147,7 @@ function metaOf(pairs: Iterable<{ readonly key: Buffer; readonly value: Buffer }
     if (name === "storageVersion") storageVersion = value.toString("latin1");
   }
   return {
-    // etcd goes on with a compaction that was cut off when it starts; what reads its file does the same.
+    // etcd resumes an interrupted compaction at startup, so the scheduled revision counts as compacted.
     compactRevision: Math.max(finished, scheduled),
     isCompacting: scheduled > finished,
     storageVersion: /^\d+\.\d+\.\d+/.test(storageVersion) ? storageVersion : "",
@@ -154,8 +155,8 @@ function metaOf(pairs: Iterable<{ readonly key: Buffer; readonly value: Buffer }
 }
 
 /**
- * What etcdutl says of a snapshot: one pass over all buckets, with a checksum over all that is in them. `keys` is undefined if a
- * compaction is under way: only an index of all keys could tell then. Throws BboltDamaged.
+ * Computes the snapshot status as etcdutl does, in one pass that checksums all buckets. `keys` is undefined if a compaction is unfinished,
+ * because counting would then need an index of all keys. Throws BboltDamaged.
  */
 export function backendStatus(
   backend: EtcdBackend,
@@ -176,7 +177,10 @@ export function backendStatus(
   return { hash, revision, keys, sizeBytes, version: meta.storageVersion };
 }
 
-/** Counts keys without remembering them: what compaction leaves is alive, and later each first version adds one. */
+/**
+ * Counts live keys in constant memory. Every put that survived compaction is a live key; after that, each version 1 adds a key and each
+ * tombstone removes one.
+ */
 class LivingKeys {
   readonly #compactRevision: number;
   count = 0;
@@ -198,7 +202,7 @@ class LivingKeys {
 /** Revision of a store that was never written to. */
 const firstRevision = 1;
 
-/** One transaction takes so many changes, or so many bytes. */
+/** Maximum changes and bytes per transaction. */
 const batchChangesMax = 5000;
 const batchBytesMax = 8 * 1024 * 1024;
 
@@ -210,9 +214,9 @@ export interface ConvertOptions {
 }
 
 /**
- * Turns etcd's database into a state file of ours. What has no place here is left out: members and alarms are of a cluster that
- * is no more, and cluster version and applied index of its log. Durable when it resolves. Rejects with BboltDamaged,
- * OfflineRefused, StorageRefused and StorageFailure.
+ * Converts an etcd database to a litecd state file. Members, alarms, the cluster version and the applied index are dropped, since they
+ * belong to the old cluster and its log. The file is durable when the promise resolves. Rejects with BboltDamaged, OfflineRefused,
+ * StorageRefused or StorageFailure.
  */
 export async function convertBackend(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
   const { sizeBytes, meta } = backend;
@@ -228,7 +232,7 @@ export async function convertBackend(backend: EtcdBackend, options: ConvertOptio
       if (change === undefined || !batch.add(loaded(change), pair.value.length)) continue;
       batch.write();
       options.onProgress?.(doneBytes, sizeBytes);
-      // Signals and the line that shows progress have their turn.
+      // Yield to the event loop so that signals are handled and the progress line is updated.
       await nextTurn();
     }
     batch.write();
@@ -243,8 +247,8 @@ export async function convertBackend(backend: EtcdBackend, options: ConvertOptio
 
 function loaded({ revision, position, deleted, kv }: EtcdChange): LoadedChange {
   if (!hasRoomFor(revision, position)) {
-    const limits = "revisions are below 2^43 and have fewer than 2^20 changes each";
-    throw new OfflineRefused("unsupported", `change ${revision}_${position} has no place in litecd: ${limits}`);
+    const limits = "revisions must be below 2^43 and have fewer than 2^20 changes each";
+    throw new OfflineRefused("unsupported", `change ${revision}_${position} cannot be stored in litecd: ${limits}`);
   }
   const pair = {
     key: kv.key,
@@ -266,7 +270,7 @@ class Batch {
     this.#loader = loader;
   }
 
-  /** True if it is time to write. */
+  /** Returns true if the batch is full and should be written. */
   add(change: LoadedChange, bytes: number): boolean {
     this.#changes.push(change);
     this.#bytes += bytes;
@@ -280,20 +284,20 @@ class Batch {
   }
 }
 
-/** The key of a change: 8 bytes of revision, `_`, 8 bytes of position; a tombstone has a `t` behind. */
+/** Length of a key in the `key` bucket: 8 bytes of revision, `_`, 8 bytes of sub-revision. A tombstone's key has an extra `t`. */
 const nameBytes = 17;
 const underscore = 0x5f;
 const tombstoneMark = 0x74;
 
 export interface RevisionName {
   readonly revision: number;
-  /** Of the change, among those of its revision. */
+  /** Index of the change within its revision (etcd's sub-revision). */
   readonly position: number;
   readonly deleted: boolean;
 }
 
 export interface EtcdChange extends RevisionName {
-  /** Of a tombstone, only the key counts. */
+  /** For a tombstone, only the key is meaningful. */
   readonly kv: KeyValue;
 }
 
@@ -307,11 +311,11 @@ export function revisionNameOf(name: Buffer): RevisionName {
     name[8] === underscore &&
     Number.isSafeInteger(revision) &&
     Number.isSafeInteger(position);
-  if (!isSound) throw new BboltDamaged(`"${name.subarray(0, 32).toString("hex")}" is no revision`);
+  if (!isSound) throw new BboltDamaged(`"${name.subarray(0, 32).toString("hex")}" is not a valid revision key`);
   return { revision, position, deleted };
 }
 
-/** Undefined for the empty pair with which `--bump-revision` of etcdutl raises the revision. Throws BboltDamaged. */
+/** Returns undefined for the empty pair that etcdutl's `--bump-revision` writes to raise the revision. Throws BboltDamaged. */
 export function changeOf({ key, value }: { readonly key: Buffer; readonly value: Buffer }): EtcdChange | undefined {
   const name = revisionNameOf(key);
   if (value.length === 0) return undefined;
@@ -324,16 +328,19 @@ export function changeOf({ key, value }: { readonly key: Buffer; readonly value:
         kv.createRevision <= kv.modRevision &&
         kv.version > 0n &&
         kv.version <= kv.modRevision));
-  if (!isSound) throw new BboltDamaged(`change ${name.revision}_${name.position} holds no pair of this revision`);
+  if (!isSound)
+    throw new BboltDamaged(
+      `change ${name.revision}_${name.position} has a key-value pair that is invalid for its revision`,
+    );
   return { ...name, kv };
 }
 
-/** What `decode` makes of stored bytes. Throws BboltDamaged if they are no such message. */
+/** Runs `decode`, and throws BboltDamaged if the stored bytes are not a valid message. */
 export function decoded<T>(decode: () => T, what: string): T {
   try {
     return decode();
   } catch (error) {
-    throw new BboltDamaged(`${what} cannot be read`, { cause: error });
+    throw new BboltDamaged(`${what} cannot be decoded`, { cause: error });
   }
 }
 
@@ -346,7 +353,7 @@ export function* leasesOf(bucket: Bucket | undefined): Generator<StoredLease> {
       key.length === 8 &&
       key.readBigInt64BE(0) === lease.ID &&
       [ttlSeconds, remainingSeconds].every((seconds) => Number.isSafeInteger(seconds) && seconds >= 0);
-    if (!isSound) throw new BboltDamaged(`lease ${key.subarray(0, 8).toString("hex")} is impossible`);
+    if (!isSound) throw new BboltDamaged(`lease ${key.subarray(0, 8).toString("hex")} has an invalid ID or TTL`);
     yield { id: lease.ID, ttlSeconds, remainingSeconds };
   }
 }
@@ -366,26 +373,26 @@ export function authOf(buckets: ReadonlyMap<string, Bucket>): LoadedAuth {
   };
 }
 
-/** Users and roles stand under their names. */
+/** Decodes a bucket of users or roles, which are keyed by name. */
 function namedOf<T extends { readonly name: Uint8Array }>(
   bucket: Bucket | undefined,
   decode: (value: Buffer) => T,
 ): readonly T[] {
   return Array.from(pairsOf(bucket), ({ key, value }) => {
     const found = decoded(() => decode(value), "a user or role");
-    if (!key.equals(found.name)) throw new BboltDamaged("a user or role stands under another name");
+    if (!key.equals(found.name)) throw new BboltDamaged("a user or role is stored under a key that is not its name");
     return found;
   });
 }
 
 function permissionsOf({ name, keyPermission }: Role): LoadedAuth["permissions"] {
   return keyPermission.map(({ permType, key, rangeEnd }) => {
-    if (permissionTypes[permType] === undefined) throw new BboltDamaged(`there is no permission of type ${permType}`);
+    if (permissionTypes[permType] === undefined) throw new BboltDamaged(`unknown permission type ${permType}`);
     return { role: textOf(name), key, rangeEnd, type: permType };
   });
 }
 
-/** etcd, too, keeps passwords as bcrypt writes them. */
+/** etcd also stores passwords as bcrypt hashes, so they are copied unchanged. */
 function userOf({ name, password, roles, options }: User): LoadedAuth["users"][number] {
   return {
     name: textOf(name),
@@ -395,9 +402,9 @@ function userOf({ name, password, roles, options }: User): LoadedAuth["users"][n
   };
 }
 
-/** Names travel as protobuf strings, so they have to be UTF-8. */
+/** Names are sent as protobuf strings, so they must be valid UTF-8. */
 function textOf(bytes: Uint8Array): string {
   const text = Buffer.from(bytes).toString("utf8");
-  if (!Buffer.from(text).equals(bytes)) throw new BboltDamaged("a name or a password hash is no text");
+  if (!Buffer.from(text).equals(bytes)) throw new BboltDamaged("a name or a password hash is not valid UTF-8");
   return text;
 }

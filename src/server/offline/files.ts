@@ -1,7 +1,4 @@
-/**
- * Files and directories at rest: what kind each is, where the current state of a member is, and how a snapshot is copied and
- * checked.
- */
+/** File handling for offline commands: detects file types, locates a member's directory, and copies and verifies snapshots. */
 import { createHash, timingSafeEqual } from "node:crypto";
 import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
@@ -12,18 +9,18 @@ import { hasWal } from "../sqlite/at-rest.js";
 import { followLink } from "../sqlite/files.js";
 import { applicationId } from "../sqlite/migrations.js";
 
-/** Why a file or a directory at rest was not worked on. Nothing was changed. */
+/** Why an offline command rejected a file or directory. Nothing was changed. */
 export type OfflineReason =
-  /** A file of etcd's own store, bbolt, which this program reads and does not write. */
+  /** An etcd bbolt file, which litecd can read but not write. */
   | "bbolt"
-  /** No such file or directory, or one that is in the way. */
+  /** A path is missing, or exists when it must not. */
   | "place"
-  /** No state of litecd, or a damaged one. */
+  /** Not a litecd state file, or a corrupt one. */
   | "damaged"
-  /** What is asked for does not exist here: WAL files, other storage versions. */
+  /** The request does not apply to litecd, such as etcd WAL files or other storage versions. */
   | "unsupported";
 
-/** The message says what is wrong, in etcd's words where etcd has some. */
+/** An offline command rejected its input. The message uses etcd's wording where etcd has an equivalent error. */
 export class OfflineRefused extends Error {
   override readonly name = "OfflineRefused";
   readonly reason: OfflineReason;
@@ -35,7 +32,7 @@ export class OfflineRefused extends Error {
 }
 
 const digestBytes = 32;
-/** Databases come in whole pages of at least this; what is over must be the digest. */
+/** A database's size is a multiple of this, so any remainder must be the digest. */
 const pageBytesMin = 512;
 const chunkBytes = 1024 * 1024;
 
@@ -44,20 +41,20 @@ export interface CopyOptions {
   readonly hashCheck: "check" | "skip";
   readonly onProgress: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /**
-   * Called when the source is open and long enough. Says where to write: a file that must not exist, and that only its owner may
-   * read. Nowhere if undefined; then the digest is checked all the same.
+   * Called once the source is open and its size is checked. Returns the destination path, which must not exist and is created with mode
+   * 0600. If it returns undefined, nothing is written but the digest is still verified.
    */
   readonly prepare: () => string | undefined;
 }
 
-/** Whether a file of this size is a snapshot with its digest, and not a copy of the database alone. */
+/** Whether a file of this size is a snapshot with a trailing digest, as opposed to a bare database. */
 export function hasDigest(sizeBytes: number): boolean {
   return sizeBytes % pageBytesMin === digestBytes;
 }
 
 /**
- * Copies the database out of a snapshot file and checks the SHA-256 digest behind it. Durable when it resolves. Rejects with
- * OfflineRefused in etcd's words, and with the system's errors.
+ * Copies the database out of a snapshot file and verifies the trailing SHA-256 digest. The copy is durable when the promise resolves.
+ * Rejects with OfflineRefused (using etcd's messages) or a system error.
  */
 export async function copyDatabase({ from, hashCheck, onProgress, prepare }: CopyOptions): Promise<void> {
   await using source = await open(from, "r");
@@ -85,14 +82,14 @@ interface Copying {
   readonly onProgress: CopyOptions["onProgress"];
 }
 
-/** Returns the digest of what was copied. */
+/** Returns the digest of the copied bytes. */
 async function copyBytes(source: FileHandle, target: FileHandle | undefined, copying: Copying): Promise<Buffer> {
   const { from, databaseBytes, onProgress } = copying;
   const hash = createHash("sha256");
   for (let done = 0; done < databaseBytes; ) {
     const chunk = await bytesAt(source, from, { at: done, length: Math.min(chunkBytes, databaseBytes - done) });
     hash.update(chunk);
-    await target?.writeFile(chunk); // at the file's position: appends
+    await target?.writeFile(chunk); // appends at the current file position
     done += chunk.length;
     onProgress?.(done, databaseBytes);
   }
@@ -110,27 +107,27 @@ async function bytesAt(source: FileHandle, from: string, part: { at: number; len
   return bytes;
 }
 
-/** As Go prints a slice of bytes. */
+/** Formats bytes as Go prints a byte slice. */
 function decimal(bytes: Uint8Array): string {
   return `[${bytes.join(" ")}]`;
 }
 
-/** Files are told by magic numbers, before anything opens them as databases. */
+/** File types are detected by magic number, before any file is opened as a database. */
 const sqliteMagic = "SQLite format 3\0";
 const applicationIdAt = 68;
-/** bbolt's first page is a meta page: 16 bytes of page header, then this number, in the machine's byte order. */
+/** bbolt's first page is a meta page: a 16-byte page header, then the magic number in the writer's byte order. */
 const bboltMagicAt = 16;
 const bboltMagic = 0xed0cdaed;
 const headBytes = 100;
 
-/** Throws OfflineRefused unless the file is a database of litecd, and the system's error if it cannot be opened. */
+/** Throws OfflineRefused unless the file is a litecd database, or a system error if it cannot be opened. */
 export function assertOurFile(path: string): void {
-  // Before its first checkpoint, a database has its application id only in the WAL. Opening it checks the id in any case.
+  // Before the first checkpoint, the application ID is only in the WAL. Opening the database checks the ID anyway.
   const isOurs = !statSync(path).isDirectory() && (isOurFile(path) || hasWal(path));
   if (!isOurs || isLog(path)) throw new OfflineRefused("damaged", "invalid database");
 }
 
-/** A member's Raft log, which must not be opened without the directory's lock. */
+/** Whether the file is a member's Raft log, which must not be opened without the directory lock. */
 function isLog(path: string): boolean {
   return basename(followLink(path)) === logFile && !hasDigest(statSync(path).size);
 }
@@ -145,33 +142,33 @@ export function isOurFile(path: string): boolean {
   );
 }
 
-/** Whether it is a file of etcd's own. Throws OfflineRefused for a directory, and the system's error if it cannot be opened. */
+/** Whether the file is an etcd bbolt database. Throws OfflineRefused for a directory, or a system error if the file cannot be opened. */
 export function isBboltFile(path: string): boolean {
   const head = headOf(path);
   if (head.length < bboltMagicAt + 4) return false;
   if (head.readUInt32BE(bboltMagicAt) === bboltMagic) {
     throw new OfflineRefused(
       "unsupported",
-      `${path} was written by an etcd on a big-endian machine; it reads it only there`,
+      `${path} was written by etcd on a big-endian machine and can only be read by etcd on such a machine`,
     );
   }
   return head.readUInt32LE(bboltMagicAt) === bboltMagic;
 }
 
-/** Where etcd has its database inside a data directory. */
+/** Returns the path of etcd's database in a data directory. */
 export function etcdFileOf(dataDir: string): string {
   return join(dataDir, "member", "snap", "db");
 }
 
-/** The directory of a member inside a data directory. Throws OfflineRefused if there is none of litecd. */
+/** Returns the member directory of a data directory. Throws OfflineRefused if it contains no litecd member. */
 export function memberDirectory(dataDir: string): string {
   const dir = join(dataDir, "member");
   if (holdsMember(dir)) return dir;
   const bbolt = etcdFileOf(dataDir);
   if (existsSync(bbolt)) {
-    throw new OfflineRefused("bbolt", `${bbolt} is a bbolt database of an etcd; use etcd's own etcdutl for it`);
+    throw new OfflineRefused("bbolt", `${bbolt} is an etcd bbolt database; use etcd's own etcdutl for it`);
   }
-  // etcd's words, since scripts look for them; ours would be another file.
+  // Use etcd's message and path, although litecd's file has another name, because scripts match on them.
   throw new OfflineRefused("place", `stat ${bbolt}: no such file or directory`);
 }
 
@@ -186,7 +183,7 @@ function headOf(path: string): Buffer {
   }
 }
 
-/** Whether a directory holds a member's log. */
+/** Whether a directory contains a member's Raft log. */
 export function holdsMember(dir: string): boolean {
   return existsSync(join(dir, logFile));
 }

@@ -1,6 +1,6 @@
 /**
- * Whether a member can live where its flags put it: if an etcd or another file is there, the refusal says so, and how to bring
- * its keys over.
+ * Checks that `--data-dir` and `--wal-dir` are usable. If they contain etcd's data or point to a file, the error explains how to migrate
+ * the keys.
  */
 import { existsSync, readdirSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
@@ -14,7 +14,7 @@ export type DataLocation = Pick<
   "dataDir" | "walDir" | "name" | "initialCluster" | "initialAdvertisePeerUrls" | "initialClusterToken"
 >;
 
-/** Changes nothing. Throws OfflineRefused, and the system's errors if it may not look. */
+/** Changes nothing. Throws OfflineRefused, or a system error if the paths cannot be inspected. */
 export function assertPlace(config: DataLocation): void {
   const { dataDir, walDir } = config;
   assertDirectory("--data-dir", dataDir, config);
@@ -22,17 +22,17 @@ export function assertPlace(config: DataLocation): void {
   if (walDir === undefined) return;
   assertDirectory("--wal-dir", walDir, config);
   if (holdsEtcdLog(walDir) && !holdsMember(walDir)) {
-    throw inTheWay(`--wal-dir ${walDir} holds the log of an etcd, which litecd does not read; use an empty one`);
+    throw inTheWay(`--wal-dir ${walDir} contains an etcd WAL, which litecd cannot read; use an empty directory`);
   }
 }
 
-/** A path that does not exist yet is as good, if it can be made. */
+/** A path that does not exist is accepted if a directory can be created there. */
 function assertDirectory(flag: string, path: string, config: DataLocation): void {
   const [nearest, found] = nearestExisting(resolve(path));
   if (found.isDirectory()) return;
   const isSnapshot = nearest === resolve(path) && found.isFile() && isDatabase(nearest);
   if (!isSnapshot) throw inTheWay(`${flag} ${path} cannot be a directory: ${nearest} is a file`);
-  throw inTheWay(`${flag} ${path} is a snapshot, and no directory. ${wayFrom(nearest, `${nearest}.litecd`, config)}`);
+  throw inTheWay(`${flag} ${path} is a snapshot, not a directory. ${wayFrom(nearest, `${nearest}.litecd`, config)}`);
 }
 
 function nearestExisting(path: string): readonly [path: string, found: Stats] {
@@ -49,22 +49,22 @@ function isDatabase(path: string): boolean {
   return isBboltFile(path) || (isOurFile(path) && basename(path) !== logFile);
 }
 
-/** A directory without a member of ours, unless it is that of an etcd, or one inside a data directory. */
+/** Checks a directory that has no litecd member. Throws if it belongs to etcd or is a subdirectory of a data directory. */
 function assertFree(config: DataLocation): void {
   const { dataDir } = config;
   if (holdsMember(dataDir) && readdirSync(dataDir).some((name) => stateFilePattern.test(name))) {
-    throw inTheWay(`${dataDir} is a part of a data directory; use --data-dir ${dirname(dataDir)}`);
+    throw inTheWay(`${dataDir} is inside a data directory; use --data-dir ${dirname(dataDir)}`);
   }
   const database = ["member/snap/db", "snap/db", "db"].map((path) => join(dataDir, path)).find(isEtcdDatabase);
   if (database !== undefined) {
-    const whose = `${dataDir} is the data directory of an etcd, whose files litecd does not work on`;
-    const end = "End that etcd by SIGTERM first: after a kill its database lacks the newest keys";
+    const whose = `${dataDir} is an etcd data directory, which litecd cannot use directly`;
+    const end = "First stop etcd with SIGTERM: if it is killed, its database lacks the latest writes";
     throw inTheWay(`${whose}. ${end}. ${wayFrom(database, `${dataDir}.litecd`, config)}`);
   }
   if (!["member/wal", "wal"].some((path) => holdsEtcdLog(join(dataDir, path)))) return;
   const advice =
-    "start that etcd, take a snapshot with `etcdctl snapshot save`, and restore it with `litectl snapshot restore`";
-  throw inTheWay(`${dataDir} is the data directory of an etcd, and holds only its log: ${advice}`);
+    "start etcd, take a snapshot with `etcdctl snapshot save`, and restore it with `litectl snapshot restore`";
+  throw inTheWay(`${dataDir} is an etcd data directory that contains only a WAL: ${advice}`);
 }
 
 function isEtcdDatabase(path: string): boolean {
@@ -75,19 +75,19 @@ function holdsEtcdLog(dir: string): boolean {
   return existsSync(dir) && readdirSync(dir).some((name) => /^[0-9a-f]{16}-[0-9a-f]{16}\.wal$/.test(name));
 }
 
-/** What to type, with the flags of this member. */
+/** Returns migration instructions that use this member's flags. */
 function wayFrom(database: string, dataDir: string, config: DataLocation): string {
   const { walDir, initialCluster } = config;
   const places = ["--data-dir", dataDir, ...(walDir === undefined ? [] : ["--wal-dir", `${walDir}.litecd`])];
   const check = hasDigest(statSync(database).size) ? [] : ["--skip-hash-check"];
   const command = ["litectl", "snapshot", "restore", database, ...check, ...places, ...identityFlags(config)];
-  const others = initialCluster.length > 1 ? " Do so for every member, from a copy of this one file." : "";
-  return `To bring its keys over: ${commandLine(command)}; then start litecd with ${commandLine(places)}.${others}`;
+  const others = initialCluster.length > 1 ? " Repeat for every member, using a copy of the same file." : "";
+  return `To migrate its keys, run: ${commandLine(command)}; then start litecd with ${commandLine(places)}.${others}`;
 }
 
-/** Who the member is to be; what `litectl snapshot restore` takes by itself is left out. */
+/** Returns the flags that identify the member, omitting those that match the defaults of `litectl snapshot restore`. */
 function identityFlags({ name, initialCluster, initialAdvertisePeerUrls, initialClusterToken }: DataLocation) {
-  // Founders that are to be discovered are not known yet.
+  // With discovery, the initial members are not known yet.
   const isKnown = initialCluster.some((founder) => founder.name === name);
   const founders = isKnown ? initialCluster : [{ name, peerUrls: initialAdvertisePeerUrls }];
   const flags = [

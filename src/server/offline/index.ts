@@ -1,4 +1,4 @@
-/** The face of the server for files at rest: what `litectl utl` works with. To import it loads the storage. */
+/** Entry point for offline operations on snapshots and data directories, used by `litectl utl`. Importing it loads the storage layer. */
 export { WireError } from "../../../proto/status.js";
 export { StorageFailure, StorageRefused } from "../sqlite/failure.js";
 export { OfflineRefused } from "./files.js";

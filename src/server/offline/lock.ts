@@ -1,6 +1,6 @@
 /**
- * The lock of a data directory, for offline commands that only read. A member holds an exclusive SQLite lock on raft.db. A reader
- * holds a shared one, so readers and members exclude each other, those of earlier releases included.
+ * Data directory lock for read-only offline commands. A running member holds an exclusive SQLite lock on raft.db and a reader holds a
+ * shared lock, so they exclude each other. This also works with members of earlier releases.
  */
 import { closeSync, existsSync, openSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -13,14 +13,14 @@ import { StorageRefused } from "../sqlite/failure.js";
 import { followLink, stateFilePattern } from "../sqlite/files.js";
 import { holdsMember } from "./files.js";
 
-/** Keeps members out of a directory until it is disposed of, or the process ends. Needs no write permission. */
+/** Prevents a member from opening the directory until the lock is disposed or the process exits. Needs no write permission. */
 export class ReadLock implements Disposable {
   readonly #dir: string;
-  /** Open as long as the lock is held: closing any descriptor of a file drops the process's locks on it. */
+  /** Stays open while the lock is held, because closing any descriptor of a file drops the process's locks on that file. */
   readonly #descriptor: number;
   readonly #unlock: () => void;
 
-  /** `dir` is a member's own directory. Throws StorageRefused (`inUse`), StorageFailure and the system's errors. */
+  /** `dir` is the member directory. Throws StorageRefused (`inUse`), StorageFailure or a system error. */
   constructor(dir: string) {
     const path = join(dir, logFile);
     const unlock = lockShared(path);
@@ -54,9 +54,9 @@ export class ReadLock implements Disposable {
   }
 }
 
-/** Locks the data directory of a state file, also through a link. Undefined for any other file, such as a snapshot. */
+/** Locks the data directory that contains a state file, following a symlink. Returns undefined for any other file, such as a snapshot. */
 export function lockDirectoryOf(file: string): ReadLock | undefined {
-  // Whoever opens the file reports that it is missing or cannot be reached.
+  // A missing or inaccessible file is reported later, when the caller opens it.
   if (!existsSync(file)) return undefined;
   const path = followLink(file);
   const dir = dirname(path);
@@ -67,6 +67,6 @@ export function lockDirectoryOf(file: string): ReadLock | undefined {
 export function currentStateFile(log: Database, dir: string): string {
   const sql = "SELECT first_index, prev_term, members, state_file, crc FROM base";
   const row = log.read(() => log.statement<[], BaseRow>(sql).get());
-  if (row === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} holds no member`);
+  if (row === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} contains no member`);
   return join(dir, logBase(row).stateFile);
 }

@@ -1,4 +1,4 @@
-/** Work on the data of a member that does not run: leaving it to an older litecd, and defragmentation. */
+/** Maintenance of a stopped member's data: schema downgrade for an older litecd, and defragmentation. */
 import { setTimeout as pause } from "node:timers/promises";
 import {
   compareVersions,
@@ -22,16 +22,16 @@ import { currentStateFile } from "./lock.js";
 import { readState } from "./read.js";
 
 /**
- * Gives the files of a member's own directory the form that members of this version (x.y or x.y.z) read. Does nothing if that is
- * ours, or a later one. A member does so at each clean stop; after a kill it has to be started and stopped once more, or
- * `litectl utl migrate` does it. Whatever interrupts it, this litecd can open the files. Throws StorageRefused and StorageFailure.
+ * Downgrades the files in a member directory to the format that `release` (x.y or x.y.z) reads. Does nothing if `release` is the current
+ * version or later. A member does this on every clean shutdown; after a kill, start and stop it again or run `litectl utl migrate`. If the
+ * downgrade is interrupted, the current version can still open the files. Throws StorageRefused or StorageFailure.
  */
 export function leaveTo(release: string, dir: string): void {
   if (compareVersions(release, memberVersion) >= 0) return;
   leaveLocked(release, dir, () => undefined);
 }
 
-/** Holds the directory's lock from `check`, which gets the path of the state file and may throw, to the last change. */
+/** Holds the directory lock from `check`, which receives the state file's path and may throw, until the last change. */
 function leaveLocked(release: string, dir: string, check: (stateFile: string) => void): void {
   const database = openLogDatabase({ dir });
   let log: LogStore | undefined;
@@ -47,13 +47,13 @@ function leaveLocked(release: string, dir: string, check: (stateFile: string) =>
   }
 }
 
-/** The members' version of the first releases: files can go back to it, and to all that came after it. */
+/** Member version of the first releases. Files can be downgraded to this version or any later one. */
 const firstRelease = "3.7.0";
 
 /**
- * The same for a data directory, as `utl migrate` asks for it: `release` is x.y, as clients hear it. Returns the storage version that
- * the directory has then, x.y.z. Throws OfflineRefused if it holds no data of litecd, if no litecd of that version exists, or if the
- * cluster has gone on to a newer one, which members of that version would not join.
+ * Downgrades a data directory for `utl migrate`. `release` is x.y as reported to clients. Returns the resulting storage version, x.y.z.
+ * Throws OfflineRefused if the directory has no litecd data, if no such litecd version exists, or if the cluster version is newer than
+ * `release`, whose members could then not join.
  */
 export function migrateDirectory(dataDir: string, release: string): string {
   const dir = memberDirectory(dataDir);
@@ -61,8 +61,8 @@ export function migrateDirectory(dataDir: string, release: string): string {
   const exists =
     target !== undefined && compareVersions(firstRelease, target) <= 0 && compareVersions(target, memberVersion) <= 0;
   if (!exists) {
-    const known = `the storage versions ${versionForClients(firstRelease)} to ${serverVersion}`;
-    throw new OfflineRefused("unsupported", `litecd's SQLite store has ${known}, and cannot be migrated to ${release}`);
+    const known = `storage versions ${versionForClients(firstRelease)} to ${serverVersion}`;
+    throw new OfflineRefused("unsupported", `cannot migrate to ${release}: litecd's SQLite store supports ${known}`);
   }
   if (compareVersions(target, memberVersion) < 0)
     leaveLocked(target, dir, (state) => assertNotAhead(state, target, release));
@@ -72,16 +72,16 @@ export function migrateDirectory(dataDir: string, release: string): string {
 function assertNotAhead(stateFile: string, target: string, release: string): void {
   const agreed = readState(stateFile, (reader) => reader.clusterVersion());
   if (agreed === undefined || compareVersions(agreed, target) <= 0) return;
-  const problem = `the cluster's version is ${versionForClients(agreed)}, and no member of ${release} can take part in it`;
+  const problem = `the cluster version is ${versionForClients(agreed)}, so a ${release} member cannot join`;
   throw new OfflineRefused("unsupported", `${problem}: enable a downgrade first (litectl downgrade enable)`);
 }
 
 const retryMs = 100;
 
 /**
- * Defragments: writes the state into a new file without free pages and lets the log point at it, as a member that runs does. Waits
- * `waitMs` for a member that has the directory open. Rejects with OfflineRefused, StorageRefused (`inUse`), StorageFailure
- * or ExportFailed; nothing has changed then, or the directory needs the care that its message asks for.
+ * Defragments as a running member does: copies the state to a new file without free pages and points the log at it. Waits up to `waitMs` if
+ * a member has the directory open. Rejects with OfflineRefused, StorageRefused (`inUse`), StorageFailure or ExportFailed; in that case
+ * either nothing has changed, or the message says how to repair the directory.
  */
 export async function defragDirectory(dataDir: string, { waitMs }: { readonly waitMs: number }): Promise<void> {
   const dir = memberDirectory(dataDir);

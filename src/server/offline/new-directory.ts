@@ -1,4 +1,4 @@
-/** The data directory that a restore writes: locked from its first file on, and removed again if the restore fails. */
+/** The data directory that a restore creates. It is locked from its first file on, and removed if the restore fails. */
 import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { logFile, openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
@@ -12,19 +12,19 @@ import { OfflineRefused } from "./files.js";
 export interface NewPlace {
   /** Created if it is missing; must be empty. */
   readonly dataDir: string;
-  /** Where the log is to be, if not in the data directory; must not exist. */
+  /** Directory for the Raft log, if separate from the data directory. Must not exist. */
   readonly walDir: string | undefined;
 }
 
 export class NewDirectory {
-  /** The member's own directory. */
+  /** The member directory. */
   readonly dir: string;
   readonly #place: NewPlace;
   /** Directories that did not exist before, innermost first. */
   readonly #created: readonly string[];
   #log: Database | undefined;
 
-  /** Changes nothing yet. Throws OfflineRefused if the place is taken. */
+  /** Changes nothing yet. Throws OfflineRefused if the data directory is not empty or the WAL directory exists. */
   constructor(place: NewPlace) {
     const { dataDir, walDir } = place;
     if (existsSync(dataDir) && !isEmptyDirectory(dataDir)) throw notEmpty(dataDir);
@@ -36,7 +36,7 @@ export class NewDirectory {
     this.#created = [...(walDir === undefined ? [] : [walDir]), this.dir, dataDir].filter((path) => !existsSync(path));
   }
 
-  /** Creates the directory with an empty log, which is its lock. Throws if a member has started there meanwhile. */
+  /** Creates the directory with an empty Raft log, which serves as its lock. Throws if a member has started there in the meantime. */
   lock(): void {
     const { dataDir, walDir } = this.#place;
     createDirectory(this.dir);
@@ -49,12 +49,12 @@ export class NewDirectory {
     this.#log = log;
   }
 
-  /** Writes the member's identity and releases the lock. A directory without an identity is never taken for a member. */
+  /** Writes the member's identity and releases the lock. A directory without an identity is never treated as a member. */
   finish(bootstrap: Bootstrap): void {
     openLogStore({ dir: this.dir, bootstrap }, this.#log).close();
   }
 
-  /** Deletes the files that were written under the lock, and the directories that were created and are empty then. */
+  /** Deletes the files written under the lock, then the directories that this restore created if they are empty. */
   discard(): void {
     const { walDir } = this.#place;
     if (this.#log !== undefined) {
@@ -69,7 +69,7 @@ export class NewDirectory {
   }
 }
 
-/** The WAL goes first: once raft.db is gone, a member may create both files again. */
+/** Deletes the WAL first, because once raft.db is gone a member may recreate both files. */
 function removeLog(dir: string): void {
   for (const name of [`${logFile}-wal`, logFile]) rmSync(join(dir, name), { force: true });
 }

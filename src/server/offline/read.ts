@@ -1,4 +1,4 @@
-/** What a snapshot, a state file or a data directory at rest holds. */
+/** Offline inspection of a snapshot, state file or data directory: status, verification and HashKV. */
 import { existsSync, statSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -12,22 +12,22 @@ import { backendStatus, type EtcdBackend, readingBackend, withBackend } from "./
 import { assertOurFile, copyDatabase, etcdFileOf, isBboltFile, memberDirectory, OfflineRefused } from "./files.js";
 import { lockDirectoryOf, ReadLock } from "./lock.js";
 
-/** What `snapshot status` says. */
+/** Result of `snapshot status`. */
 export interface SnapshotStatus {
-  /** CRC-32C over the whole state: equal states have equal ones, whatever their files look like. */
+  /** CRC-32C of the whole state. Equal states have equal hashes, regardless of file layout. */
   readonly hash: number;
   readonly revision: number;
-  /** Keys that are alive. */
+  /** Number of live keys. */
   readonly keys: number;
-  /** Of the database, without the digest behind it. */
+  /** Size of the database, excluding the trailing digest. */
   readonly sizeBytes: number;
-  /** Format of the stored data in etcd's terms, x.y.z. */
+  /** Storage version in etcd's numbering, x.y.z. */
   readonly version: string;
 }
 
 /**
- * Checks a snapshot, a state file or a database of etcd and describes it; of the latter it says what etcdutl does. Changes nothing.
- * Rejects with OfflineRefused, StorageRefused and StorageFailure, and with the system's error if the file cannot be opened.
+ * Checks a snapshot, state file or etcd database and returns its status. For an etcd database the result matches etcdutl's. Changes
+ * nothing. Rejects with OfflineRefused, StorageRefused, StorageFailure, or a system error if the file cannot be opened.
  */
 export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
   if (!statSync(path).isDirectory() && isBboltFile(path)) return withBackend(path, statusOf);
@@ -47,8 +47,8 @@ export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
 }
 
 /**
- * Checks also the digest behind the database, against what is on the disk. Rejects with what {@link snapshotStatus} does, and with
- * the signal's reason.
+ * Like {@link snapshotStatus}, but also verifies the trailing digest against the bytes on disk. Rejects with the same errors, or with the
+ * signal's reason.
  */
 export async function verifySnapshot(path: string, signal?: AbortSignal): Promise<SnapshotStatus> {
   const onProgress = (): void => signal?.throwIfAborted();
@@ -62,8 +62,8 @@ async function statusOf(backend: EtcdBackend): Promise<SnapshotStatus> {
 }
 
 /**
- * The same as the server's HashKV (0: up to the newest revision), of a snapshot, a state file, a database of etcd, or the data
- * directory of a member that does not run. Rejects with what {@link snapshotStatus} does, and WireError FutureRev or Compacted.
+ * Computes HashKV as the server does (revision 0 means the latest) for a snapshot, state file, etcd database, or the data directory of a
+ * stopped member. Rejects like {@link snapshotStatus}, or with WireError FutureRev or Compacted.
  */
 export async function hashKvAt(path: string, revision: number): Promise<HashResult> {
   const isDirectory = statSync(path).isDirectory();
@@ -84,13 +84,16 @@ function hashStateFile(file: string, revision: number): HashResult {
   return readState(file, (reader) => reader.hashKv(revision));
 }
 
-/** Reads a state file of any version that this litecd knows. In a data directory, the caller holds the lock. Throws StorageRefused and StorageFailure. */
+/**
+ * Reads a state file of any supported schema version. If the file is in a data directory, the caller must hold the lock. Throws
+ * StorageRefused or StorageFailure.
+ */
 export function readState<T>(file: string, work: (reader: StateReader) => T): T {
   return readAtRest({ path: file, schema: stateSchema }, (current) => reading(current, work));
 }
 
 /** `why` is a clause such as "it is inconsistent: …". */
-export function damaged(path: string, why = "it is damaged or no state file"): OfflineRefused {
+export function damaged(path: string, why = "it is damaged or not a state file"): OfflineRefused {
   return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path} cannot be used: ${why}`);
 }
 

@@ -1,7 +1,4 @@
-/**
- * A data directory made from a snapshot: the first member, or one of several, of a new cluster with the snapshot's keys,
- * leases and users.
- */
+/** Snapshot restore: creates the data directory for one member of a new cluster, with the snapshot's keys, leases and users. */
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTick } from "node:timers/promises";
@@ -22,35 +19,35 @@ import { NewDirectory } from "./new-directory.js";
 import { damaged } from "./read.js";
 
 export interface RestoreOptions {
-  /** The snapshot, of litecd or of etcd, or a copy of a state file or of etcd's database if its digest is not to be checked. */
+  /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
   readonly snapshot: string;
-  /** Made if it is missing; must be empty. */
+  /** Created if it is missing; must be empty. */
   readonly dataDir: string;
-  /** Where the log is to be, if not in the data directory; must not exist. */
+  /** Directory for the Raft log, if separate from the data directory. Must not exist. */
   readonly walDir: string | undefined;
   /** All members of the new cluster. */
   readonly initialCluster: readonly InitialMember[];
-  /** Which of them this is. */
+  /** Name of the member to restore; must be in `initialCluster`. */
   readonly name: string;
   readonly clusterToken: string;
   readonly hashCheck: "check" | "skip";
-  /** Added to the revision, with all history marked as compacted; 0 for neither. */
+  /** Amount to add to the revision. If not 0, all history is also marked as compacted. */
   readonly bumpRevision: bigint;
-  /** Told how much is copied, in bytes. */
+  /** Called with the number of bytes copied so far. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /** Aborts the restore, which then removes what it has written. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Who the restored member is. */
+/** Identity of the restored member. */
 export interface Restored {
   readonly clusterId: bigint;
   readonly memberId: bigint;
 }
 
 /**
- * Writes the data directory; whatever fails leaves nothing behind. Every member of the new cluster has to be restored from the
- * same snapshot with the same flags. Rejects with OfflineRefused, StorageRefused, StorageFailure and the system's errors.
+ * Creates the data directory, and leaves nothing behind on failure. Every member of the new cluster must be restored from the same snapshot
+ * with the same flags. Rejects with OfflineRefused, StorageRefused, StorageFailure or a system error.
  */
 export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
   const target = new NewDirectory(options);
@@ -88,14 +85,14 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
   assertOurFile(path);
 }
 
-/** The identity comes last, so a restore that is cut off cannot be taken for a member. */
+/** Writes the identity last, so that an interrupted restore is never mistaken for a member. */
 async function restoreInto(target: NewDirectory, options: RestoreOptions): Promise<Restored> {
   const { snapshot, bumpRevision, signal } = options;
   const { dir } = target;
   const { identity, members } = newCluster(options);
   const path = join(dir, firstStateFile);
   if (!migrateStateFile(path)) throw damaged(snapshot);
-  // Before the rewrite, since a bumped revision would hide changes that are newer than the stored one.
+  // Check before the rewrite, since a bumped revision would hide changes that are newer than the stored revision.
   const why = findDamage(path);
   if (why !== undefined) throw damaged(snapshot, why);
   await throwIfInterrupted(signal);
@@ -107,24 +104,24 @@ async function restoreInto(target: NewDirectory, options: RestoreOptions): Promi
   return identity;
 }
 
-/** A signal that arrived during synchronous work is delivered when the event loop next polls, which takes up to two ticks. */
+/** A signal that arrived during synchronous work is delivered when the event loop next polls, which takes up to two iterations. */
 async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void> {
   await nextTick();
   await nextTick();
   signal?.throwIfAborted();
 }
 
-/** An etcd that is newer than what this program knows may keep things that would be lost without a word. */
+/** Rejects snapshots from a newer etcd, which may contain data that the conversion would silently drop. */
 async function convert(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
   const { storageVersion: version } = backend.meta;
   if (version !== "" && compareVersions(minorOf(version), minorOf(serverVersion)) > 0) {
-    const limit = `this litectl reads those of etcd ${minorOf(serverVersion)} and older`;
+    const limit = `this litectl supports snapshots of etcd ${minorOf(serverVersion)} and older`;
     throw new OfflineRefused("unsupported", `the snapshot has storage version ${version}; ${limit}`);
   }
   await convertBackend(backend, options);
 }
 
-/** x.y of x.y.z. */
+/** Returns the x.y part of x.y.z. */
 function minorOf(version: string): string {
   return version.split(".", 2).join(".");
 }
@@ -132,7 +129,7 @@ function minorOf(version: string): string {
 function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { identity: Restored; members: Member[] } {
   const self = initialCluster.find((member) => member.name === name);
   if (self === undefined) {
-    throw new OfflineRefused("unsupported", `${JSON.stringify(name)} is no member of the initial cluster`);
+    throw new OfflineRefused("unsupported", `${JSON.stringify(name)} is not a member of the initial cluster`);
   }
   const members = initialCluster.map(({ peerUrls }) => ({
     id: memberIdOf(peerUrls, clusterToken),
@@ -146,8 +143,8 @@ function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { i
 }
 
 /**
- * The log of a founder, with one difference: it does not name the founders, from whom a state file that is lost would be made
- * again, without the snapshot's keys.
+ * Bootstraps the log as for an initial member, but without recording the initial members. If they were recorded, a lost state file would be
+ * recreated from them, without the snapshot's keys.
  */
 function bootstrapOf(identity: Restored, members: readonly Member[]): Bootstrap {
   const membership = { voters: members.map(({ id }) => id), learners: [] };

@@ -1,4 +1,4 @@
-/** Reads databases that no process writes, without changing them or their directory, which may be read-only. */
+/** Reads databases that no process is writing, without modifying them or their directory, which may be read-only. */
 import {
   accessSync,
   chmodSync,
@@ -22,13 +22,14 @@ import { isSystemError } from "./system-errors.js";
 export interface FileAtRest {
   readonly path: string;
   readonly schema: Schema;
-  /** Of a file that this process has locked. It is used instead of a second one, whose closing would drop the lock. */
+  /** An open descriptor, if this process has locked the file. Closing a second descriptor would drop the lock. */
   readonly descriptor?: number;
 }
 
 /**
- * Calls `read` with the file's path, or with that of a temporary copy if SQLite cannot read the file in place: when its schema
- * is older, or when it is in WAL mode and its companion files cannot be created. In a data directory, the caller holds the lock.
+ * Calls `read` with the file's path, or with the path of a temporary copy if SQLite cannot read the file in place. That happens if its
+ * schema is older, or if it is in WAL mode and its -wal and -shm files cannot be created. If the file is in a data directory, the caller
+ * must hold the lock.
  */
 export function readAtRest<T>(file: FileAtRest, read: (path: string) => T): T {
   const { path, descriptor } = file;
@@ -58,8 +59,9 @@ export function readAtRest<T>(file: FileAtRest, read: (path: string) => T): T {
 }
 
 /**
- * Reading a file in WAL mode creates an empty -wal and a -shm file if they are missing, and a read-only connection cannot delete
- * them. This deletes those two again. In a data directory, the caller holds the lock, or the file is one that no member uses.
+ * Runs `read`, then deletes the empty -wal and -shm files that it created. SQLite creates them to read a database in WAL mode, and a
+ * read-only connection cannot delete them. If the file is in a data directory, the caller must hold the lock or the file must be unused by
+ * any member.
  */
 export function withoutTrace<T>(path: string, read: () => T): T {
   const [wal, shm] = [companionOf(path, "-wal"), companionOf(path, "-shm")];
@@ -67,13 +69,13 @@ export function withoutTrace<T>(path: string, read: () => T): T {
   try {
     return read();
   } finally {
-    // A reader never writes to the WAL: if it has content now, both files are another process's.
+    // A reader never writes to the WAL, so if the WAL has content, both files belong to another process.
     const isForeign = created.includes(wal) && hasWal(path);
     if (!isForeign) for (const companion of created) rmSync(companion, { force: true });
   }
 }
 
-/** Whether a database has a WAL with content, as after its process was killed. The newest commits are there. */
+/** Whether a database has a non-empty WAL, for example after its process was killed. The WAL then holds the latest commits. */
 export function hasWal(path: string): boolean {
   return (statSync(companionOf(path, "-wal"), { throwIfNoEntry: false })?.size ?? 0) > 0;
 }

@@ -1,19 +1,19 @@
 /**
- * CRC-32 over what the databases keep. SQLite takes a flipped bit in its write-ahead log for a torn tail and drops the rest in
- * silence, and does not notice one in a page at all. So every row carries a checksum, which is looked at when the row is read.
+ * CRC-32 checksums of database rows. SQLite treats a flipped bit in its WAL as a torn tail and silently drops the rest, and it does not
+ * detect a flipped bit in a page at all. So every row has a checksum that is verified when the row is read.
  */
 import zlib from "node:zlib";
 import { invariant } from "../../base/invariant.js";
 import type { Database } from "./database.js";
 import { StorageFailure } from "./failure.js";
 
-/** zlib's, taken as a property: Node 18 lacks it, and an import by name would fail there before the version is looked at. */
+/** Accessed as a property because Node 18 lacks `zlib.crc32`, and a named import would fail there before the version check runs. */
 export const { crc32 } = zlib;
 
-/** Indexes and terms are below it. */
+/** Exclusive upper bound of Raft indexes and terms. */
 export const positionMax = 2 ** 48;
 
-// The fixed part of a row comes last in its checksum: zlib forgets what it had before when it is handed an empty piece.
+// The fixed-size part of a row is checksummed last, because zlib discards the running value when given an empty buffer.
 const entryHead = Buffer.alloc(13);
 const revisionHead = new Uint8Array(17);
 const revisionHeadView = new DataView(revisionHead.buffer);
@@ -28,7 +28,7 @@ export function entryChecksum(index: number, term: number, kindCode: number, dat
   return crc32(entryHead, crc32(data));
 }
 
-/** A row of the log. */
+/** A row of the Raft log. */
 export interface EntryRow {
   readonly idx: number;
   readonly term: number;
@@ -37,7 +37,7 @@ export interface EntryRow {
   readonly data: Buffer;
 }
 
-/** Whether a row is as it was written. Damage can make another type of a value, or a number that no index or term can be. */
+/** Whether a row is intact. Corruption can also change a value's type, or produce an out-of-range index or term. */
 export function isSoundEntry({ idx, term, kind, crc, data }: EntryRow): boolean {
   const readable = isBelow(idx, positionMax) && isBelow(term, positionMax) && isBelow(kind, 256);
   return readable && data instanceof Uint8Array && crc === entryChecksum(idx, term, kind, data);
@@ -47,12 +47,12 @@ function isBelow(value: unknown, bound: number): boolean {
   return Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) < bound;
 }
 
-/** Checksum of an encoded pair. */
+/** Checksum of an encoded KeyValue. */
 export function pairChecksum(kv: Uint8Array): number {
   return crc32(kv);
 }
 
-/** Checksum of a row of `rev` over id, previous id (0 if none), tombstone flag and the checksum of the encoded pair. */
+/** Checksum of a `rev` row over id, previous id (0 if none), tombstone flag and the checksum of the encoded KeyValue. */
 export function revisionChecksum(id: bigint, previous: bigint, deleted: boolean, pair: number): number {
   revisionHeadView.setBigInt64(0, id, true);
   revisionHeadView.setBigInt64(8, previous, true);
@@ -60,7 +60,7 @@ export function revisionChecksum(id: bigint, previous: bigint, deleted: boolean,
   return crc32(revisionHead, pair);
 }
 
-/** The newest change of a key; `dead` if it is a tombstone. */
+/** The latest change of a key. `dead` is true for a tombstone. */
 export interface KeyRow {
   readonly id: bigint;
   readonly createRevision: bigint;
@@ -69,7 +69,7 @@ export interface KeyRow {
   readonly dead: boolean;
 }
 
-/** Checksum of a row of `cur` or `young`. */
+/** Checksum of a row of `cur` or `young` (the staging table). */
 export function keyChecksum(key: Uint8Array, row: KeyRow): number {
   keyHeadView.setBigInt64(0, row.id, true);
   keyHeadView.setBigInt64(8, row.createRevision, true);
@@ -79,7 +79,7 @@ export function keyChecksum(key: Uint8Array, row: KeyRow): number {
   return crc32(keyHead, crc32(key));
 }
 
-/** What a column of a small table holds. An integer is the same whether it comes as `number` or as `bigint`. */
+/** A column value in a small table. An integer has the same checksum whether it is a `number` or a `bigint`. */
 export type Field = string | number | bigint | Uint8Array | null;
 
 /** Checksum of a row of a small table, over its fields in a fixed order. */
@@ -92,12 +92,12 @@ function textOf(field: Field): string {
   return Buffer.from(field.buffer, field.byteOffset, field.length).toString("latin1");
 }
 
-/** Checksum of the rows `hard` and `base` of the log, whose fields are text and numbers. */
+/** Checksum of a row of the Raft log's `hard` or `base` table, whose fields are text and numbers. */
 export function fieldsChecksum(fields: readonly (string | number | null)[]): number {
   return crc32(JSON.stringify(fields));
 }
 
-/** Holds the rows of one table against the checksums that were written with them. */
+/** Verifies the rows of one table against their stored checksums. */
 export class RowCheck {
   readonly #table: string;
   readonly #database: Database;
@@ -108,19 +108,19 @@ export class RowCheck {
   }
 
   /**
-   * What a read of the whole table begins with: a damaged page can hide a row or show one twice, each with a checksum that is
-   * right. Throws StorageFailure `corrupt`.
+   * Call before reading the whole table: a damaged page can hide or duplicate a row without invalidating any row checksum. Throws
+   * StorageFailure `corrupt`.
    */
   assertPages(): void {
-    if (!this.#database.quickCheckOf(this.#table)) this.#fail(`the pages of table ${this.#table} do not fit together`);
+    if (!this.#database.quickCheckOf(this.#table)) this.#fail(`the pages of table ${this.#table} are inconsistent`);
   }
 
-  /** `crc` is null in a row of an older litecd, which gave it none. Throws StorageFailure `corrupt`. */
+  /** `crc` is null in rows written by an older litecd. Throws StorageFailure `corrupt`. */
   assert(crc: number | bigint | null, fields: readonly Field[]): void {
     if (crc !== null && Number(crc) !== rowChecksum(fields)) this.fail("has a wrong checksum");
   }
 
-  /** What is wrong with a row. */
+  /** Throws StorageFailure `corrupt` for a row. */
   fail(problem: string): never {
     this.#fail(`a row of table ${this.#table} ${problem}`);
   }
@@ -132,7 +132,7 @@ export class RowCheck {
 
 const idBytes = 8;
 
-/** An id of 64 bits as it is stored: 8 bytes, most significant first, since SQLite has no unsigned integers. */
+/** Encodes a uint64 ID as 8 big-endian bytes, since SQLite has no unsigned integers. */
 export function encodeId(id: bigint): Buffer {
   const bytes = Buffer.alloc(idBytes);
   bytes.writeBigUInt64BE(id);
@@ -140,6 +140,6 @@ export function encodeId(id: bigint): Buffer {
 }
 
 export function decodeId(bytes: Uint8Array): bigint {
-  invariant(bytes.length === idBytes, "a stored id does not have 8 bytes", { length: bytes.length });
+  invariant(bytes.length === idBytes, "a stored ID is not 8 bytes long", { length: bytes.length });
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readBigUInt64BE();
 }

@@ -1,4 +1,4 @@
-/** One SQLite file: opened with pragmas that are read back, used through prepared statements, stopped by any failure. */
+/** A connection to one SQLite file, with verified pragmas, cached prepared statements, WAL checkpoints and fail-stop error handling. */
 import { closeSync, openSync, statfsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import type BetterSqlite3 from "better-sqlite3";
@@ -16,37 +16,39 @@ export type Statement<Parameters extends unknown[] = unknown[], Row = unknown> =
   Row
 >;
 
-/** Older versions can lose commits when a checkpoint meets a writer. */
+/** Older versions can lose commits when a checkpoint races with a writer. */
 const sqliteVersionMin = "3.51.3";
 
 export type Synchronous = "OFF" | "NORMAL" | "FULL";
 const synchronousCode: Readonly<Record<Synchronous, number>> = { OFF: 0, NORMAL: 1, FULL: 2 };
 
-/** How a file is opened. */
 export interface DatabaseOptions {
   readonly path: string;
-  /** `readWrite` if undefined. A reader makes no file, no schema and no checkpoint, not even when it closes last. */
+  /** Defaults to `readWrite`. A read-only connection never creates the file or schema and never checkpoints, even if it closes last. */
   readonly access?: Access;
   readonly synchronous: Synchronous;
-  /** `exclusive` keeps every other connection out, that of a second server above all. */
+  /** `exclusive` locks out every other connection, in particular a second server's. */
   readonly lockingMode: "exclusive" | "normal";
-  /** A commit that finds so many pages in the write-ahead log moves them into the file; 0: none does. */
+  /** A commit runs a checkpoint once the WAL has this many pages. 0 disables automatic checkpoints. */
   readonly walAutocheckpointPages: number;
-  /** To this size the write-ahead log shrinks again after it had to grow. */
+  /** Size to which the WAL is truncated after it has grown. */
   readonly journalSizeLimitBytes: number;
   readonly cacheSizeKib: number;
   readonly busyTimeoutMs: number;
-  /** Whether this is the last connection to the file that closes, and so the one that makes a checkpoint then. */
+  /** Whether this connection is the last to close, and therefore runs the closing checkpoint. */
   readonly closesLast?: boolean;
-  /** The tables. A writer makes them in a new file and brings an older one up to date. */
+  /** A writer creates this schema in a new file and migrates an older file to it. */
   readonly schema: Schema;
-  /** What a reader does with an older file; `refused` if undefined. `read` is for tables that are the same in all versions. */
+  /** How a reader handles an older schema. Defaults to `refused`. Use `read` only for tables that are the same in all versions. */
   readonly older?: "refused" | "read";
-  /** Told about every {@link StorageFailure}, before it is thrown: a read hands it to a client, which cannot act on it. */
+  /**
+   * Called with every {@link StorageFailure} before it is thrown. A failed read would otherwise reach only a client, which cannot act on
+   * it.
+   */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
-/** What a connection needs that only reads. */
+/** Options for a read-only connection. */
 export const neverWriting = {
   access: "readOnly",
   synchronous: "NORMAL",
@@ -56,8 +58,8 @@ export const neverWriting = {
 } as const;
 
 /**
- * Owns one connection. Every call that touches SQLite goes through {@link Database.read} or {@link Database.write}, which
- * turn the driver's errors into {@link StorageFailure}. After a failed write nothing works any more, close included.
+ * Owns one connection. Every call to SQLite goes through {@link Database.read} or {@link Database.write}, which convert driver errors to
+ * {@link StorageFailure}. After a failed write, every operation throws and `close` does nothing.
  */
 export class Database {
   readonly path: string;
@@ -72,9 +74,9 @@ export class Database {
   readonly #closesLast: boolean;
   readonly #onFailure: ((failure: StorageFailure) => void) | undefined;
   #failed = false;
-  /** The file of the write-ahead log, once it was to be synced apart from a commit. */
+  /** Descriptor of the WAL file, opened for the first sync that is not part of a commit. */
   #walDescriptor: number | undefined;
-  /** Syncs in flight. If the database is closed meanwhile, the last one closes the descriptor. */
+  /** Number of syncs in flight. If the database is closed in the meantime, the last sync closes the descriptor. */
   #walSyncs = 0;
 
   constructor(options: DatabaseOptions) {
@@ -90,12 +92,12 @@ export class Database {
     this.#version = this.#connection.prepare<[], number>("PRAGMA data_version").pluck();
   }
 
-  /** A prepared statement, one per text. Integers come back as `number`. */
+  /** Returns a prepared statement, cached by SQL text. Integers are returned as `number`. */
   statement<Parameters extends unknown[], Row>(sql: string): Statement<Parameters, Row> {
     return this.#prepared(sql, "number") as Statement<Parameters, Row>;
   }
 
-  /** Like {@link Database.statement}, with rows as arrays and integers as `bigint`: for ids of 64 bits. */
+  /** Like {@link Database.statement}, but returns rows as arrays and integers as `bigint`, for 64-bit IDs. */
   rawStatement<Parameters extends unknown[], Row>(sql: string): Statement<Parameters, Row> {
     return this.#prepared(sql, "bigint") as Statement<Parameters, Row>;
   }
@@ -110,7 +112,7 @@ export class Database {
     return statement;
   }
 
-  /** All statements fit the tables of this version, so one that does not has met damaged ones. */
+  /** Every statement is valid for the current schema, so a failure to prepare one means that the schema is corrupt. */
   #prepare(sql: string): Statement {
     try {
       return this.#connection.prepare(sql);
@@ -121,7 +123,7 @@ export class Database {
     }
   }
 
-  /** Runs reads; an error of SQLite becomes a {@link StorageFailure}. */
+  /** Runs reads, converting SQLite errors to {@link StorageFailure}. */
   read<T>(work: () => T): T {
     this.#assertUsable();
     try {
@@ -131,10 +133,7 @@ export class Database {
     }
   }
 
-  /**
-   * Runs reads that all see the same commit. `version` differs from the one before if another connection has committed in
-   * between.
-   */
+  /** Runs reads in one read transaction. `version` differs from its previous value if another connection has committed since. */
   readSnapshot<T>(work: (version: number) => T): T {
     return this.read(() => {
       const version = this.holdSnapshot();
@@ -146,7 +145,7 @@ export class Database {
     });
   }
 
-  /** From here on all reads see the same commit, until {@link Database.letGo}. Returns its version, as `readSnapshot` does. */
+  /** Begins a read transaction that lasts until {@link Database.letGo}. Returns the same version as `readSnapshot`. */
   holdSnapshot(): number {
     return this.read(() => {
       this.#beginRead.run();
@@ -155,11 +154,11 @@ export class Database {
   }
 
   letGo(): void {
-    // An I/O error has ended the transaction already, and must not be hidden by another error.
+    // An I/O error may already have ended the transaction. Do not mask it with a second error.
     if (this.#connection.open && this.#connection.inTransaction) this.read(() => this.#commit.run());
   }
 
-  /** Runs `work` in one transaction. Whatever it throws ends the use of this database: there is no rollback. */
+  /** Runs `work` in one transaction. Any exception makes this database unusable; there is no rollback. */
   write<T>(work: () => T): T {
     this.#assertUsable();
     try {
@@ -179,7 +178,7 @@ export class Database {
     return failure;
   }
 
-  /** Like {@link Database.write}, but on disk when it returns; the sync covers every earlier commit too. */
+  /** Like {@link Database.write}, but durable on return. The sync also covers all earlier commits. */
   writeDurably<T>(work: () => T): T {
     if (this.#synchronous !== "NORMAL") return this.write(work);
     this.read(() => assertPragma(this.#connection, "synchronous", "FULL", synchronousCode.FULL));
@@ -189,8 +188,8 @@ export class Database {
   }
 
   /**
-   * Makes all that was committed before durable, as `writeDurably` does, and waits for less: SQLite's own sync also writes the time of
-   * the last change, for which ext4 first writes whatever other files have grown by.
+   * Makes all earlier commits durable, like `writeDurably` but faster. SQLite's own sync also flushes the modification time, which makes
+   * ext4 first write out data appended to other files.
    */
   syncWal(): void {
     this.#assertUsable();
@@ -202,7 +201,7 @@ export class Database {
     }
   }
 
-  /** {@link Database.syncWal} in a thread of Node's pool. Calls `done` when it has ended, with a StorageFailure if it has failed. */
+  /** Runs {@link Database.syncWal} on Node's thread pool. Calls `done` on completion, with a StorageFailure if the sync failed. */
   syncWalAside(done: (failure?: unknown) => void): void {
     this.#assertUsable();
     if (this.#synchronous === "OFF") return done();
@@ -219,7 +218,7 @@ export class Database {
     return this.#walDescriptor;
   }
 
-  /** It is unknown what is on disk. */
+  /** After a failed sync the contents of the disk are unknown, so the database becomes unusable. */
   #syncFailure(error: unknown): unknown {
     this.#failed = true;
     return this.#failure(asFailure(error, `${this.path}-wal`));
@@ -241,25 +240,25 @@ export class Database {
     }
   }
 
-  /** Gives the file the tables that members of a minor version (x.y) read. After that it can only be closed. */
+  /** Downgrades the schema to the one that minor version `release` (x.y) reads. Afterwards the database can only be closed. */
   leaveTo(release: string): void {
     this.read(() => goBack(this.#connection, this.#schema, release));
   }
 
   /**
-   * Lets a reader have so much of the file's beginning mapped into memory, where a page costs no call of the system. After each commit of
-   * another connection SQLite maps all anew, which costs more than it saves. An I/O error on a mapped page ends the process by a signal.
+   * Memory-maps the first `bytes` of the file, so that a reader needs no system call per page. SQLite remaps everything after each commit
+   * by another connection, which costs more than mapping saves. An I/O error on a mapped page kills the process with a signal.
    */
   map(bytes: number): void {
     this.read(() => assertPragma(this.#connection, "mmap_size", bytes, bytes));
   }
 
-  /** Whether the file's structure is sound; says nothing about what is stored in it. */
+  /** Whether the file's structure is intact. Does not verify the stored data. */
   quickCheck(): boolean {
     return this.read(() => this.#connection.pragma("quick_check(1)", { simple: true }) === "ok");
   }
 
-  /** The same of one table alone. */
+  /** Like `quickCheck`, for a single table. */
   quickCheckOf(table: string): boolean {
     return this.read(() => this.#connection.pragma(`quick_check(${table})`, { simple: true }) === "ok");
   }
@@ -268,22 +267,22 @@ export class Database {
     return this.read(() => Number(this.#connection.pragma(name, { simple: true })));
   }
 
-  /** All frames in the write-ahead log, and how many of them are in the file already. Costs nothing: it only looks. */
+  /** Returns the number of frames in the WAL and how many of them are checkpointed. Cheap, since it copies nothing. */
   walFrames(): { readonly all: number; readonly moved: number } {
     const [, all, moved] = this.read(() => this.#runCheckpoint("NOOP"));
     return { all, moved };
   }
 
-  /** Frames in the write-ahead log that are not in the file yet. */
+  /** Returns the number of WAL frames that are not checkpointed yet. */
   pendingWalFrames(): number {
     const { all, moved } = this.walFrames();
     return all - moved;
   }
 
   /**
-   * Moves frames from the write-ahead log into the file. PASSIVE does not wait for readers; TRUNCATE also empties the log. On a
-   * full disk they stay where they are, and that is no failure: on such a disk a member has to open, or nothing could be deleted.
-   * A reader may also leave it incomplete, so no caller relies on how far it got.
+   * Copies frames from the WAL to the database file. PASSIVE does not wait for readers; TRUNCATE also empties the WAL. On a full disk the
+   * frames stay in the WAL and no error is thrown, because a member must be able to start there so that data can be deleted. A reader can
+   * also keep a checkpoint from completing, so callers must not rely on its progress.
    */
   checkpoint(mode: "PASSIVE" | "TRUNCATE"): void {
     this.#assertUsable();
@@ -294,7 +293,7 @@ export class Database {
     }
   }
 
-  /** A checkpoint that cannot finish would take the last free space, and free none of the write-ahead log's. */
+  /** A checkpoint that runs out of space would use up the remaining free space without shrinking the WAL. */
   #hasSpaceToGrow(): boolean {
     // The file is missing once a defragmentation has replaced it.
     const fileBytes = statSync(this.path, { throwIfNoEntry: false })?.size ?? Infinity;
@@ -303,7 +302,7 @@ export class Database {
     return freeBytesIn(statfsSync(dirname(this.path))) > growthBytes;
   }
 
-  /** Empties the write-ahead log's file, unless a reader uses it for longer than `waitMs`. Writers are blocked meanwhile. */
+  /** Truncates the WAL, unless a reader uses it for longer than `waitMs`. Blocks writers while it waits. */
   truncateWal(waitMs: number): void {
     const usualMs = this.pragma("busy_timeout");
     this.read(() => assertPragma(this.#connection, "busy_timeout", waitMs, waitMs));
@@ -323,16 +322,16 @@ export class Database {
       checkpointed: number;
     }[];
     const row = rows[0];
-    invariant(row !== undefined, "a checkpoint gave no answer", { path: this.path });
+    invariant(row !== undefined, "a checkpoint returned no result", { path: this.path });
     return [row.busy, row.log, row.checkpointed];
   }
 
-  /** Closes the file. Does nothing after a failure: closing would checkpoint pages that can not be trusted. */
+  /** Closes the file. Does nothing after a failure, because closing would checkpoint pages that cannot be trusted. */
   close(): void {
     if (this.#failed || !this.#connection.open) return;
     if (this.#walDescriptor !== undefined && this.#walSyncs === 0) closeSync(this.#walDescriptor);
     try {
-      // SQLite's checkpoint at the close cannot be turned off. If it fails, it must not have taken the space for the next start.
+      // SQLite's checkpoint on close cannot be disabled. If it is going to fail, keep it from using the space needed for the next start.
       using _ = this.#closesLast && !this.#hasSpaceToGrow() ? holdFreeSpace(this.path) : undefined;
       this.#connection.close();
     } catch (error) {
@@ -340,13 +339,13 @@ export class Database {
     }
   }
 
-  /** Closes a file that other connections have open too, or that is of no use any more: also after a failure. */
+  /** Closes the connection even after a failure. Only for a file that other connections still have open, or that is being discarded. */
   abandon(): void {
     this.#failed = true;
     if (this.#connection.open) this.#connection.close();
   }
 
-  /** Not told to `onFailure`: what failed first was. */
+  /** Does not call `onFailure`, which was already called for the original failure. */
   #assertUsable(): void {
     if (this.#failed) throw new StorageFailure("other", `${this.path}: used after a failure`);
   }
@@ -375,18 +374,18 @@ function setPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions
   const set = (name: string, value: string | number, expected: string | number = value): void =>
     assertPragma(connection, name, value, expected);
   set("busy_timeout", options.busyTimeoutMs);
-  // Before the first access: an exclusive lock taken here is what keeps a second server out of the directory.
+  // Must precede the first access. The exclusive lock is what keeps a second server out of the directory.
   set("locking_mode", options.lockingMode);
   set("journal_mode", "wal");
   set("synchronous", options.synchronous, synchronousCode[options.synchronous]);
-  // On macOS fsync stops at the drive's cache, which loses power with the machine. Other systems ignore these two.
+  // On macOS, fsync does not flush the drive's volatile cache. Other systems ignore these two pragmas.
   const full = options.synchronous === "OFF" ? 0 : 1;
   set("fullfsync", full);
   set("checkpoint_fullfsync", full);
   set("wal_autocheckpoint", options.walAutocheckpointPages);
   set("journal_size_limit", options.journalSizeLimitBytes);
   set("cache_size", -options.cacheSizeKib);
-  // What writes says what is wrong with a disk.
+  // No mmap for writers, so that disk problems are reported as errors.
   set("mmap_size", 0);
   set("foreign_keys", "OFF", 0);
   set("temp_store", "MEMORY", 2);
@@ -403,7 +402,7 @@ function setReaderPragmas(connection: BetterSqlite3.Database, options: DatabaseO
   assertPragma(connection, "trusted_schema", "OFF", 0);
 }
 
-/** Sets a pragma and reads it back: SQLite accepts what it does not know in silence. */
+/** Sets a pragma and reads it back, because SQLite silently ignores unknown pragmas and values. */
 function assertPragma(
   connection: BetterSqlite3.Database,
   name: string,
@@ -412,7 +411,7 @@ function assertPragma(
 ): void {
   connection.pragma(`${name} = ${value}`);
   const actual: unknown = connection.pragma(name, { simple: true });
-  // A library without memory mapping has no mmap_size to read.
+  // SQLite built without mmap support returns nothing for mmap_size.
   const unmapped = name === "mmap_size" && actual === undefined;
   invariant(actual === expected || unmapped, "a pragma did not take effect", { name, expected, actual });
 }
@@ -427,10 +426,10 @@ function isBusy(error: unknown): boolean {
   return error instanceof Error && String((error as { code?: unknown }).code).startsWith("SQLITE_BUSY");
 }
 
-/** What was looked at in one step of a walk through a file. */
+/** Progress made by one step of an incremental check of a file. */
 export interface CheckStep {
   readonly rows: number;
   readonly bytes: number;
-  /** Nothing is left: the next step begins anew. */
+  /** Whether the pass is complete. The next step starts a new pass. */
   readonly done: boolean;
 }

@@ -1,12 +1,12 @@
-/** Why storage gives up: failures that must end the process, and reasons to refuse to start. */
+/** Storage errors: failures that must end the process, and reasons for refusing to open a data directory. */
 
-/** What kind of damage stopped the member. */
+/** The kind of failure that stopped the member. */
 export type FailureReason = "io" | "full" | "corrupt" | "lostTail" | "other";
 
 /**
- * A write or read whose outcome can no longer be trusted. The process must end with {@link StorageFailure.exitCode},
- * without a retry, a rollback, a close or a checkpoint: after a failed fsync it is unknown what is on disk, and a later
- * success proves nothing. The next start reads the disk afresh.
+ * A read or write whose outcome cannot be trusted. The process must exit with {@link StorageFailure.exitCode} without retrying, rolling
+ * back, closing or checkpointing: after a failed fsync the contents of the disk are unknown, and a later success proves nothing. The next
+ * start rereads everything from disk.
  */
 export class StorageFailure extends Error {
   override readonly name = "StorageFailure";
@@ -22,21 +22,21 @@ export class StorageFailure extends Error {
 /** Why a data directory was not opened. Nothing was changed; an operator has to act. */
 export type RefusalReason =
   | "inUse"
-  /** The system does not let this process work there. */
+  /** The operating system denies access to the directory. */
   | "unusable"
   | "missingDriver"
   /** Written by a newer litecd. */
   | "unsupportedVersion"
-  /** Its tables are those of an older litecd, and a reader cannot bring them up to date. */
+  /** The file has an older schema, and a read-only connection cannot migrate it. */
   | "olderVersion"
-  /** A database of another program. */
+  /** The database belongs to another application. */
   | "foreign"
   | "notInitialized"
   | "wrongCluster"
-  /** Its log is not where it should be. */
+  /** The Raft log is not in the expected location. */
   | "misplacedLog";
 
-/** The data directory can not be used as it is; the message says what to do. */
+/** The data directory cannot be used in its current state. The message says what to do. */
 export class StorageRefused extends Error {
   override readonly name = "StorageRefused";
   readonly reason: RefusalReason;
@@ -47,12 +47,12 @@ export class StorageRefused extends Error {
   }
 }
 
-/** A copy could not be written, for a reason that lies with the place it should go to. The state itself is untouched. */
+/** A copy could not be written because of a problem with the destination. The state itself is unaffected. */
 export class ExportFailed extends Error {
   override readonly name = "ExportFailed";
 }
 
-/** Turns an error of SQLite or of the file system into a {@link StorageFailure}; every other error passes unchanged. */
+/** Converts a SQLite or file system error to a {@link StorageFailure}. Returns any other error unchanged. */
 export function asFailure(error: unknown, where: string): unknown {
   const code = errorCode(error);
   if (code === undefined) return error;
@@ -63,14 +63,14 @@ export function asFailure(error: unknown, where: string): unknown {
 
 const advice: Partial<Record<FailureReason, string>> = {
   corrupt: "; replace this member",
-  full: "; make room on this disk, then start the member again",
+  full: "; free up space on this disk, then restart the member",
 };
 
 export function isDiskFull(error: unknown): error is StorageFailure {
   return error instanceof StorageFailure && error.reason === "full";
 }
 
-/** `SQLITE_*` codes of the driver and errno names of the file system; undefined for errors of our own. */
+/** Returns the driver's `SQLITE_*` code or the file system's errno name, or undefined for litecd's own errors. */
 function errorCode(error: unknown): string | undefined {
   if (!(error instanceof Error) || error instanceof StorageFailure) return undefined;
   const code = (error as { code?: unknown }).code;
@@ -79,9 +79,9 @@ function errorCode(error: unknown): string | undefined {
 }
 
 function reasonOf(code: string): FailureReason {
-  // SQLITE_IOERR_SHMSIZE: the index of the write-ahead log could not grow.
+  // SQLITE_IOERR_SHMSIZE means that the WAL index could not grow.
   if (["SQLITE_FULL", "SQLITE_IOERR_SHMSIZE", "ENOSPC", "EDQUOT"].includes(code)) return "full";
-  // A row that is written again is looked at as a whole: damage can have made another type of a value.
+  // SQLite type-checks the whole row on update, so SQLITE_CONSTRAINT_DATATYPE means that corruption changed a value's type.
   const damaged = ["SQLITE_NOTADB", "SQLITE_CONSTRAINT_DATATYPE"];
   if (code.startsWith("SQLITE_CORRUPT") || damaged.includes(code)) return "corrupt";
   if (code.startsWith("SQLITE_IOERR") || code.startsWith("SQLITE_CANTOPEN") || !code.startsWith("SQLITE_")) return "io";

@@ -1,4 +1,4 @@
-/** Files of the data directory: their names, their permissions, and when they are durable. */
+/** Files in the data directory: naming, permissions, fsync and cleanup. */
 import { randomBytes } from "node:crypto";
 import {
   closeSync,
@@ -28,9 +28,12 @@ const stateFileOrCompanion = /^state-\d+\.db(-wal|-shm|-journal)?$/;
 /** File name of the first state file of a member. */
 export const firstStateFile = "state-1.db";
 
-/** State files are numbered in order: a step back would undo a switch that was made meanwhile. */
+/** State file numbers only increase. Going back would undo a switch that happened in the meantime. */
 export function assertStateFileFollows(next: string, stateFile: string): void {
-  invariant(numberOf(next) > numberOf(stateFile), "a state file takes the place of a later one", { next, stateFile });
+  invariant(numberOf(next) > numberOf(stateFile), "the new state file is not newer than the current one", {
+    next,
+    stateFile,
+  });
 }
 
 /** Name for the state file that comes after `stateFile` (defrag, restore, snapshot install). */
@@ -44,14 +47,14 @@ function numberOf(stateFile: string): number {
   return Number(number);
 }
 
-/** Where SQLite keeps a companion of a file, such as `-wal`: beside that which a link leads to. The companion need not be there. */
+/** Returns the path of a SQLite companion file such as `-wal`, which need not exist. For a symlink, SQLite puts it next to the target. */
 export function companionOf(path: string, suffix: string): Buffer {
-  // No other path is asked for, since Bun cannot find out the real one where there is no /proc.
+  // Resolve only symlinks, because Bun's realpath fails where there is no /proc.
   const file = isLink(path) ? realpathSync.native(path, "buffer") : Buffer.from(path);
   return Buffer.concat([file, Buffer.from(suffix)]);
 }
 
-/** The path that a link leads to, or `path` itself. The native function also follows a link to a name that is not UTF-8. */
+/** Returns the target of a symlink, or `path` itself. The native realpath also handles targets whose names are not UTF-8. */
 export function followLink(path: string): string {
   return isLink(path) ? realpathSync.native(path) : path;
 }
@@ -61,8 +64,8 @@ export function isLink(path: string): boolean {
 }
 
 /**
- * Creates a private directory for a temporary copy of a database; the caller deletes it. Ctrl-C cannot run that cleanup during
- * synchronous work, so this first deletes the directories of this user's processes that have ended.
+ * Creates a private directory for a temporary copy of a database. The caller must delete it. Ctrl-C during synchronous work skips that
+ * cleanup, so this also deletes directories left by this user's exited processes.
  */
 export function createScratchDirectory(): string {
   const parent = tmpdir();
@@ -98,36 +101,36 @@ function hasEnded(pid: number): boolean {
 
 const heldBytesMax = 64 * 1024 * 1024;
 
-/** Occupies the free space on the disk of `path`, up to 64 MiB, with a file that has no name and so cannot be left behind. */
+/** Reserves up to 64 MiB of free space on the disk of `path`, using an unlinked file so that nothing can be left behind. */
 export function holdFreeSpace(path: string): Disposable {
   const name = `${path}-space`;
   let descriptor: number | undefined;
   try {
     descriptor = openSync(name, "w", 0o600);
     rmSync(name);
-    // Not zeros, which some file systems do not store.
+    // Use random data, because some file systems do not store zeros.
     const noise = randomBytes(1024 * 1024);
     for (let held = 0; held < heldBytesMax; held += noise.length) writeFileSync(descriptor, noise);
   } catch (error) {
-    // The usual end: there is no more free space.
+    // Running out of space is the expected way for the loop to end.
     if (!isDiskFull(asFailure(error, name))) throw error;
   }
   return { [Symbol.dispose]: () => (descriptor === undefined ? undefined : closeSync(descriptor)) };
 }
 
-/** Creates a directory that only its owner may enter, and makes its name durable. Throws {@link StorageRefused}. */
+/** Creates a directory with mode 0700 and syncs its parent. Throws {@link StorageRefused}. */
 export function createDirectory(path: string): void {
   try {
     for (const created of makeDirectories(path, directoryMode)) syncDirectory(dirname(created));
   } catch (error) {
     if (!isSystemError(error)) throw error;
-    throw new StorageRefused("unusable", `cannot make directory ${path}: ${inWords(error)}`, { cause: error });
+    throw new StorageRefused("unusable", `cannot create directory ${path}: ${inWords(error)}`, { cause: error });
   }
 }
 
 /**
- * What is wrong with the permissions of a directory that was there before, in etcd's words; undefined if nothing is, or it
- * is still to be made. As in etcd they are left as they are: they may be meant so.
+ * Returns etcd's warning about the permissions of an existing directory, or undefined if they are fine or the directory does not exist.
+ * Like etcd, litecd does not change them, since they may be intentional.
  */
 export function permissionProblem(path: string): string | undefined {
   const found = statSync(path, { throwIfNoEntry: false });
@@ -145,14 +148,14 @@ function lettersOf(mode: number): string {
 }
 
 /**
- * Creates an empty file that only its owner may read, if there is none; SQLite gives its companions the same mode. A file
- * that is there is not even opened: closing it again would drop every lock that this process has on it.
+ * Creates an empty file with mode 0600 unless it exists. SQLite gives its companion files the same mode. An existing file is not opened,
+ * because closing it would drop all of this process's locks on it.
  */
 export function createFile(path: string): void {
   if (!existsSync(path)) closeSync(openSync(path, "a", fileMode));
 }
 
-/** Creates an empty file that only its owner may read; throws if there is one already. */
+/** Creates an empty file with mode 0600. Throws if it exists. */
 export function createNewFile(path: string): void {
   closeSync(openSync(path, "wx", fileMode));
 }
@@ -162,7 +165,7 @@ export function syncFile(path: string): void {
   sync(path, "r+");
 }
 
-/** Makes the names in a directory durable. */
+/** Makes a directory's entries durable. */
 export function syncDirectory(path: string): void {
   sync(path, "r");
 }
@@ -176,12 +179,12 @@ function sync(path: string, flags: "r" | "r+"): void {
   }
 }
 
-/** Deletes a database together with its write-ahead log. */
+/** Deletes a database together with its WAL and other companion files. */
 export function removeDatabase(path: string): void {
   for (const companion of ["", "-wal", "-shm", "-journal"]) rmSync(path + companion, { force: true });
 }
 
-/** Deletes the state files that the pointer does not name: leftovers of an unfinished defrag, restore or install. */
+/** Deletes all state files other than `stateFile`. They are leftovers of an unfinished defrag, restore or snapshot install. */
 export function removeStrayStateFiles(dir: string, stateFile: string): readonly string[] {
   const kept = new Set([stateFile, `${stateFile}-wal`, `${stateFile}-shm`, `${stateFile}-journal`]);
   const strays = readdirSync(dir).filter((name) => stateFileOrCompanion.test(name) && !kept.has(name));

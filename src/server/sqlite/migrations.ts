@@ -1,38 +1,36 @@
-/**
- * Versions of a file's tables: what a new file gets, how an older one comes up to date, and how it goes back for an older litecd.
- */
+/** Schema migrations: creates the schema in a new file, upgrades an older file, and downgrades a file for an older litecd. */
 import type BetterSqlite3 from "better-sqlite3";
 import { compareVersions } from "../../base/versions.js";
 import type { Access } from "./driver.js";
 import { StorageRefused } from "./failure.js";
 
-/** The connection, inside the transaction of a migration. */
+/** The connection, inside a migration's transaction. */
 export type Migrating = Pick<BetterSqlite3.Database, "exec" | "prepare">;
 
-/** Brings a file from one version to the next. Its place in {@link Schema.steps} says which: the first one makes version 2. */
+/** Migrates a file from one version to the next. The first entry of {@link Schema.steps} produces version 2, and so on. */
 export interface SchemaStep {
   readonly forward: (database: Migrating) => void;
-  /** Undefined as long as no release reads only the version before: then no file has to go back to it. */
+  /** Undefined if no release depends on the previous schema version, so that no file ever has to be downgraded to it. */
   readonly wayBack?: WayBack | undefined;
 }
 
 export interface WayBack {
-  /** Newest version of members (`memberVersion`), x.y, that reads only the version before this step. */
+  /** The latest member version (`memberVersion`, x.y) that cannot read the schema that this step produces. */
   readonly lastWithout: string;
   readonly back: (database: Migrating) => void;
 }
 
-/** The tables of one kind of file. Their version stands in the file's `user_version`. */
+/** The schema of one kind of file. Its version is stored in the file's `user_version`. */
 export interface Schema {
-  /** Gives an empty file all tables, as the last step leaves them. */
+  /** SQL that creates the latest schema in an empty file. */
   readonly create: string;
   readonly steps: readonly SchemaStep[];
 }
 
-/** "lite": tells our files from those of other programs. */
+/** ASCII "lite". Distinguishes litecd's files from other SQLite databases. */
 export const applicationId = 0x6c697465;
 
-/** The newest version, which this litecd works on. */
+/** Returns the latest schema version, which is the one that this litecd uses. */
 export function versionOf({ steps }: Schema): number {
   return steps.length + 1;
 }
@@ -40,16 +38,16 @@ export function versionOf({ steps }: Schema): number {
 export interface SchemaTarget {
   readonly path: string;
   readonly schema: Schema;
-  /** `readWrite` if undefined. */
+  /** Defaults to `readWrite`. */
   readonly access?: Access;
-  /** What a reader does with an older file; `refused` if undefined. */
+  /** How a reader handles an older schema. Defaults to `refused`. */
   readonly older?: "refused" | "read";
 }
 
 /**
- * Lets an open file have the newest tables: creates them in an empty one, and takes an older one through all versions in
- * between, in one transaction. Throws StorageRefused: `unsupportedVersion` for a newer file, `foreign` for another program's, and
- * `olderVersion` if this is a reader, which changes nothing.
+ * Creates the latest schema in an empty file, or applies all pending migrations to an older file in one transaction. Throws StorageRefused:
+ * `unsupportedVersion` for a newer file, `foreign` for another application's, and `olderVersion` if a read-only connection finds an older
+ * file.
  */
 export function bringUpToDate(connection: BetterSqlite3.Database, { path, schema, access, older }: SchemaTarget): void {
   const [found, known] = [storedVersion(connection), versionOf(schema)];
@@ -58,20 +56,23 @@ export function bringUpToDate(connection: BetterSqlite3.Database, { path, schema
     return;
   }
   if (connection.pragma("application_id", { simple: true }) !== applicationId || found < 1) {
-    throw new StorageRefused("foreign", `${path} is a database of another program`);
+    throw new StorageRefused("foreign", `${path} is not a litecd database`);
   }
   if (found === known) return;
   if (found > known) throw new StorageRefused("unsupportedVersion", tooNew(path, found, known));
   if (access === "readOnly") {
     if (older === "read") return;
-    throw new StorageRefused("olderVersion", `${path} has schema version ${found}, and not ${known} yet`);
+    throw new StorageRefused(
+      "olderVersion",
+      `${path} has schema version ${found} and has not been upgraded to ${known} yet`,
+    );
   }
   migrate(connection, known, () => {
     for (const step of schema.steps.slice(found - 1)) step.forward(connection);
   });
 }
 
-/** The schema version that members of a minor version (x.y) read, or the nearest to it that can be had. */
+/** Returns the schema version that minor version `release` (x.y) reads, or the closest version that down migrations can reach. */
 export function versionFor(schema: Schema, release: string): number {
   const kept = schema.steps.findLastIndex(({ wayBack }) => {
     return wayBack === undefined || compareVersions(wayBack.lastWithout, release) < 0;
@@ -80,8 +81,8 @@ export function versionFor(schema: Schema, release: string): number {
 }
 
 /**
- * Takes an up-to-date file back to the tables that members of a minor version read, in one transaction. A running member knows
- * only its newest tables, so this is done when it stops, and to copies that it gives away.
+ * Downgrades an up-to-date file to the schema that a minor version reads, in one transaction. A running member supports only the latest
+ * schema, so this is done at shutdown and on exported copies.
  */
 export function goBack(connection: BetterSqlite3.Database, schema: Schema, release: string): void {
   const version = versionFor(schema, release);
@@ -93,12 +94,12 @@ export function goBack(connection: BetterSqlite3.Database, schema: Schema, relea
 
 function tooNew(path: string, found: number, known: number): string {
   return (
-    `${path} has schema version ${found} and this litecd knows versions up to ${known}: ` +
-    "upgrade this litecd, or let the newer one prepare the way back (litectl downgrade enable)"
+    `${path} has schema version ${found}, but this litecd supports only versions up to ${known}: ` +
+    "upgrade litecd, or prepare a downgrade with the newer version (litectl downgrade enable)"
   );
 }
 
-/** The version of the tables that are there. */
+/** Returns the file's schema version. */
 export function storedVersion(connection: BetterSqlite3.Database): number {
   return Number(connection.pragma("user_version", { simple: true }));
 }
@@ -107,14 +108,14 @@ function isEmpty(connection: BetterSqlite3.Database): boolean {
   return connection.prepare("SELECT count(*) FROM sqlite_schema").pluck().get() === 0;
 }
 
-/** The version changes with the tables or not at all. After a failure the opener closes the connection. */
+/** Changes the tables and the version atomically. After a failure, the code that opened the connection closes it. */
 function migrate(connection: BetterSqlite3.Database, version: number, work: () => void): void {
   connection.exec("BEGIN IMMEDIATE");
   work();
   connection.exec(`${signature(version)}; COMMIT`);
 }
 
-/** Whose file it is, and of which version. */
+/** Returns SQL that sets the file's application ID and schema version. */
 function signature(version: number): string {
   return `PRAGMA application_id = ${applicationId}; PRAGMA user_version = ${version}`;
 }

@@ -1,13 +1,13 @@
-/** Files that no process has open: those of an older litecd brought up to date, and ours left to an older one. */
+/** Upgrades or downgrades the schema of a file that no process has open. */
 import { Database } from "./database.js";
 import { type Schema, versionFor, versionOf } from "./migrations.js";
 
-/** Durable when it returns. Throws what opening a database throws. */
+/** Durable on return. Throws the same errors as opening a database. */
 export function bringFileUpToDate(path: string, schema: Schema): void {
   open(path, schema).close();
 }
 
-/** Gives a file the tables that members of a minor version (x.y) read. Durable when it returns. */
+/** Downgrades a file to the schema that minor version `release` (x.y) reads. Durable on return. */
 export function leaveFileTo(release: string, path: string, schema: Schema): void {
   if (versionFor(schema, release) === versionOf(schema)) return;
   const database = open(path, schema);

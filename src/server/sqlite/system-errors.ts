@@ -1,20 +1,20 @@
-/** The system's errors about files in words: which file or directory is in the way, and why, in one line. */
+/** Formats file system errors as one line that names the offending file or directory and the cause. */
 import { existsSync, type Stats, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { getSystemErrorMap } from "node:util";
 
-/** The path itself, or what there is of the way to it. */
+/** Returns the path if it exists, otherwise its nearest existing ancestor. */
 export function nearestExisting(path: string): string {
   if (existsSync(path) || dirname(path) === path) return path;
   return nearestExisting(dirname(path));
 }
 
-/** One of the system's errors; all that this process does itself has no such number. */
+/** Whether an error comes from the operating system. Only those have an `errno`. */
 export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && typeof (error as NodeJS.ErrnoException).errno === "number";
 }
 
-/** One of the system's errors in words, with the file or directory that it is about, and what is wrong with that. */
+/** Describes a system error, including the affected path and what is wrong with it. */
 export function inWords({ code = "", errno = 0, path }: NodeJS.ErrnoException): string {
   const reason = getSystemErrorMap().get(errno)?.[1] ?? code;
   return path === undefined ? reason : `${reason}: ${causeOf(code, path)}`;
@@ -25,9 +25,9 @@ function causeOf(code: string, path: string): string {
     case "EACCES":
       return ownerProblem(path);
     case "EPERM":
-      return `${path} may be immutable, which lsattr shows`;
+      return `${path} may be immutable (check with lsattr)`;
     case "EEXIST":
-      return `${path} is a link that leads nowhere`;
+      return `${path} is a dangling symlink`;
     case "ENOTDIR":
       return nearestExisting(path);
     default:
@@ -37,18 +37,18 @@ function causeOf(code: string, path: string): string {
 
 function ownerProblem(path: string): string {
   const user = process.getuid?.();
-  // The nearest that this process may look at: what is below it cannot be seen because of it.
+  // The deepest path that this process can stat is the one whose permissions block access.
   const [nearest, { uid, mode }] = visible(path);
   if (user !== undefined && uid !== user)
-    return `${nearest} belongs to user ${uid}, and this process runs as user ${user}`;
-  return `${nearest} has the mode ${(mode & 0o777).toString(8)}`;
+    return `${nearest} is owned by user ${uid}, but this process runs as user ${user}`;
+  return `${nearest} has mode ${(mode & 0o777).toString(8)}`;
 }
 
 function visible(path: string): readonly [path: string, found: Stats] {
   try {
     return [path, statSync(path)];
   } catch (error) {
-    // The path is missing, or lies in a directory that may not be searched: its nearest visible ancestor explains the error.
+    // The path is missing or inside a directory without search permission. Its nearest accessible ancestor explains the error.
     if (!isSystemError(error) || dirname(path) === path) throw error;
     return visible(dirname(path));
   }
