@@ -1,4 +1,4 @@
-/** Alarms: which member raised which, and the commands that they refuse. */
+/** Alarms (NOSPACE and CORRUPT): which member raised them, and which commands they block. */
 import {
   AlarmRequest_AlarmAction as Action,
   type AlarmRequest,
@@ -12,7 +12,7 @@ import type { StoredAlarm } from "./small-tables.js";
 import type { StateStore } from "./store.js";
 import type { Alarm, CommandBody } from "./types.js";
 
-/** The alarms of all members, kept in memory because every command asks. */
+/** The alarms of all members, cached in memory because every command checks them. */
 export class Alarms {
   readonly #store: StateStore;
   #active: readonly StoredAlarm[] = [];
@@ -30,7 +30,7 @@ export class Alarms {
     return alarmsOf(this.#active);
   }
 
-  /** Carries out a request and returns the alarms it is about. Throws WireError for an action that does not exist. */
+  /** Applies an alarm request and returns the affected alarms. Throws WireError for an unknown action. */
   handle({ action, memberID: memberId, alarm: type }: AlarmRequest, hash: StateHash): readonly Alarm[] {
     switch (action) {
       case Action.GET:
@@ -43,7 +43,7 @@ export class Alarms {
     throw new WireError(status.UnknownMethod);
   }
 
-  /** Why a command is refused while an alarm is active; undefined if it may run. */
+  /** Returns the error for a command that an active alarm blocks, or undefined if the command may run. */
   refusal(body: CommandBody): WireStatus | undefined {
     if (this.#active.length === 0) return undefined;
     if (this.#isActive(AlarmType.CORRUPT) && touchesData(body)) return status.Corrupt;
@@ -63,7 +63,7 @@ export class Alarms {
     return toAlarm(alarm);
   }
 
-  /** Only the alarm of exactly this member and type; 0 and NONE stand for nothing else. */
+  /** Removes only the alarm with exactly this member and type. 0 and NONE are not wildcards. */
   #deactivate(alarm: StoredAlarm, hash: StateHash): readonly Alarm[] {
     if (!this.#store.tables.alarms.remove(alarm)) return [];
     hash.note("disarmed", alarm.memberId, alarm.type);
@@ -72,7 +72,7 @@ export class Alarms {
   }
 }
 
-/** Stored alarms by name; a number that has none is left out. */
+/** Converts stored alarms to named ones, omitting unknown types. */
 export function alarmsOf(stored: readonly StoredAlarm[]): readonly Alarm[] {
   return stored.flatMap(toAlarm);
 }
@@ -83,7 +83,7 @@ function toAlarm({ memberId, type }: StoredAlarm): Alarm[] {
   return [];
 }
 
-/** Commands that a CORRUPT alarm stops: those that read or change keys and leases. */
+/** Whether a CORRUPT alarm blocks the command, because it reads or changes keys or leases. */
 function touchesData(body: CommandBody): boolean {
   switch (body.$case) {
     case "put":
@@ -108,7 +108,7 @@ function touchesData(body: CommandBody): boolean {
   }
 }
 
-/** Commands that a NOSPACE alarm stops, and a quorum without disk space: those that can make the file grow. */
+/** Whether the command can grow the file. Such commands are blocked by a NOSPACE alarm, and when a quorum is out of disk space. */
 export function needsSpace(body: CommandBody): boolean {
   switch (body.$case) {
     case "put":
@@ -134,7 +134,7 @@ export function needsSpace(body: CommandBody): boolean {
   }
 }
 
-/** Whether either branch puts something, inner transactions included. */
+/** Whether either branch contains a put, including in nested transactions. */
 function holdsPut({ success, failure }: TxnRequest): boolean {
   const puts = ({ request }: RequestOp): boolean =>
     request?.$case === "requestPut" || (request?.$case === "requestTxn" && holdsPut(request.value));

@@ -1,6 +1,7 @@
 /**
- * Changes of users, roles and permissions, and of whether they count. The log holds the bcrypt hash of a password and the digest
- * of a token's secret: every member can check both, and neither can be used by a reader of the log.
+ * Applies auth commands: changes to users, roles and permissions, and enabling or disabling authentication. The Raft log holds only the
+ * bcrypt hash of a password and the digest of a token's secret, so every member can verify credentials but nobody can recover them from the
+ * log.
  */
 import type {
   AuthRoleGrantPermissionRequest,
@@ -22,17 +23,17 @@ import type { StateHash } from "./hash.js";
 import type { KeyRange } from "./permissions.js";
 import type { StateStore } from "./store.js";
 
-/** What the commands work on. */
+/** The state that auth commands modify. */
 export interface AuthParts {
   readonly store: StateStore;
   readonly hash: StateHash;
   readonly auth: Auth;
 }
 
-/** Carries out a command. Returns what it did to the store; undefined if nothing. Throws WireError before it changes anything. */
+/** Applies an auth command and returns its effect, or undefined for a no-op. A WireError is always thrown before anything changes. */
 export function applyAuth(parts: AuthParts, { op }: AuthCommand): AuthChange | undefined {
-  // Skipping one that only newer versions know would make the members differ.
-  invariant(op !== undefined, "a log entry holds an auth command that this version does not know");
+  // Skipping a command from a newer version would make the members diverge.
+  invariant(op !== undefined, "a log entry contains an auth command that this version does not support");
   switch (op.$case) {
     case "enable":
       return enable(parts);
@@ -61,7 +62,7 @@ export function applyAuth(parts: AuthParts, { op }: AuthCommand): AuthChange | u
   }
 }
 
-/** The only change without a new auth revision. */
+/** The only change that does not increment the auth revision. */
 function enable({ store, hash, auth }: AuthParts): AuthChange | undefined {
   if (auth.enabled) return undefined;
   const root = found(auth.user(rootName), status.RootUserNotExist);
@@ -95,14 +96,14 @@ function userDelete(parts: AuthParts, name: string): AuthChange {
   return { kind: "userTokensVoid", user: name };
 }
 
-/** A user without a password stays without. */
+/** A user created without a password does not get one. */
 function userChangePassword(parts: AuthParts, { name, passwordHash }: UserChangePassword): AuthChange {
   const user = found(parts.auth.user(name), status.UserNotFound);
   putUser(parts, user.noPassword ? user : { ...user, passwordHash });
   return { kind: "userTokensVoid", user: name };
 }
 
-/** The role root can be granted without having been added. */
+/** The root role can be granted without having been added. */
 function userGrantRole(parts: AuthParts, { user: name, role }: AuthUserGrantRoleRequest): AuthChange | undefined {
   const user = found(parts.auth.user(name), status.UserNotFound);
   if (role !== rootName) found(parts.auth.role(role), status.RoleNotFound);
@@ -126,7 +127,7 @@ function roleAdd(parts: AuthParts, name: string): AuthChange {
   return { kind: "changed" };
 }
 
-/** All users who hold the role lose it. */
+/** Also revokes the role from all users. */
 function roleDelete(parts: AuthParts, name: string): AuthChange {
   const { auth, store, hash } = parts;
   demand(!auth.enabled || name !== rootName, status.InvalidAuthMgmt);
@@ -139,7 +140,7 @@ function roleDelete(parts: AuthParts, name: string): AuthChange {
   return { kind: "changed" };
 }
 
-/** The same key and range end again replace the rights. */
+/** Granting the same key and range end again replaces the permission type. */
 function roleGrantPermission(parts: AuthParts, { name, perm }: AuthRoleGrantPermissionRequest): AuthChange {
   if (perm === undefined) throw new WireError(status.PermissionNotGiven);
   demand(isGrantable(perm) && permissionTypes[perm.permType] !== undefined, status.InvalidAuthMgmt);
@@ -166,7 +167,7 @@ function roleRevokePermission(
   return { kind: "changed" };
 }
 
-/** The password was right at a certain revision: whatever changed since, it may not be right any more. */
+/** The password was verified at `authRevision`. After any later auth change it may be invalid, so the command fails. */
 function tokenAssign({ auth }: AuthParts, { user, secretDigest, authRevision }: TokenAssign): AuthChange {
   demand(auth.enabled, status.AuthNotEnabled);
   demand(BigInt(auth.revision) === authRevision, status.AuthOldRevision);
@@ -191,7 +192,7 @@ function reload(store: StateStore, auth: Auth): void {
   auth.load();
 }
 
-/** A single key, everything from a key on, or an interval that is not empty. An empty key would stand for nothing. */
+/** Whether the range is a single key, an open-ended range, or a non-empty interval. An empty key would match nothing. */
 function isGrantable({ key, rangeEnd }: KeyRange): boolean {
   if (key.length === 0) return false;
   const openEnd = rangeEnd.length === 1 && rangeEnd[0] === 0;

@@ -1,14 +1,14 @@
-/** Who asks, and what the auth store knows: users, roles and permissions. */
+/** Types of the auth store: callers, users, roles and permissions. */
 import type { StoredUser } from "./auth.js";
 import type { KeyRange } from "./permissions.js";
 
-/** Who a command or a read is for. The auth store decides what the caller may do, when the command is applied. */
+/** The identity on whose behalf a command or read runs. The auth store checks permissions when the command is applied. */
 export type Caller =
-  /** A client without credentials; every client while authentication is off. */
+  /** An unauthenticated client. All clients are of this kind while authentication is disabled. */
   | { readonly kind: "nobody" }
-  /** A member itself, which may do anything. */
+  /** An internal request from a member, which has all permissions. */
   | { readonly kind: "server" }
-  /** `authRevision` is that of the store when the credentials were looked at, or issued. */
+  /** `authRevision` is the auth store's revision when the credentials were verified or issued. */
   | { readonly kind: "user"; readonly name: string; readonly authRevision: number };
 
 export const nobody: Caller = { kind: "nobody" };
@@ -22,13 +22,13 @@ export interface Permission extends KeyRange {
   readonly rights: readonly Right[];
 }
 
-/** Permissions in order of key and range end. */
+/** Permissions are sorted by key and range end. */
 export interface Role {
   readonly name: string;
   readonly permissions: readonly Permission[];
 }
 
-/** What one caller may do with keys. */
+/** One caller's key permissions. */
 export interface Access {
   /** Throws WireError PermissionDenied unless all keys of the range are covered. */
   assert(right: Right, range: KeyRange): void;
@@ -36,35 +36,35 @@ export interface Access {
   firstDenied(right: Right, from: Uint8Array): Uint8Array | undefined;
 }
 
-/** What an entry did to the auth store, for what keeps copies of it, or tokens; absent where it did nothing. */
+/** An entry's effect on the auth store, for components that cache auth state or tokens. Absent if the entry had no effect. */
 export type AuthChange =
   | { readonly kind: "changed" }
-  /** Every token of this user is void, and the store has changed. */
+  /** The store changed, and all tokens of this user are invalid. */
   | { readonly kind: "userTokensVoid"; readonly user: string }
-  /** Every token is void, and the store has changed. */
+  /** The store changed, and all tokens are invalid. */
   | { readonly kind: "allTokensVoid" }
-  /** A token was given out: its secret has this SHA-256, and it ends with the index of the entry. */
+  /** A token was issued. `secretDigest` is the SHA-256 of its secret, and the token's suffix is the entry's index. */
   | { readonly kind: "tokenAssigned"; readonly user: string; readonly secretDigest: Uint8Array };
 
-/** What can be read of the auth store. */
+/** Read-only view of the auth store. */
 export interface AuthView {
   readonly enabled: boolean;
   /** 1 before the first change. */
   readonly revision: number;
-  /** In byte order of name. */
+  /** Sorted bytewise by name. */
   users(): readonly User[];
   user(name: string): User | undefined;
-  /** In byte order of name. */
+  /** Sorted bytewise by name. */
   roles(): readonly Role[];
   role(name: string): Role | undefined;
-  /** Whether the caller's rights count at all: authentication is on, and it is not the server itself. */
+  /** Whether permission checks apply: authentication is enabled and the caller is not the server itself. */
   guards(caller: Caller): boolean;
-  /** What a caller may do with keys. Throws WireError UserEmpty, AuthOldRevision or PermissionDenied. */
+  /** Returns the caller's key permissions. Throws WireError UserEmpty, AuthOldRevision or PermissionDenied. */
   access(caller: Caller): Access;
-  /** Throws WireError UserEmpty or PermissionDenied unless the caller is a user who exists, however old the credentials are. */
+  /** Throws WireError UserEmpty or PermissionDenied unless the caller is an existing user. Ignores the caller's auth revision. */
   assertUser(caller: Caller): void;
-  /** Whether the caller has the role root, however old the credentials are. */
+  /** Whether the caller has the root role. Ignores the caller's auth revision. */
   isAdmin(caller: Caller): boolean;
-  /** Throws WireError UserEmpty, UserNotFound or PermissionDenied unless the caller has the role root. */
+  /** Throws WireError UserEmpty, UserNotFound or PermissionDenied unless the caller has the root role. */
   assertAdmin(caller: Caller): void;
 }

@@ -1,4 +1,4 @@
-/** The auth store: its tables in a state file, and in memory what they hold and allow. */
+/** The auth store: its tables in the state file, and the in-memory copy used for permission checks. */
 import { status, WireError } from "../../../proto/status.js";
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
@@ -7,7 +7,7 @@ import { type KeyRange, KeySet } from "./permissions.js";
 import type { AuthSource } from "./reader.js";
 import type { StateSource } from "./store.js";
 
-/** The user without whom authentication can not be on, and the role whose holders may do anything. */
+/** Name of the user that must exist to enable authentication, and of the role that grants all permissions. */
 export const rootName = "root";
 
 /** Auth revision before the first change. */
@@ -15,10 +15,10 @@ const firstRevision = 1;
 
 export const permissionTypes: readonly (readonly Right[])[] = [["read"], ["write"], ["read", "write"]];
 
-/** What holders of the role root may do with keys. */
+/** Key permissions of the root role. */
 const everything: Access = { assert: () => undefined, firstDenied: () => undefined };
 
-/** A copy of the tables, as of the last {@link load}. */
+/** An in-memory copy of the auth tables, as of the last {@link load}. */
 export class Auth implements AuthView {
   readonly #source: StateSource;
   #enabled = false;
@@ -40,7 +40,7 @@ export class Auth implements AuthView {
     return this.#revision;
   }
 
-  /** Moves with every change of what this holds. */
+  /** Incremented by every change to the auth tables. */
   get version(): number {
     return this.#version;
   }
@@ -126,7 +126,7 @@ function roleOf(name: string, stored: readonly StoredPermission[]): Role {
   return { name, permissions };
 }
 
-/** The union of what all roles of a user grant. */
+/** The union of the permissions of all of a user's roles. */
 class GrantedAccess implements Access {
   readonly #sets: Readonly<Record<Right, KeySet>>;
 
@@ -146,10 +146,10 @@ class GrantedAccess implements Access {
 
 export interface StoredUser {
   readonly name: string;
-  /** As bcrypt writes it; empty for a user without a password. */
+  /** A bcrypt hash, or empty for a user without a password. */
   readonly passwordHash: string;
   readonly noPassword: boolean;
-  /** In byte order. */
+  /** Sorted bytewise. */
   readonly roles: readonly string[];
 }
 
@@ -174,7 +174,7 @@ export class UserTable {
     this.#remove = database.statement(authSql.removeUser);
   }
 
-  /** In byte order of name. */
+  /** Sorted bytewise by name. */
   all(): readonly StoredUser[] {
     this.#check.assertPages();
     return this.#all.all().map(({ name, password_hash, no_password, roles, crc }) => {
@@ -211,7 +211,7 @@ export class RoleTable {
     this.#remove = database.statement(authSql.removeRole);
   }
 
-  /** Names in byte order. */
+  /** Returns the role names, sorted bytewise. */
   all(): readonly string[] {
     this.#check.assertPages();
     return this.#all.all().map(({ name, crc }) => {
@@ -229,7 +229,7 @@ export class RoleTable {
   }
 }
 
-/** `type` is the number that the wire gives it; `rangeEnd` is as it was granted: empty, a single 0 byte, or an excluded end. */
+/** `type` is the protobuf enum value. `rangeEnd` is stored as granted: empty, a single 0 byte, or an exclusive end. */
 export interface StoredPermission {
   readonly role: string;
   readonly key: Uint8Array;
@@ -260,7 +260,7 @@ export class PermissionTable {
     this.#removeRole = database.statement(authSql.removeRolePermissions);
   }
 
-  /** In order of role, key and range end. */
+  /** Sorted by role, key and range end. */
   all(): readonly StoredPermission[] {
     this.#check.assertPages();
     return this.#all.all().map(({ role, key, range_end, type, crc }) => {
@@ -277,13 +277,12 @@ export class PermissionTable {
     this.#remove.run(role, key, rangeEnd);
   }
 
-  /** All permissions of a role. */
+  /** Removes all permissions of a role. */
   removeOf(role: string): void {
     this.#removeRole.run(role);
   }
 }
 
-/** Texts of the statements. */
 export const authSql = {
   users: "SELECT name, password_hash, no_password, roles, crc FROM auth_user ORDER BY name",
   putUser: "REPLACE INTO auth_user(name, password_hash, no_password, roles, crc) VALUES (?, ?, ?, ?, ?)",
@@ -297,13 +296,13 @@ export const authSql = {
   removeRolePermissions: "DELETE FROM auth_permission WHERE role = ?",
 } as const;
 
-/** The auth store as a thread sees it that does not write it: read again when it has changed, and not before. */
+/** The auth store as seen by a thread that only reads it. Reloaded lazily, and only after it has changed. */
 export class FollowedAuth implements AuthSource {
   readonly #source: StateSource;
   readonly #auth: Auth;
-  /** Whether the last commit that was seen has been asked for its version. */
+  /** Whether `auth_version` has been checked for the most recently seen commit. */
   #looked = false;
-  /** Whether this thread was told of a change that it has not looked for. */
+  /** Whether this thread was notified of a change and has not checked for it yet. */
   #told = true;
 
   constructor(source: StateSource) {
@@ -311,12 +310,12 @@ export class FollowedAuth implements AuthSource {
     this.#auth = new Auth(source);
   }
 
-  /** A read sees another commit than the read before. */
+  /** Call when a read sees a different commit than the previous read. */
   outdated(): void {
     this.#looked = false;
   }
 
-  /** The store has changed, or may have. */
+  /** Call when the auth store has changed or may have changed. */
   told(): void {
     this.#told = true;
   }

@@ -1,9 +1,9 @@
 /**
- * Holds a state file against itself, a few rows at a time: every row against its checksum, every key against its newest change,
- * every change against its key and its neighbours. Each row is also looked up by its key, as a reader would: so that damage in the
- * inner pages of a tree, which no scan meets, is found as well. Readers look only at what they meet, and beside it; what a count
- * or a filter passes over is found here alone. Small tables are read whole, and SQLite looks at their pages first, since a
- * damaged pointer could hide a row whose checksum is right.
+ * Incremental self-check of a state file. It verifies every row against its checksum, every key against its latest change, and every change
+ * against its key and its neighbours. Each row is also looked up by key, as a reader would, to detect damage in interior B-tree pages that
+ * a scan never visits. Normal reads verify only the rows that they return and their neighbours, so only this check covers rows that a count
+ * or filter skips. Small tables are read in full after SQLite has checked their pages, since a damaged pointer could hide a row with a
+ * valid checksum.
  */
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { CheckStep } from "../sqlite/database.js";
@@ -24,18 +24,18 @@ import type { KeyRef } from "./keys.js";
 import { revisionOf, type StoredRevision } from "./revisions.js";
 import type { StateStore } from "./store.js";
 
-/** About 40 ms for pages and 20 ms for rows. */
+/** Limits of the startup check: about 40 ms for pages and 20 ms for rows. */
 const checkedAtOpenBytesMax = 64 * 1024 * 1024;
 const checkedAtOpenRowsMax = 2000;
 
 /**
- * Checks a state when it is opened: the counters of any state, and a small state as a whole, so that nothing damaged is served.
- * For a larger one that would delay the start; the scrubber checks it later. Throws StorageFailure `corrupt`.
+ * Checks a state file when it is opened, so that damaged data is not served. The counters are always checked, and the rest only if the file
+ * is small. For a larger file that would delay startup, so the scrubber checks it later. Throws StorageFailure `corrupt`.
  */
 export function checkSmallState(store: StateStore): void {
   reportInconsistency(store, () => store.read(() => checkCounters(store.tables, readBounds(store.tables))));
   if (store.size().allocatedBytes > checkedAtOpenBytesMax) return;
-  assertSound(store.quickCheck(), `the pages of ${store.file} do not fit together`);
+  assertSound(store.quickCheck(), `the pages of ${store.file} are inconsistent`);
   const check = new SelfCheck(store);
   store.read(() => {
     for (let rows = 0, done = false; !done && rows < checkedAtOpenRowsMax; ) {
@@ -46,12 +46,12 @@ export function checkSmallState(store: StateStore): void {
   });
 }
 
-/** About the size of a row that holds no pair, for the pace of the walk. */
+/** Approximate size of a row without a key-value pair, used to pace the check. */
 const keyRowBytes = 64;
 
 type Phase = "tables" | "moments" | "spans" | "keys" | "changes";
 
-/** One walk after the other through the file that the source has open. What is written meanwhile does no harm. */
+/** Makes repeated passes over the store's current file. Writes between steps are safe. */
 export class SelfCheck {
   readonly #source: StateStore;
   #phase: Phase = "tables";
@@ -63,7 +63,7 @@ export class SelfCheck {
     this.#source = source;
   }
 
-  /** The next rows, `rowsMax` at most. To be called inside a read that sees one commit. Throws StorageFailure `corrupt`. */
+  /** Checks up to `rowsMax` more rows. Must be called inside a read transaction. Throws StorageFailure `corrupt`. */
   step(rowsMax: number): CheckStep {
     return reportInconsistency(this.#source, () => this.#step(rowsMax, readBounds(this.#source.tables)));
   }
@@ -83,7 +83,7 @@ export class SelfCheck {
     }
   }
 
-  /** Begins anew: another file has taken the place of this one. */
+  /** Starts a new pass, for example after the file was replaced. */
   restart(): void {
     this.#phase = "tables";
     this.#moment = 0;
@@ -91,11 +91,11 @@ export class SelfCheck {
     this.#change = 0n;
   }
 
-  /** Reading a table checks the checksums of its rows. */
+  /** Reading a table verifies the checksums of its rows. */
   #tables(bounds: HistoryBounds): Omit<CheckStep, "done"> {
     const { meta, leases, members, removed, marks, alarms, users, roles, permissions } = this.#source.tables;
-    // Rows that a damaged page no longer has leave no other trace.
-    assertSound(this.#source.quickCheckSmallTables(), "the pages of a small table do not fit together");
+    // Only a page check can detect rows that a damaged page has lost.
+    assertSound(this.#source.quickCheckSmallTables(), "the pages of a small table are inconsistent");
     meta.verify();
     checkCounters(this.#source.tables, bounds);
     const tables = [leases, members, removed, marks, alarms, users, roles, permissions];
@@ -106,7 +106,8 @@ export class SelfCheck {
   #moments(name: "moments" | "spans", rowsMax: number): Omit<CheckStep, "done"> {
     const table = this.#source.tables[name];
     const rows = table.after(this.#moment, rowsMax);
-    for (const { first } of rows) assertSound(table.of(first)?.first === first, "a moment is not found where it is");
+    for (const { first } of rows)
+      assertSound(table.of(first)?.first === first, "a lookup misses an existing revision timestamp");
     const isDone = rows.length < rowsMax;
     this.#moment = isDone ? 0 : (rows.at(-1)?.first ?? 0);
     if (isDone) this.#phase = name === "moments" ? "spans" : "keys";
@@ -127,12 +128,12 @@ export class SelfCheck {
     return { rows: rows.length, bytes };
   }
 
-  /** Bytes of the change that a key points to, which has to be its own. */
+  /** Verifies that a key points to its own latest change. Returns the size of that change in bytes. */
   #newest(row: KeyRow & KeyRef): number {
     const { keys } = this.#source.tables;
-    assertSound(keys.get(row.key)?.id === row.id, "a key is not found where it is");
+    assertSound(keys.get(row.key)?.id === row.id, "a lookup misses an existing key");
     const isIndexed = row.lease === 0n || keys.isAttached(row.key, row.lease);
-    assertConsistent(isIndexed, () => "a key is missing in the index of its lease");
+    assertConsistent(isIndexed, () => "a key is missing from the lease index");
     return checkNewestChange(this.#source.tables, row).kv.length;
   }
 
@@ -151,7 +152,7 @@ export class SelfCheck {
     return { rows: rows.length, bytes, done };
   }
 
-  /** Compares a change with its key's row and with its predecessor. Returns the bytes of the predecessor. */
+  /** Checks a change against its key's row and its predecessor. Returns the predecessor's size in bytes. */
   #links({ id, previous, kv }: StoredRevision & { readonly previous: bigint | null }, bounds: HistoryBounds): number {
     const { keys, revisions } = this.#source.tables;
     const { key, version } = decodePair(kv);
@@ -168,7 +169,7 @@ export class SelfCheck {
   }
 }
 
-/** Rows with valid checksums that contradict each other are not the disk's fault, so the advice is different. */
+/** Rows that have valid checksums but contradict each other are not a disk fault, so they get different advice. */
 function reportInconsistency<T>(store: StateStore, check: () => T): T {
   try {
     return check();

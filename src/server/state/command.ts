@@ -1,4 +1,4 @@
-/** The bytes of a log entry: one replicated command and the call that waits for it. */
+/** Encoding of Raft log entries. Each holds one replicated command and the ID of the request that is waiting for it. */
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../../proto/encoded.js";
 import { Command } from "../../../proto/gen/internal/command.js";
@@ -11,7 +11,7 @@ export interface DecodedCommand {
   readonly request: RequestId;
   readonly caller: Caller;
   readonly body: CommandBody;
-  /** Of a time mark: its packed span (milliseconds.ts), if it has one. */
+  /** For a time mark, its packed span (see milliseconds.ts), if any. */
   readonly span?: number;
 }
 
@@ -21,7 +21,7 @@ export function encodeCommand(request: RequestId, body: CommandBody, caller: Cal
   return encoded((writer) => Command.encode(command, writer));
 }
 
-/** The span travels in a field of the caller that released members ignore; they would stop at a new field. */
+/** The span is carried in a caller field that released versions ignore. A new field would make them halt. */
 export function encodeTimeMark(
   request: RequestId,
   mark: { readonly seconds: number; readonly span: number },
@@ -48,20 +48,16 @@ function callerOf(caller: Command["caller"]): Caller {
   return { kind: "user", name: caller.user, authRevision: safe(caller.authRevision) };
 }
 
-/** Reads messages whose every field counts. Generated code skips those that it does not know; it asks the reader to. */
+/** A protobuf reader that rejects unknown fields. The generated code calls `skip` for each of them. */
 class StrictReader extends BinaryReader {
   override skip(): never {
     invariant(false, unknown, { at: this.pos });
   }
 }
 
-const unknown =
-  "a log entry holds a command, or a part of one, that this litecd does not know: a newer one wrote it; upgrade this member";
+const unknown = "a log entry contains an unknown command or field, written by a newer litecd; upgrade this member";
 
-/**
- * A command that this version does not know stops the member, and so does any field, however deep inside: skipping it would make
- * the members differ.
- */
+/** An unknown command or an unknown field at any depth halts the member, because skipping it would make the members diverge. */
 export function decodeCommand(data: Uint8Array): DecodedCommand {
   const { origin, boot, sequence, caller, body } = Command.decode(new StrictReader(data));
   invariant(body !== undefined, unknown, { boot, sequence });
@@ -70,9 +66,9 @@ export function decodeCommand(data: Uint8Array): DecodedCommand {
   return span === 0 ? command : { ...command, span };
 }
 
-/** A number of the wire as the state's: no member writes one beyond 2^53. */
+/** Converts a protobuf integer to a `number`. No member writes values above 2^53. */
 function safe(value: bigint): number {
   const number = Number(value);
-  invariant(Number.isSafeInteger(number), "a log entry holds a number that no member writes", { value });
+  invariant(Number.isSafeInteger(number), "a log entry contains an out-of-range number", { value });
   return number;
 }

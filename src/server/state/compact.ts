@@ -1,4 +1,4 @@
-/** Compaction: for readers old revisions are gone at once; from the file they are deleted in small steps. */
+/** MVCC compaction. Old revisions become unreadable at once, and are physically deleted in small steps. */
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value.js";
 import type { ReadPoint } from "./range.js";
@@ -6,15 +6,15 @@ import { revisionId, revisionOf } from "./revisions.js";
 import type { StateStore } from "./store.js";
 
 /**
- * Makes everything before `target` unreadable, inside the batch's transaction, and returns the new compact revision.
- * Throws WireError FutureRev or Compacted.
+ * Makes all revisions before `target` unreadable, inside the batch's transaction, and returns the new compact revision. Throws WireError
+ * FutureRev or Compacted.
  */
 export function compact(store: StateStore, { revision, compactRevision }: ReadPoint, target: bigint): number {
   if (target > BigInt(revision)) throw new WireError(status.FutureRev);
   if (target <= BigInt(compactRevision)) throw new WireError(status.Compacted);
   const { meta, compactCursor } = store.tables;
   meta.putNumber("compact_revision", Number(target));
-  // Tombstones at the former compact revision were kept; from now on they are garbage, so the walk starts with them.
+  // Tombstones at the previous compact revision were retained and are garbage from here on, so deletion starts with them.
   const first = revisionId(Math.max(compactRevision, 0), 0);
   const pending = compactCursor.get();
   if (pending === undefined || pending > first) compactCursor.put(first);
@@ -22,7 +22,7 @@ export function compact(store: StateStore, { revision, compactRevision }: ReadPo
 }
 
 export interface CompactedStep {
-  /** Stored revisions that are gone. */
+  /** Number of stored changes that were deleted. */
   readonly deleted: number;
   /** False if nothing is left to do. */
   readonly more: boolean;
@@ -31,8 +31,8 @@ export interface CompactedStep {
 const nothingLeft: CompactedStep = { deleted: 0, more: false };
 
 /**
- * Deletes what is garbage among the next `rowsMax` rows up to the compact revision. Local: members may be at different steps,
- * and no permitted read can tell.
+ * Deletes the garbage among the next `rowsMax` rows up to the compact revision. This is not replicated: members may be at different steps,
+ * but no valid read can observe the difference.
  */
 export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
   const { compactCursor, revisions, moments, spans } = store.tables;
@@ -56,7 +56,7 @@ export function compactStep(store: StateStore, compactRevision: number, rowsMax:
       });
 }
 
-/** Drops the tombstones before `end`, which are garbage; the one at the compact revision stays for watchers that start there. */
+/** Deletes the tombstones before `end`. Tombstones at the compact revision are retained for watchers that start there. */
 function dropTombstones({ tables: { revisions, keys } }: StateStore, first: bigint, end: bigint): number {
   for (const { id, kv } of revisions.tombstones(first, end)) keys.forget(decodePair(kv).key, id);
   return revisions.dropTombstones(first, end);

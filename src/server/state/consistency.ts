@@ -29,7 +29,7 @@ export function checkConsistency(database: Database): void {
   database.readSnapshot(() => {
     // Unlike quick_check, this also compares each index with its table.
     const [verdict] = database.rawStatement<[], [string]>("PRAGMA integrity_check(1)").get() ?? [];
-    assertConsistent(verdict === "ok", () => "its pages or indexes do not fit together");
+    assertConsistent(verdict === "ok", () => "its pages or indexes are corrupt");
     tables.meta.verify();
     tables.meta.clusterId();
     const bounds = readBounds(tables);
@@ -48,7 +48,7 @@ export interface HistoryBounds {
   readonly compactRevision: number;
   /** Revisions up to this one were converted from etcd; 0 if there are none. */
   readonly convertedRevision: number;
-  /** From this change on, the history has no gaps. */
+  /** The history has no gaps from this change on. */
   readonly wholeFrom: bigint;
   /** The first change after the compact revision. */
   readonly uncompactedFrom: bigint;
@@ -93,7 +93,7 @@ function beyond(what: string, found: number, revision: number): string {
   return `${what} revision ${found}, but its stored revision is ${revision}`;
 }
 
-/** Reading a row checks its checksum. */
+/** Reading a row verifies its checksum. */
 function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBounds): void {
   const { meta, leases, members, removed, alarms, moments, spans, users, roles, permissions } = tables;
   leases.all();
@@ -107,7 +107,7 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
     permissions.all().every(({ role }) => known.has(role)),
     () => "a permission belongs to a missing role",
   );
-  // The root role can be granted without being added. Users converted from etcd are taken as etcd had them.
+  // The root role can be granted without being added. Users converted from etcd are accepted as they are.
   const granted = users.all().every((user) => user.roles.every((role) => role === "root" || known.has(role)));
   assertConsistent(granted || convertedRevision > 0, () => "a user has a missing role");
   const canLogIn = meta.number("auth_enabled") !== 1 || users.all().some(({ name }) => name === "root");
@@ -135,14 +135,14 @@ function checkChanges(database: Database, tables: StateTables, bounds: HistoryBo
   }
 }
 
-/** A change, the former change of its key, and the key's version after it (0 for a tombstone). */
+/** A change, the previous change of its key, and the key's version after the change (0 for a tombstone). */
 interface Link {
   readonly id: bigint;
   readonly previous: bigint;
   readonly version: bigint;
 }
 
-/** Whether compaction cannot have deleted the predecessor. That of a first version is a tombstone, which is deleted earlier. */
+/** Whether the predecessor must still exist despite compaction. A first version's predecessor is a tombstone, which is deleted earlier. */
 export function mustKeepPrevious(bounds: HistoryBounds, { id, previous, version }: Link): boolean {
   return previous >= bounds.uncompactedFrom || (id >= bounds.wholeFrom && version !== 1n);
 }
@@ -162,14 +162,14 @@ function checkKeys(database: Database, tables: StateTables, bounds: HistoryBound
   }
 }
 
-/** etcd tolerates keys whose lease is gone, so keys that were converted from it are exempt. */
+/** etcd tolerates keys whose lease is gone, so keys converted from etcd are exempt. */
 export function checkLease({ leases }: StateTables, { convertedRevision }: HistoryBounds, row: KeyRow): void {
   if (row.lease === 0n || row.createRevision <= convertedRevision) return;
   const lease = (): string => BigInt.asUintN(64, row.lease).toString(16);
   assertConsistent(leases.get(row.lease) !== undefined, () => `a key is attached to the missing lease ${lease()}`);
 }
 
-/** Returns the change that a key's row points to, which must be that key's and agree with the row. */
+/** Returns the change that a key's row points to, after verifying that it belongs to that key and matches the row. */
 export function checkNewestChange({ revisions }: StateTables, row: KeyRow & KeyRef): StoredRevision {
   const change = revisions.find(row.id);
   if (change === undefined) throw new Inconsistent(danglingKey(row.id));
@@ -188,7 +188,7 @@ function danglingKey(id: bigint): string {
   return `a key points to a missing change of revision ${revisionOf(id)}`;
 }
 
-/** Runs only for a file that is refused, so it may look up every key. */
+/** Runs only for a file that has already failed the check, so it can afford to look up every key. */
 function describeImbalance(database: Database): string {
   const dangling = ofBothTables(
     (table) => `SELECT id FROM ${table} c WHERE NOT EXISTS (SELECT 1 FROM rev WHERE id = c.id)`,
@@ -199,7 +199,7 @@ function describeImbalance(database: Database): string {
 
 const idView = new DataView(new ArrayBuffer(8));
 
-/** A sum of 64 bits of hash over pairs of key and change id. Zero if every pair was added and subtracted equally often. */
+/** A sum of 64-bit hashes of (key, change id) pairs. Zero if every pair was added and subtracted equally often. */
 class ReferenceBalance {
   #low = 0;
   #high = 0;

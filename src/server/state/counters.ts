@@ -1,14 +1,15 @@
-/** The numbers that describe how far the state is. Kept in memory, stored in the transaction of each batch. */
+/**
+ * The state's counters: revision, compact revision, applied index and applied term. Held in memory and saved in each batch's transaction.
+ */
 import { invariant } from "../../base/invariant.js";
 import type { ReadPoint } from "./range.js";
 import type { StateSource, StateStore } from "./store.js";
 
 /** Revision of a store before its first write. */
 const firstRevision = 1;
-/** What etcd calls the compact revision before the first compaction. */
+/** etcd's value for the compact revision before the first compaction. */
 const neverCompacted = -1;
 
-/** How far a state is. */
 export interface CounterValues extends ReadPoint {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
@@ -20,28 +21,32 @@ export class Counters implements CounterValues {
   appliedIndex = 0;
   appliedTerm = 0;
 
-  /** Reads the numbers of the store's current file, which may be another one than before, but not an older state. */
+  /** Loads the counters from the store's current file. The file may have been replaced, but never by an older state. */
   load({ tables: { meta } }: StateSource): void {
     const before = { revision: this.revision, appliedIndex: this.appliedIndex };
     this.revision = meta.number("revision") ?? firstRevision;
     this.compactRevision = meta.number("compact_revision") ?? neverCompacted;
     this.appliedIndex = meta.number("applied_index") ?? 0;
     this.appliedTerm = meta.number("applied_term") ?? 0;
-    // The revision is never derived from the rows that are left: compaction may delete the newest one.
+    // The revision is never derived from the remaining rows, because compaction may delete the latest one.
     const { revision, compactRevision, appliedIndex } = this;
     invariant(revision >= compactRevision, "the revision is older than the compact revision", {
       revision,
       compactRevision,
     });
-    invariant(appliedIndex >= before.appliedIndex && revision >= before.revision, "a state file went back in time", {
-      appliedIndex: before.appliedIndex,
-      newAppliedIndex: appliedIndex,
-      revision: before.revision,
-      newRevision: revision,
-    });
+    invariant(
+      appliedIndex >= before.appliedIndex && revision >= before.revision,
+      "a state file is older than the state that it replaces",
+      {
+        appliedIndex: before.appliedIndex,
+        newAppliedIndex: appliedIndex,
+        revision: before.revision,
+        newRevision: revision,
+      },
+    );
   }
 
-  /** Stores what applying moved; compaction stores its own revision. */
+  /** Saves the counters that applying changed. Compaction saves the compact revision itself. */
   save({ tables: { meta } }: StateStore, before: { readonly revision: number; readonly appliedTerm: number }): void {
     meta.putNumber("applied_index", this.appliedIndex);
     if (this.appliedTerm !== before.appliedTerm) meta.putNumber("applied_term", this.appliedTerm);

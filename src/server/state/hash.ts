@@ -1,7 +1,4 @@
-/**
- * Hashes over the state, for comparing members: etcd's HashKV, one over everything, and one that rolls along as entries are
- * applied.
- */
+/** State hashes for comparing members: etcd's HashKV, a hash of the entire state, and a rolling hash updated as entries are applied. */
 import { status, WireError } from "../../../proto/status.js";
 import { crc32 } from "../sqlite/checksum.js";
 import { keyFieldBytes } from "./key-value.js";
@@ -15,8 +12,8 @@ import type { Compaction, HashResult } from "./types.js";
 const positionMask = (1n << positionBits) - 1n;
 
 /**
- * etcd's HashKV over what a reader at `requested` could still see or watch (0: the newest revision).
- * How far physical compaction has come makes no difference. Throws WireError FutureRev or Compacted.
+ * Computes etcd's HashKV over everything that can still be read or watched up to `requested` (0 means the latest revision). The progress of
+ * physical compaction does not affect the result. Throws WireError FutureRev or Compacted.
  */
 export function hashKv(store: StateSource, { revision, compactRevision }: ReadPoint, requested: number): HashResult {
   if (requested > revision) throw new WireError(status.FutureRev);
@@ -26,8 +23,8 @@ export function hashKv(store: StateSource, { revision, compactRevision }: ReadPo
   const uncompacted = revisionId(compactRevision + 1, 0);
   const end = revisionId(hashRevision + 1, 0);
   let hash = crc32c(Buffer.from("key"));
-  // Of what is compacted only the pairs that are alive at the hashed revision count, and they come first. If none is alive
-  // there, etcd leaves out nothing, which means what the compaction itself has kept.
+  // From the compacted history, only pairs that are live at the hashed revision are hashed, and they come first. If no key is live at that
+  // revision, etcd skips nothing and so hashes everything that the compaction retained.
   const bound = isEmpty(store, end) ? uncompacted : end;
   for (const row of scanner.pastChanges(bound, uncompacted)) hash = hashChange(revisions.checked(row), hash);
   for (const change of revisions.between(uncompacted, end)) hash = hashChange(change, hash);
@@ -35,11 +32,11 @@ export function hashKv(store: StateSource, { revision, compactRevision }: ReadPo
 }
 
 /**
- * What HashKV said at the revision of a compaction before it. Undefined if some of it is deleted: after a restart, or in a state
- * that came from another member.
+ * Returns the HashKV at a compaction's revision as it was before that compaction. Returns undefined if some of the input has been deleted,
+ * which can happen after a restart or in a state received from another member.
  *
- * If the store is empty at that revision, etcd's hash changes with the compaction and this one does not. It must stay so: members
- * of released versions compare it with theirs, and raise a CORRUPT alarm if it differs.
+ * If the store is empty at that revision, compaction changes etcd's hash but not this one. Do not change this: members running released
+ * versions compare this hash with theirs and raise a CORRUPT alarm on a mismatch.
  */
 export function hashCompaction(
   store: StateSource,
@@ -51,7 +48,7 @@ export function hashCompaction(
   return hashKv(store, { revision: newest, compactRevision: previous }, revision);
 }
 
-/** Whether no key was alive before the change `bound`. */
+/** Whether no key was live just before the change `bound`. */
 function isEmpty({ tables: { scanner } }: StateSource, bound: bigint): boolean {
   const interval: Interval = { kind: "from", from: new Uint8Array(0) };
   return scanner.past({ interval, order: "keyAscending", filter: undefined, rowsMax: 1 }, bound).length === 0;
@@ -62,14 +59,13 @@ function hashChange({ id, deleted, kv }: StoredRevision, hash: number): number {
   name.writeBigInt64BE(id >> positionBits, 0);
   name.writeBigInt64BE(id & positionMask, 9);
   if (deleted) name.write("t", 17);
-  // etcd keeps only the key in a tombstone.
+  // etcd stores only the key in a tombstone.
   const stored = deleted ? kv.subarray(0, keyFieldBytes(kv)) : kv;
   return crc32c(stored, crc32c(name, hash));
 }
 
 /**
- * Hash over keys, leases, members, alarms, versions, users, roles, times and the rolling hash; comparable between members of this
- * implementation only.
+ * Hashes keys, leases, members, alarms, versions, users, roles, timestamps and the rolling hash. Comparable only between litecd members.
  */
 export function hashAll(store: StateSource, point: ReadPoint): number {
   const { leases, members, removed, alarms, marks, meta, users, roles, permissions } = store.tables;
@@ -87,7 +83,7 @@ export function hashAll(store: StateSource, point: ReadPoint): number {
   return crc32c(Buffer.from(text), hashMoments(store, point, hashKv(store, point, 0).hash));
 }
 
-/** Without those that compaction deletes. */
+/** Hashes the revision timestamps, excluding those that compaction deletes. */
 function hashMoments({ tables: { moments } }: StateSource, { compactRevision }: ReadPoint, former: number): number {
   let hash = former;
   let from = moments.of(compactRevision)?.first ?? 0;
@@ -100,12 +96,12 @@ function hashMoments({ tables: { moments } }: StateSource, { compactRevision }: 
   }
 }
 
-/** Of CRC-32C (Castagnoli), which etcd uses for HashKV; Node offers only the other polynomial. */
+/** The CRC-32C (Castagnoli) polynomial, which etcd uses for HashKV. Node only provides the IEEE polynomial. */
 const polynomial = 0x82f63b78;
 
-/** Bytes that are taken at once: one by one a gigabyte takes four seconds instead of half a one. */
+/** Bytes per step (slicing-by-8). A gigabyte takes half a second this way, and four seconds byte by byte. */
 const stepBytes = 8;
-/** What each value of a byte comes to after so many further bytes: 256 numbers for each of 0 to 7 bytes. */
+/** Slicing-by-8 lookup tables: the CRC of each of the 256 byte values, followed by 0 to 7 more bytes. */
 const tables = new Int32Array(stepBytes * 256);
 for (let at = 0; at < tables.length; at++) {
   let value = at < 256 ? at : (tables[at - 256] ?? 0);
@@ -117,7 +113,7 @@ function entry(followingBytes: number, byte: number | undefined): number {
   return tables[followingBytes * 256 + ((byte ?? 0) & 0xff)] ?? 0;
 }
 
-/** CRC-32C of `bytes`, or of what `previous` covers followed by `bytes`. */
+/** Returns the CRC-32C of `bytes`, continuing from `previous`. */
 export function crc32c(bytes: Uint8Array, previous = 0): number {
   let crc = ~previous;
   let at = 0;
@@ -134,20 +130,20 @@ export function crc32c(bytes: Uint8Array, previous = 0): number {
 const changeBytes = Buffer.alloc(21);
 const indexBytes = Buffer.alloc(8);
 
-/** Applied entries from one mark to the next. */
+/** Number of applied entries between hash marks. */
 const markIntervalEntries = 1024;
 
 /**
- * A rolling hash over everything that applying has changed: members that applied the same log must have the same one, so a
- * difference is a proof that they have drifted apart. It takes in only what is the same on every member: how far compaction has
- * come physically, and what it left behind as the predecessor of a change, is not.
+ * A rolling hash of every change made by applying entries. Members that applied the same log must have the same hash, so a mismatch proves
+ * that they have diverged. Only state that is identical on all members is hashed. That excludes the progress of physical compaction, and
+ * the predecessor link of a change, which depends on that progress.
  */
 export class StateHash {
   readonly #interval: number;
   #value = 0;
   #index = 0;
 
-  /** All members of a cluster need the same interval, or their marks never meet. */
+  /** All members of a cluster must use the same interval, or their marks cannot be compared. */
   constructor(interval = markIntervalEntries) {
     this.#interval = interval;
   }
@@ -161,12 +157,12 @@ export class StateHash {
     this.#value = meta.number("state_hash") ?? 0;
   }
 
-  /** What follows is done by this entry. */
+  /** Attributes the following changes to the entry at `index`. */
   begin(index: number): void {
     this.#index = index;
   }
 
-  /** One change of a key; `checksum` is that of its encoded pair. */
+  /** Hashes one change of a key. `checksum` is the checksum of its encoded pair. */
   change(id: bigint, deleted: boolean, checksum: number): void {
     changeBytes.writeDoubleLE(this.#index, 0);
     changeBytes.writeBigInt64LE(id, 8);
@@ -175,20 +171,20 @@ export class StateHash {
     this.#value = crc32(changeBytes, this.#value);
   }
 
-  /** A change of anything else, in words that tell it from every other one. */
+  /** Hashes any other change. `fields` must distinguish it from every other change. */
   note(...fields: readonly (string | number | bigint | boolean | readonly string[])[]): void {
     indexBytes.writeDoubleLE(this.#index, 0);
     const text = JSON.stringify(fields, (_key, value: unknown) => (typeof value === "bigint" ? `${value}n` : value));
     this.#value = crc32(text, crc32(indexBytes, this.#value));
   }
 
-  /** The entry is done: marks the hash if it is the turn of this index. */
+  /** Finishes the entry, and stores a mark if its index is a multiple of the interval. */
   end({ tables: { marks } }: StateStore): void {
     if (this.#index % this.#interval !== 0) return;
     marks.insert({ index: this.#index, hash: this.#value } satisfies StoredMark);
   }
 
-  /** Stores the hash if it has moved since it was `before`. */
+  /** Saves the hash if it differs from `before`. */
   save({ tables: { meta } }: StateStore, before: number): void {
     if (this.#value !== before) meta.putNumber("state_hash", this.#value);
   }

@@ -1,25 +1,25 @@
 /**
- * Periods that are missing from the history: from the last write in a backup until the cluster that was restored from it started.
- * The original cluster may have changed keys meanwhile.
+ * Periods that are missing from the history: from the last write in a backup until the start of the cluster restored from it. The original
+ * cluster may have changed keys during that time.
  */
 import { unpackSpan } from "./milliseconds.js";
 import type { MetaTable } from "./small-tables.js";
 
-/** In ms since 1970, both ends excluded. */
+/** In Unix ms. Both ends are exclusive. */
 export interface HistoryGap {
   readonly fromMs: number;
   /** Undefined until the restored cluster has written a time mark. */
   readonly untilMs?: number;
 }
 
-/** Beyond this number the two oldest gaps are merged. */
+/** Maximum number of gaps. Beyond it, the two oldest are merged. */
 const gapsMax = 16;
 
 export function historyGaps(meta: MetaTable): readonly HistoryGap[] {
   return JSON.parse(meta.text("history_gaps") ?? "[]") as HistoryGap[];
 }
 
-/** Starts a gap at the newest time in a state that is being restored. */
+/** Starts a gap at the latest timestamp of a state that is being restored. */
 export function openGap(meta: MetaTable): void {
   const seconds = meta.number("time_sure") ?? 0;
   if (seconds === 0 || hasOpenGap(meta)) return;

@@ -1,4 +1,4 @@
-/** What is left of the changes of keys: the pair that a change replaced, and all changes since a revision, for watchers. */
+/** Reads MVCC history for watchers: the pair that a change replaced (prev_kv), and all changes since a revision. */
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value.js";
 import type { ReadPoint } from "./range.js";
@@ -7,7 +7,7 @@ import type { StateSource } from "./store.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "./types.js";
 import { type PreviousReader, StoredChange } from "./write.js";
 
-/** Reads what a change replaced: the pair as it was one revision earlier. */
+/** Returns a function that reads the pair that a change replaced, as of one revision earlier. */
 export function previousReader(store: StateSource, compactRevision: () => number): PreviousReader {
   return (id) => {
     const revision = revisionOf(id);
@@ -19,10 +19,10 @@ export function previousReader(store: StateSource, compactRevision: () => number
   };
 }
 
-/** Of a store that was never written to: no change has it. */
+/** Revision of a store that was never written to. No change has this revision. */
 const revisionBeforeWrites = 1;
 
-/** What to read: whole revisions from `from` on, until one of the limits is reached; at least one revision. */
+/** Requests whole revisions starting at `from` until a limit is reached. At least one revision is read. */
 export interface ChangesRequest {
   readonly from: number;
   readonly revisionsMax: number;
@@ -32,7 +32,10 @@ export interface ChangesRequest {
 
 const noPaging: ChangePage = { position: 0, changesMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
 
-/** Oldest first; whole revisions unless there is a page. Throws WireError Compacted if `from` is older than the compact revision. */
+/**
+ * Returns changes oldest first, in whole revisions unless `page` is set. Throws WireError Compacted if `from` is older than the compact
+ * revision.
+ */
 export function changesSince(
   store: StateSource,
   { revision, compactRevision }: ReadPoint,
@@ -69,21 +72,21 @@ export function changesSince(
     bytes += row.kv.length;
     count += 1;
   }
-  // The newest revision has a change, too.
+  // The latest revision must have a change too.
   const end = revisionId(revision, 0);
   if (!isCut && end >= whole && end >= first && (former ?? 0n) < end) revisions.missing(end);
   return found;
 }
 
 /**
- * From this change on nothing may be missing: of what is compacted only a part is left, and what came from elsewhere may have
+ * Returns the change id from which the history must have no gaps. Compacted history is only partly retained, and imported history may have
  * gaps.
  */
 export function wholeSince({ tables: { meta } }: Pick<StateSource, "tables">, compactRevision: number): bigint {
   return revisionId(Math.max(compactRevision, meta.number("gaps_until") ?? revisionBeforeWrites) + 1, 0);
 }
 
-/** Whether one change can come right after another one: the next in its revision, or the first of the next revision. */
+/** Whether `id` can directly follow `former`, as the next change in its revision or the first change of the next revision. */
 export function follows(id: bigint, former: bigint): boolean {
   return id === former + 1n || id === revisionId(revisionOf(former) + 1, 0);
 }

@@ -1,4 +1,4 @@
-/** Looks into a state file that no member runs on: a copy that was just made, or a snapshot that came from elsewhere. */
+/** Inspects and validates a state file that no member is using, such as a fresh copy or a received snapshot. */
 import { existsSync, statSync } from "node:fs";
 import { InvariantError } from "../../base/invariant.js";
 import type { Membership } from "../raft/types.js";
@@ -10,7 +10,7 @@ import { checkConsistency, Inconsistent } from "./consistency.js";
 import { stateSchema } from "./schema.js";
 import { MemberTable, MetaTable, membershipOf } from "./small-tables.js";
 
-/** What a state file says of itself. */
+/** Summary of a state file. */
 export interface StateFileFacts {
   readonly clusterId: bigint;
   readonly appliedIndex: number;
@@ -20,14 +20,14 @@ export interface StateFileFacts {
   readonly sizeBytes: number;
 }
 
-/** A state file that came from elsewhere: its facts, or why it cannot be used. */
+/** Result of checking a state file: its summary, or why it cannot be used. */
 export type Reception =
   | { readonly kind: "sound"; readonly facts: StateFileFacts }
   | { readonly kind: "refused"; readonly why: string };
 
 /**
- * Checks all of a file without changing it: its pages, the checksum of every row, and that its tables hold one consistent state.
- * Throws StorageRefused (`olderVersion`, `unsupportedVersion`), and StorageFailure if the file cannot be read.
+ * Checks an entire file without changing it: its pages, every row's checksum, and the consistency of its tables. Throws StorageRefused
+ * (`olderVersion`, `unsupportedVersion`), or StorageFailure if the file cannot be read.
  */
 export function checkStateFile(path: string): Reception {
   const why = findDamage(path);
@@ -36,7 +36,7 @@ export function checkStateFile(path: string): Reception {
   return facts === undefined ? damaged : { kind: "sound", facts };
 }
 
-/** The check of {@link checkStateFile}, also for a state that has no cluster yet. Returns what is wrong, if anything is. */
+/** Runs the same check as {@link checkStateFile}, but also accepts a state without a cluster ID. Returns the problem, if any. */
 export function findDamage(path: string): string | undefined {
   if (!existsSync(path)) return unusable;
   try {
@@ -49,7 +49,7 @@ export function findDamage(path: string): string | undefined {
   }
 }
 
-/** The facts of a file that passes {@link checkStateFile}; undefined for any other. */
+/** Returns the summary of a file that passes {@link checkStateFile}, otherwise undefined. */
 export function inspectStateFile(path: string): StateFileFacts | undefined {
   const checked = checkStateFile(path);
   return checked.kind === "sound" ? checked.facts : undefined;
@@ -67,7 +67,7 @@ export function receiveStateFile(path: string): Reception {
   return migrateStateFile(path) ? checkStateFile(path) : damaged;
 }
 
-/** Brings a file to the current schema. False if it is damaged or no state file. Throws StorageRefused and StorageFailure. */
+/** Upgrades a file to the current schema. Returns false if it is damaged or not a state file. Throws StorageRefused or StorageFailure. */
 export function migrateStateFile(path: string): boolean {
   try {
     bringFileUpToDate(path, stateSchema);
@@ -78,10 +78,10 @@ export function migrateStateFile(path: string): boolean {
   }
 }
 
-const unusable = "it is damaged or no state file";
+const unusable = "it is damaged or not a state file";
 const damaged: Reception = { kind: "refused", why: unusable };
 
-/** What a file says that was just written from a sound one; undefined if it holds no state. */
+/** Returns the summary without checking the file, for a fresh copy of a valid state. Undefined if the file holds no state. */
 export function readStateFacts(path: string): StateFileFacts | undefined {
   return withFile(path, factsOf, "read");
 }
@@ -108,7 +108,7 @@ function openFile(path: string, older: "refused" | "read"): Database {
   });
 }
 
-/** Reads two tables that are the same in all versions that a file can go back to. */
+/** Reads only two tables, which are the same in every schema version that a file can be downgraded to. */
 function factsOf(database: Database): StateFileFacts | undefined {
   const [meta, members] = [new MetaTable(database), new MemberTable(database)];
   return database.read(() => {
@@ -125,7 +125,10 @@ function factsOf(database: Database): StateFileFacts | undefined {
   });
 }
 
-/** Damage, or another program's file. Such a file can also break invariants: the page size, or the length of an id. */
+/**
+ * Whether the error indicates damage or another application's file. Such a file can also violate invariants, such as the page size or the
+ * length of an ID.
+ */
 function isUnusable(error: unknown): boolean {
   if (error instanceof StorageFailure) return error.reason === "corrupt";
   if (error instanceof StorageRefused) return error.reason === "foreign";

@@ -1,17 +1,17 @@
 /**
- * KeyValue in wire form, written and read by hand: this runs once for every change and for every pair of a range, and the
- * generated code is several times slower.
+ * Hand-written protobuf encoding and decoding of KeyValue. It runs for every change and every pair in a range, and the generated code is
+ * several times slower.
  */
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 
 export const noBytes = new Uint8Array(0);
 
-/** Room for the six tags, two lengths and four numbers. */
+/** Space for six tags, two lengths and four numbers. */
 const overheadBytesMax = 64;
 
 let scratch = Buffer.alloc(4096);
 
-/** A pair before it is a message: revisions as numbers, as everywhere inside the server. */
+/** The server's internal form of a KeyValue, with revisions as numbers. */
 export interface Pair {
   readonly key: Uint8Array;
   readonly createRevision: number;
@@ -21,7 +21,7 @@ export interface Pair {
   readonly lease: bigint;
 }
 
-/** The message of a pair. Shares the bytes. */
+/** Converts a pair to a KeyValue message without copying the key or value. */
 export function toKeyValue({ key, createRevision, modRevision, version, value, lease }: Pair): KeyValue {
   return {
     key,
@@ -33,12 +33,12 @@ export function toKeyValue({ key, createRevision, modRevision, version, value, l
   };
 }
 
-/** What a deletion shows: the key and the revision that deleted it. */
+/** Returns the pair for a deletion, which has only the key and the deleting revision. */
 export function tombstonePair(key: Uint8Array, modRevision: number): Pair {
   return { key, createRevision: 0, modRevision, version: 0, value: noBytes, lease: 0n };
 }
 
-/** The wire form of a pair, fields in order and zeros left out. The bytes are valid until the next call. */
+/** Encodes a pair with its fields in order and zero values omitted. The result is valid only until the next call. */
 export function encodePair(pair: Pair): Uint8Array {
   const sizeMax = pair.key.length + pair.value.length + overheadBytesMax;
   if (scratch.length < sizeMax) scratch = Buffer.alloc(sizeMax * 2);
@@ -51,7 +51,7 @@ export function encodePair(pair: Pair): Uint8Array {
   return scratch.subarray(0, end);
 }
 
-/** The pair in wire form, whose key and value are views of the bytes. Throws what the generated code throws. */
+/** Decodes a pair. Its key and value are views of `bytes`. Throws the same errors as the generated code. */
 export function decodePair(bytes: Uint8Array): KeyValue {
   const pair: KeyValue = { key: noBytes, createRevision: 0n, modRevision: 0n, version: 0n, value: noBytes, lease: 0n };
   for (let at = 0; at < bytes.length; ) {
@@ -73,12 +73,12 @@ export function decodePair(bytes: Uint8Array): KeyValue {
   return pair;
 }
 
-/** Where the last varint ended; beyond everything if it did not. */
+/** End offset of the last varint read, or Infinity if it was unterminated. */
 let varintEnd = 0;
 
 const varintBytesMax = 10;
 
-/** Not exact beyond the safe integers; see {@link integer}. */
+/** Inexact above the safe integer range; see {@link integer}. */
 function readVarint(bytes: Uint8Array, start: number): number {
   let at = start + 1;
   let byte = bytes[start] ?? 0;
@@ -91,7 +91,7 @@ function readVarint(bytes: Uint8Array, start: number): number {
   return value;
 }
 
-/** The varint that begins at `start` and was just read as `value`, in two's complement. */
+/** Returns the exact signed 64-bit value of the varint at `start`, which was just read as `value`. */
 function integer(bytes: Uint8Array, start: number, value: number): bigint {
   if (value <= Number.MAX_SAFE_INTEGER) return BigInt(value);
   let exact = 0n;
@@ -105,7 +105,7 @@ export function keyFieldBytes(kv: Uint8Array): number {
   return varintEnd + length;
 }
 
-/** The key of an encoded pair; a view of its bytes. */
+/** Returns the key of an encoded pair as a view of its bytes. */
 export function keyOf(kv: Uint8Array): Uint8Array {
   const length = readVarint(kv, 1);
   return kv.subarray(varintEnd, varintEnd + length);
@@ -125,7 +125,7 @@ function writeNumber(tag: number, value: number, at: number): number {
   return writeVarint(value, at + 1);
 }
 
-/** Two's complement, as protobuf writes int64: a negative number takes ten bytes. */
+/** Writes an int64 in two's complement, as protobuf does. A negative number takes ten bytes. */
 function writeSigned(tag: number, value: bigint, at: number): number {
   if (value === 0n) return at;
   scratch[at] = tag;

@@ -1,48 +1,47 @@
 /**
- * The newest change of each key, without its value, in two tables that share no key: `cur`, and `young` for keys that were written
- * for the first time lately.
+ * The key index: the latest change of each key, without its value. It consists of two tables with disjoint keys: the main table `cur`, and
+ * the staging table `young` for recently created keys.
  *
- * New keys seldom come side by side. In a large table each of them changes a page of its own, which costs more than all the rest of a
- * put, so they wait in the small table, and move in the order of keys, when several go to each page. A store that is not large has no
- * young keys.
+ * New keys are rarely adjacent. In a large table each insert dirties a different page, which costs more than the rest of the put. So new
+ * keys go to the small staging table first, and are later moved in key order, several per page. Small stores do not use the staging table.
  */
 import { keyText } from "../../base/keys.js";
 import { type KeyRow, keyChecksum, RowCheck } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 
-/** A key and its newest change. */
+/** A key and the id of its latest change. */
 export interface KeyRef {
   readonly key: Uint8Array;
   readonly id: bigint;
 }
 
-/** What the tables have of a key, as {@link placeColumns} read it. */
+/** A key's row without the key itself, as selected by {@link placeColumns}. */
 export type StoredPlace = [id: bigint, crt: bigint, ver: bigint, lease: bigint, dead: bigint, crc: bigint | null];
 export const placeColumns = "c.id, c.crt, c.ver, c.lease, c.dead, c.crc";
 
-/** A row of the tables. */
+/** A full row of `cur` or `young`. */
 export type StoredKeyRow = [key: Buffer, ...StoredPlace];
 export const keyColumns = `c.key, ${placeColumns}`;
 
-/** A row of their indexes of leases. */
+/** A row of the lease index of either table. */
 type AttachedRow = [lease: bigint, key: Buffer];
 
-/** The text of a select over one of the tables. */
+/** Returns the SQL of a SELECT over one of the two tables. */
 export type SelectOfKeys = (table: "cur" | "young") => string;
 
-/** One select over both tables; its parameters come twice. */
+/** Combines the SELECT over both tables with UNION ALL. Its parameters must be bound twice. */
 export function ofBothTables(select: SelectOfKeys): string {
   return `${select("cur")} UNION ALL ${select("young")}`;
 }
 
 const zero = { createRevision: 0n, version: 0n, lease: 0n };
 
-/** After so many, what is known is forgotten: it takes about 2 MB. */
+/** The gap cache is cleared when it reaches this many entries, about 2 MB. */
 const gapsMax = 10_000;
 
-/** Where no key is: between two sound rows that are neighbours. New keys of one kind often come one after the other. */
+/** Cache of key ranges known to be empty, each between two adjacent verified rows. Similar new keys often arrive consecutively. */
 class Gaps {
-  /** Ends of the gaps, in order; they do not belong to them. */
+  /** Exclusive bounds of the gaps, sorted. */
   private readonly starts: string[] = [];
   private readonly ends: string[] = [];
 
@@ -51,7 +50,7 @@ class Gaps {
     return at >= 0 && key < (this.ends[at] ?? "");
   }
 
-  /** `from` is empty before the first key, and `to` undefined after the last one. */
+  /** `from` is empty for the gap before the first key, and `to` is undefined for the gap after the last key. */
   add(from: string, to: string | undefined): void {
     if (this.starts.length >= gapsMax) this.clear();
     const at = this.placeOf(from) + 1;
@@ -60,7 +59,7 @@ class Gaps {
     this.ends.splice(at, isKnown ? 1 : 0, to ?? beyondAllKeys);
   }
 
-  /** A key comes to lie in a gap, of which the rest is kept. */
+  /** Records an inserted key. If it falls in a gap, only the part after the key stays cached. */
   fill(key: string): void {
     const at = this.placeOf(key);
     if (at >= 0 && key < (this.ends[at] ?? "")) this.starts[at] = key;
@@ -71,7 +70,7 @@ class Gaps {
     this.ends.length = 0;
   }
 
-  /** The last gap that begins before a key; -1 if there is none. */
+  /** Returns the index of the last gap that starts before `key`, or -1. */
   private placeOf(key: string): number {
     let [low, high] = [0, this.starts.length];
     while (low < high) {
@@ -83,26 +82,26 @@ class Gaps {
   }
 }
 
-/** Texts of keys have one character a byte. */
+/** Sorts after every key, since key strings have one character per byte. */
 const beyondAllKeys = "\u0100";
 
-/** Which keys are young. */
+/** Limits of the staging table. */
 export interface YoungKeys {
-  /** Pages of the file from which on new keys are kept apart. */
+  /** File size, in pages, at which new keys start going to the staging table. */
   readonly fromPages: number;
-  /** So many stay when a transaction ends. */
+  /** Maximum number of staged keys at the end of a transaction. */
   readonly keysMax: number;
-  /** So many are moved in one go. */
+  /** Number of keys moved to the main table per batch. */
   readonly movedKeys: number;
 }
 
 /**
- * From 64 MiB on: below, most pages are in memory. More young keys would not fit there together with the pages that they go to. To
- * move some takes about a millisecond.
+ * Staging starts at 64 MiB; below that, most pages are cached. More staged keys would not fit in the cache together with their destination
+ * pages. Moving one batch takes about a millisecond.
  */
 const youngKeys: YoungKeys = { fromPages: 16_384, keysMax: 30_000, movedKeys: 256 };
 
-/** New keys between two looks at the size of a small file. */
+/** Number of inserts between size checks of a small file. */
 const insertsBetweenLooks = 1000;
 
 const beforeAllKeys = new Uint8Array(0);
@@ -112,17 +111,17 @@ export class KeyTable {
   readonly #youngKeys: YoungKeys;
   readonly #check: RowCheck;
   #isWriting = false;
-  /** Known to the connection that writes, since nobody else does. */
+  /** Used only by the writing connection. It stays valid because no other connection writes. */
   readonly #gaps = new Gaps();
-  /** The key that was looked up last, as long as nothing changes: a transaction compares a key, and then writes it. */
+  /** Result of the last lookup, valid until the next change. A transaction typically compares a key and then writes it. */
   #last: { readonly text: string; readonly row: KeyRow | undefined } | undefined;
-  /** Whether the file is so large that new keys are young. */
+  /** Whether the file is large enough for new keys to be staged. */
   #isLarge = false;
-  /** Keys that may come before the size of the file is looked at again. */
+  /** Inserts remaining until the next size check. */
   #insertsUntilLook = 0;
-  /** How many young keys there are, in a large file. */
+  /** Number of staged keys. Valid only if the file is large. */
   #young = 0;
-  /** The last one that was moved. */
+  /** The last key moved to the main table. */
   #moved: Uint8Array = beforeAllKeys;
   readonly #curRows: KeyRows;
   readonly #youngRows: KeyRows;
@@ -177,9 +176,8 @@ export class KeyTable {
   }
 
   /**
-   * To be called when a key is not found. If damage has made another key of it, the search has ended beside that one: so the
-   * checksums of its neighbours in both tables are looked at.
-   * Throws StorageFailure `corrupt`.
+   * Call when a key is not found. If corruption altered the key, the search ended next to the altered row, so this verifies the checksums
+   * of the neighbouring rows in both tables. Throws StorageFailure `corrupt`.
    */
   assertAbsent(key: Uint8Array): void {
     const beside = this.#beside.all(key, key, key, key).map((row) => keyText(this.checked(row).key));
@@ -189,7 +187,7 @@ export class KeyTable {
     this.#gaps.add(before.toSorted().at(-1) ?? "", after.toSorted()[0]);
   }
 
-  /** Does what a transaction is for, and then moves young keys if there are too many. */
+  /** Runs the body of a write transaction, then moves staged keys to the main table if there are too many. */
   write<T>(work: () => T): T {
     this.#isWriting = true;
     const result = work();
@@ -198,21 +196,21 @@ export class KeyTable {
     return result;
   }
 
-  /** The next keys after one, dead ones as well, in byte order. */
+  /** Returns the keys after `key` in byte order, including deleted keys. */
   after(key: Uint8Array, rowsMax: number): readonly (KeyRow & KeyRef)[] {
     return this.#after.all(key, key, rowsMax).map((row) => this.checked(row));
   }
 
-  /** The row, if its checksum is right; else StorageFailure `corrupt`. */
+  /** Returns the row if its checksum is valid. Otherwise throws StorageFailure `corrupt`. */
   checked([key, ...place]: StoredKeyRow): KeyRow & KeyRef {
     return { ...this.checkedPlace(key, place), key };
   }
 
-  /** The same, of a key that is known. */
+  /** Like `checked`, for a row that was selected without its key. */
   checkedPlace(key: Uint8Array, [id, createRevision, version, lease, dead, crc]: StoredPlace): KeyRow {
     const row = { id, createRevision, version, lease, dead: dead !== 0n };
     const readable = [id, createRevision, version, lease, dead].every((value) => typeof value === "bigint");
-    // Rows of a litecd that gave them no checksum get one when they change.
+    // Rows written by an older litecd have no checksum until they next change.
     const sound = readable && (crc === null || Number(crc) === keyChecksum(key, row));
     if (!sound) this.#check.fail("has a wrong checksum");
     return row;
@@ -243,16 +241,16 @@ export class KeyTable {
     if (this.#curRows.bury.run(id, crc, key).changes === 0) this.#youngRows.bury.run(id, crc, key);
   }
 
-  /** Drops the row of a deleted key, if `id` is still its newest change. */
+  /** Removes the row of a deleted key if `id` is still its latest change. */
   forget(key: Uint8Array, id: bigint): void {
     this.#last = undefined;
     const isYoung = this.#curRows.forget.run(key, id).changes === 0;
     if (isYoung) this.#young -= this.#youngRows.forget.run(key, id).changes;
-    // A gap may not lie in another one.
+    // Removing a key merges two gaps, and cached gaps must not be nested.
     this.#gaps.clear();
   }
 
-  /** Whether a new key is young. */
+  /** Whether a new key should go to the staging table. */
   #keepsApart(): boolean {
     if (this.#isLarge || this.#insertsUntilLook-- > 0) return this.#isLarge;
     this.#insertsUntilLook = insertsBetweenLooks;
@@ -261,7 +259,10 @@ export class KeyTable {
     return this.#isLarge;
   }
 
-  /** Moves the next young keys to the large table. Their checksums are looked at: a damaged key would come to lie elsewhere. */
+  /**
+   * Moves the next batch of staged keys to the main table. Verifies their checksums first, since a damaged key would be inserted at the
+   * wrong position.
+   */
   #moveSome(): void {
     const rows = this.#nextYoung.all(this.#moved, this.#youngKeys.movedKeys).map((row) => this.checked(row));
     const last = rows.at(-1)?.key;
@@ -274,7 +275,7 @@ export class KeyTable {
 
   /** Keys attached to a lease, in byte order. */
   ofLease(lease: bigint): readonly KeyRef[] {
-    // What the index has lost of a lease stands beside what it still has; see assertAbsent.
+    // A damaged index row of this lease would be adjacent to the lease's intact rows; see `assertAbsent`.
     for (const row of this.#besideLease.all(lease, lease, lease, lease)) this.#attached(row);
     return this.#ofLease.all(lease, lease).map((row) => this.#attached(row));
   }
@@ -299,20 +300,20 @@ export class KeyTable {
     return { keys: Number(keys), bytes: Number(bytes) };
   }
 
-  /** The key that a row of the index names, if it is attached to this lease; else StorageFailure `corrupt`. */
+  /** Returns the key of a lease index row. Throws StorageFailure `corrupt` if the key is not attached to that lease. */
   #attached([lease, key]: AttachedRow): KeyRef {
     const row = this.get(key);
-    if (row?.lease !== lease) this.#check.fail("does not fit the index of leases");
+    if (row?.lease !== lease) this.#check.fail("does not match the lease index");
     return { key, id: row.id };
   }
 
-  /** Whether a key is found by its lease. */
+  /** Whether the lease index contains the key. */
   isAttached(key: Uint8Array, lease: bigint): boolean {
     return this.#isAttached.get(lease, key, lease, key) !== undefined;
   }
 }
 
-/** The statements that change the rows of one table. */
+/** The write statements for one of the two tables. */
 class KeyRows {
   readonly insert: Statement<[Uint8Array, bigint, bigint, bigint, bigint, number]>;
   readonly update: Statement<[bigint, bigint, bigint, bigint, number, Uint8Array]>;
@@ -333,7 +334,7 @@ class KeyRows {
 
 const columns = "key, id, crt, ver, lease, dead, crc";
 
-/** Texts of the statements; their plans are pinned by tests. */
+/** Tests pin the query plans of these statements. */
 export const keySql = {
   get: ofBothTables((table) => `SELECT ${placeColumns} FROM ${table} c WHERE c.key = ?`),
   beside: ofBothTables(

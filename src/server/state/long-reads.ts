@@ -12,28 +12,28 @@ import type { Interval } from "./scan.js";
 import type { StateSource } from "./store.js";
 import type { WholeRead } from "./types.js";
 
-/** Keys that SQLite counts, filters or sorts in a few milliseconds. */
+/** Number of keys that SQLite can count, filter or sort in a few milliseconds. */
 const scannedKeysMax = 10_000;
-/** Pairs, and their bytes, that are decoded and encoded again in about 10 ms. */
+/** Number and total size of pairs that can be decoded and re-encoded in about 10 ms. */
 const pairsMax = 1000;
 const bytesMax = 4 * 2 ** 20;
-/** The size of this many pairs is not measured: the request size limit bounds each of them. */
+/** Up to this many pairs are read without measuring their size, since the request size limit bounds each of them. */
 const unmeasuredPairsMax = 4;
 /** Listing a lease can take several index seeks, to check the caller's permissions. */
 const leasesMax = 200;
-/** A read of an older revision follows each key's changes backwards, at a few microseconds per change. */
+/** Maximum changes to skip in a historical read, which follows each key's changes backwards at a few microseconds per change. */
 export const changesBackMax = 5000;
-/** A key changes at most once per revision, so even the longest piece may go back this far. */
+/** A key changes at most once per revision, so even the largest chunk can go back this many revisions cheaply. */
 const uncountedRevisionsMax = 2;
 
 /** One range or comparison of a request. */
 interface Lookup {
   readonly interval: Interval;
-  /** The most pairs that it loads. */
+  /** Maximum number of pairs that the lookup loads. */
   readonly loadsMax: number;
-  /** Set for an older revision: the id of the first change after it. */
+  /** For a historical read, the id of the first change after the requested revision. */
   readonly bound: bigint | undefined;
-  /** The most changes of one key that it has to skip. */
+  /** Maximum number of changes to skip per key. */
   readonly revisionsBack: number;
 }
 
@@ -54,7 +54,7 @@ export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead
   }
 }
 
-/** Whether so many changes follow the requested revision that even a few keys may take long to read. */
+/** Whether so many changes follow the requested revision that reading even a few keys may be slow. */
 function isFarBack({ tables }: StateSource, point: ReadPoint, { revision, rangeEnd }: RangeRequest): boolean {
   const revisionsBack = revision > 0n ? point.revision - Number(revision) : 0;
   if (revisionsBack > changesBackMax) return true;
@@ -62,7 +62,7 @@ function isFarBack({ tables }: StateSource, point: ReadPoint, { revision, rangeE
   return tables.revisions.hasMoreFrom(revisionId(Number(revision) + 1, 0), changesBackMax);
 }
 
-/** Of both branches. */
+/** Returns the range requests of both branches. */
 function rangesOf({ success, failure }: TxnRequest): RangeRequest[] {
   return [...success, ...failure].flatMap(({ request }) => (request?.$case === "requestRange" ? [request.value] : []));
 }
@@ -90,7 +90,7 @@ function isLong(
 
 function rangeLookup(request: RangeRequest, point: ReadPoint): Lookup {
   const { countOnly, limit, revision, sortTarget } = request;
-  // A future revision is refused by the read, and its id may not fit into 64 bits.
+  // The read rejects a future revision, whose id may not fit in 64 bits.
   const isPast = revision > 0n && revision < BigInt(point.revision);
   // Sorting by value, and sorting or filtering an older revision, loads all pairs before the limit applies.
   const isLimited = limit > 0n && !isPast && sortTarget !== RangeRequest_SortTarget.VALUE;
@@ -106,7 +106,7 @@ function compareLookup(compare: Compare): Lookup {
   return { interval, loadsMax: loadsPairs ? Number.POSITIVE_INFINITY : 0, bound: undefined, revisionsBack: 0 };
 }
 
-/** The stored leases in the given order; those that it does not name follow. */
+/** Returns the stored leases in the given order, followed by those missing from `order`. */
 export function orderLeases(stored: readonly { readonly id: bigint }[], order: Iterable<bigint>): { ID: bigint }[] {
   const rest = new Set(stored.map(({ id }) => id));
   return [...[...order].filter((id) => rest.delete(id)), ...rest].map((ID) => ({ ID }));

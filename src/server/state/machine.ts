@@ -1,30 +1,28 @@
 /**
- * How a committed entry becomes state.
+ * The replicated state machine: applies committed Raft entries to the state file.
  *
- * {@link CommandMachine.apply} takes committed entries in the order of the log, a batch at a time, and does each batch in one
- * transaction of SQLite. The index of the last entry (`applied_index` in the table `meta`) is stored in that very transaction: so
- * a state file always holds exactly what its index says, and after a crash applying goes on right behind it. The transaction is
- * not synced. What a power cut takes away is applied again, for the log keeps every entry that the state file does not hold
- * durably yet.
+ * {@link CommandMachine.apply} takes committed entries in log order and applies each batch in one SQLite transaction. The index of the last
+ * entry (`applied_index` in the `meta` table) is stored in the same transaction, so a state file always reflects exactly the entries up to
+ * that index, and applying resumes at the next entry after a crash. The transaction is not synced. Commits lost to a power failure are
+ * applied again, because the log retains every entry that is not yet durable in the state file.
  *
- * Applying is a pure function of the state and the entries, the same on every member: that is what keeps members from drifting
- * apart. So everything that could differ is decided before a command is proposed, and travels in it: times, random numbers, ids,
- * the hash of a password, and the caller. Nothing here looks at a clock, draws a number or does I/O of its own; a `StateProbe` is
- * told of the work and gives nothing back. Whether the caller may do what it asks for is decided here, by the rights at this very
- * entry. A command that is refused, a `WireError`, is a result like any other, and has changed nothing. What cannot happen is an
- * `invariant` that stops the member, and so does a command that this version does not know: to skip it would make the members
- * differ.
+ * Applying is a pure function of the state and the entries, which keeps members from diverging. Anything that could differ between members
+ * is therefore decided before a command is proposed and carried in the command: times, random numbers, IDs, password hashes and the caller.
+ * This code reads no clock, generates no random numbers and does no I/O of its own; a `StateProbe` observes the work and returns nothing.
+ * Permissions are checked here, against the auth state at the entry being applied. A rejected command (a `WireError`) is a normal result
+ * and changes nothing. An impossible condition violates an `invariant` and halts the member. So does a command that this version does not
+ * support, because skipping it would make the members diverge.
  *
- * What a state file holds (its tables are in store.ts):
- * - `rev`: a row for every change of every key, in the order of the log. Its id is the revision and the position inside it; it
- *   holds the pair as it goes on the wire and the id of the key's former change. Rows are never updated, only compacted away.
- * - `cur` and `young`: a row for every key with the id of its newest change. One look-up there and one in `rev` answer a get, however many
- *   versions there are. An older revision is read by following the former changes from there.
- * - `moment`: when revisions were written, and through whom. A mark in the log has the time: see times.ts.
- * - small tables: `meta` with revision and indexes, leases, members, alarms, users, roles and permissions.
+ * Contents of a state file (the tables are defined in schema.ts):
+ * - `rev`: one row per change of a key, in log order. The row id encodes the revision and the position within it. The row holds the encoded
+ *   KeyValue and the id of the key's previous change. Rows are never updated, only deleted by compaction.
+ * - `cur` and `young` (the staging table): one row per key, with the id of its latest change. A get needs one lookup there and one in
+ *   `rev`, regardless of the number of versions. A historical read follows the chain of previous changes.
+ * - `moment`: the timestamp and author of each revision. The time comes from time marks in the log; see timestamp-recorder.ts.
+ * - Small tables: `meta` (revision and indexes), leases, members, alarms, users, roles and permissions.
  *
- * The file itself is `state-<n>.db`. A defragmentation and a snapshot from the leader each write the next file. A pointer in the
- * log's `raft.db` names the one that counts, and moves in one durable transaction.
+ * The file is named `state-<n>.db`. Defragmentation and installing a snapshot from the leader each write the next numbered file. A pointer
+ * in the log's `raft.db` names the current file and is updated in one durable transaction.
  */
 import type {
   Auth as AuthCommand,
@@ -73,7 +71,7 @@ import {
   RevisionWriter,
 } from "./write.js";
 
-/** What the machine works on. */
+/** The components that the state machine operates on. */
 export interface MachineParts {
   readonly store: StateStore;
   readonly counters: Counters;
@@ -91,7 +89,7 @@ interface Outcome {
   readonly compaction?: Compaction | undefined;
 }
 
-/** Which entry holds a command. */
+/** The log position of a command. */
 type Position = Pick<Entry, "index" | "term">;
 
 type Performed = Pick<Applied, "result" | "leases"> & Pick<Outcome, "auth" | "compaction">;
@@ -129,7 +127,11 @@ export class CommandMachine implements Machine {
     const { counters } = this.#parts;
     const { appliedIndex, appliedTerm } = counters;
     invariant(index === appliedIndex + 1, "an entry is applied out of order", { index, appliedIndex });
-    invariant(term >= appliedTerm, "terms never go backwards", { index, term, appliedTerm });
+    invariant(term >= appliedTerm, "an applied entry has a lower term than the previous one", {
+      index,
+      term,
+      appliedTerm,
+    });
     counters.appliedIndex = index;
     counters.appliedTerm = term;
     switch (entry.kind) {
@@ -155,7 +157,7 @@ export class CommandMachine implements Machine {
     return told({ ...applied, ...more }, command.body, probe);
   }
 
-  /** Neither an alarm nor a missing right can refuse it: for the core this change has been in force since it was committed. */
+  /** Applies a membership change. Alarms and permissions cannot reject it, because the Raft core has used it since it was committed. */
   #change({ index, term, data }: Entry): Applied {
     const { store, counters } = this.#parts;
     const { change, command } = decodeChange(data);
@@ -166,7 +168,7 @@ export class CommandMachine implements Machine {
     return { index, term, request, result, changes: undefined, leases: noLeases, membership: change };
   }
 
-  /** The empty entry of a new leader. */
+  /** Applies a new leader's no-op entry. */
   #idle({ index, term }: Entry): Applied {
     const { store, counters, times } = this.#parts;
     times.termBegan(store, counters.revision);
@@ -174,7 +176,7 @@ export class CommandMachine implements Machine {
     return { index, term, request: undefined, result, changes: undefined, leases: noLeases };
   }
 
-  /** A failure is a result like any other, and it has changed nothing. */
+  /** Executes a command. A rejected command yields a normal result and changes nothing. */
   #perform(command: DecodedCommand, at: Position, writer: RevisionWriter): Performed {
     const { body, caller } = command;
     const { store, counters, alarms, hash } = this.#parts;
@@ -188,7 +190,7 @@ export class CommandMachine implements Machine {
       return { result: { kind: "ok", revision: writer.revision, response }, ...rest };
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
-      invariant(hash.value === hashBefore, "a failed command has changed something", { failure: error.message });
+      invariant(hash.value === hashBefore, "a failed command modified the state", { failure: error.message });
       return failed(counters.revision, error);
     }
   }
@@ -233,11 +235,11 @@ export class CommandMachine implements Machine {
       case "memberRemove":
       case "memberUpdate":
       case "memberPromote":
-        invariant(false, "a change of the membership travels as a plain command", { command: body.$case });
+        invariant(false, "a membership change was proposed as a normal command", { command: body.$case });
     }
   }
 
-  /** What members tell each other. */
+  /** Applies commands that update cluster metadata. */
   #note(body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" }>): void {
     const { store, counters, times } = this.#parts;
     switch (body.$case) {
@@ -267,7 +269,7 @@ export class CommandMachine implements Machine {
   }
 }
 
-/** Tells the probe that an entry is done. */
+/** Notifies the probe that an entry was applied. */
 function told(applied: Applied, body: CommandBody | undefined, probe: StateProbe | undefined): Applied {
   probe?.applied(body?.$case === "auth" ? body.value.op?.$case : body?.$case, applied.result);
   return applied;
@@ -277,7 +279,7 @@ function failed(revision: number, { code, message }: WireError): Performed {
   return { result: { kind: "failed", revision, status: { code, message } }, leases: noLeases };
 }
 
-/** Longest time of a lease: about 285 years; etcd's own bound. */
+/** Maximum lease TTL, as in etcd: about 285 years. */
 const ttlSecondsMax = 9_000_000_000n;
 
 /** Throws WireError LeaseTTLTooLarge, LeaseNotFound (id 0 means "no lease") or LeaseExist. */
@@ -292,9 +294,8 @@ export function grantLease({ store, hash }: Operations, { id, ttlSeconds }: Leas
 }
 
 /**
- * Deletes a lease with its keys, in byte order and in one revision. Returns false if it was asked for by the expiry of
- * another term: a leader that has been replaced must not revoke what its successor has renewed.
- * Throws WireError LeaseNotFound.
+ * Deletes a lease and its keys, in byte order and in one revision. Returns false for an expiry proposed in another term, because a deposed
+ * leader must not revoke a lease that its successor has renewed. Throws WireError LeaseNotFound.
  */
 export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRevoke, term: number): boolean {
   const { store, writer, hash } = operations;
@@ -309,8 +310,8 @@ export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRev
 }
 
 /**
- * Remembers what is left of leases, so that the next leader does not start them anew. Like a revocation
- * by expiry it holds in the term of the leader that asked only. Returns what changed; leases that are gone are passed over.
+ * Stores the remaining TTLs of leases, so that the next leader does not reset them to the full TTL. Like an expiry, a checkpoint takes
+ * effect only in the term in which it was proposed. Returns the changes, skipping leases that no longer exist.
  */
 export function checkpointLeases(
   { store, hash }: Operations,

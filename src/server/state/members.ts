@@ -1,4 +1,4 @@
-/** Commands about the members of the cluster, its version and a downgrade. */
+/** Applies commands that change cluster membership, the cluster version or the downgrade target. */
 import { DowngradeRequest_DowngradeAction as Action, type DowngradeRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { ClusterVersionSet, MemberPublish } from "../../../proto/gen/internal/command.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -8,13 +8,13 @@ import type { StateHash } from "./hash.js";
 import type { StateStore } from "./store.js";
 import type { CommandBody, Member } from "./types.js";
 
-/** What these commands work on. */
+/** The state that these commands modify. */
 export interface ClusterParts {
   readonly store: StateStore;
   readonly hash: StateHash;
 }
 
-/** A member tells its name and client URLs. Throws WireError MemberNotFound. */
+/** Stores a member's name and client URLs. Throws WireError MemberNotFound. */
 export function publishMember(parts: ClusterParts, { id, name, clientUrls }: MemberPublish): void {
   const member = find(parts, id);
   if (member === undefined) throw new WireError(status.MemberNotFound);
@@ -22,16 +22,20 @@ export function publishMember(parts: ClusterParts, { id, name, clientUrls }: Mem
 }
 
 /**
- * Carries out a change of the membership, which the core has put into force when it was committed. The leader has checked it
- * against the state that it applies to, so what does not fit here cannot happen.
+ * Applies a membership change, which took effect in the Raft core when it was committed. The leader validated it against the same state, so
+ * any mismatch here is an invariant violation.
  */
 export function changeMembers(parts: ClusterParts, change: MembershipChange, body: CommandBody): void {
   const { member: id } = change;
   const known = find(parts, id);
   const facts = { op: change.op, command: body.$case, id };
-  invariant(isFor(change, body), "a change of the membership and its command differ", facts);
-  invariant((known === undefined) === (body.$case === "memberAdd"), "a change names a member that does not fit", facts);
-  invariant(!parts.store.tables.removed.has(id), "a change names a member that was removed", facts);
+  invariant(isFor(change, body), "a membership change does not match its command", facts);
+  invariant(
+    (known === undefined) === (body.$case === "memberAdd"),
+    "a membership change adds an existing member or refers to an unknown one",
+    facts,
+  );
+  invariant(!parts.store.tables.removed.has(id), "a membership change refers to a removed member", facts);
   if (body.$case === "memberAdd") {
     const { peerUrls, learner } = body.value;
     put(parts, { id, name: "", peerUrls, clientUrls: [], learner });
@@ -40,12 +44,12 @@ export function changeMembers(parts: ClusterParts, change: MembershipChange, bod
   if (body.$case === "memberUpdate") put(parts, { ...known, peerUrls: body.value.peerUrls });
   if (body.$case === "memberRemove") remove(parts, id);
   if (body.$case === "memberPromote") {
-    invariant(known.learner, "a voter is promoted", facts);
+    invariant(known.learner, "a promoted member is already a voter", facts);
     put(parts, { ...known, learner: false });
   }
 }
 
-/** Whether a command does to the members what the change beside it does to the configuration. */
+/** Whether the command and the Raft configuration change describe the same operation. */
 function isFor({ op, member }: MembershipChange, body: CommandBody): boolean {
   switch (op) {
     case "addVoter":
@@ -81,7 +85,7 @@ export function setClusterVersion({ store, hash }: ClusterParts, { version }: Cl
   hash.note("clusterVersion", version);
 }
 
-/** Remembers or forgets the version to go back to; the request was checked before it was proposed. */
+/** Sets or clears the downgrade target. The request was validated before it was proposed. */
 export function downgrade({ store, hash }: ClusterParts, { action, version }: DowngradeRequest): void {
   const { meta } = store.tables;
   switch (action) {

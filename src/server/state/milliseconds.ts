@@ -1,23 +1,24 @@
 /**
- * The milliseconds of revision timestamps. They refine the table `moment`, which has whole seconds.
+ * Millisecond precision for revision timestamps. Refines the `moment` table, which stores whole seconds.
  *
- * Released members of the same member version know nothing of them, and share logs and state files with this one. So the table is
- * outside the schema version, is created with its first row and is part of no hash. Such a member leaves it untouched; `time_ms_until`
- * in `meta` shows where it took over. Revisions without milliseconds are dated to the second.
+ * Some released members have the same member version but no millisecond support, and they share logs and state files with this version. So
+ * the `moment_ms` table is not covered by the schema version, is created with its first row, and is not part of any hash. An older member
+ * leaves the table untouched, and `time_ms_until` in `meta` records where that member took over. Revisions without milliseconds have
+ * timestamps in whole seconds.
  */
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 import type { StateSource, StateStore } from "./store.js";
 
-/** The commands after a time mark were proposed in [startMs, startMs + spanMs), by the leader's clock. */
+/** The commands after a time mark were proposed in [startMs, startMs + spanMs), according to the leader's clock. */
 export interface TimeSpan {
-  /** Since 1970. */
+  /** Unix time. */
   readonly startMs: number;
   /** From 1 to 99. */
   readonly spanMs: number;
 }
 
-/** The form of a span in the log and in the state file; 0 stands for none. */
+/** Packs a span into one number for the log and the state file. 0 means no span. */
 export function packSpan({ startMs, spanMs }: TimeSpan): number {
   const packed = startMs * 100 + spanMs;
   return startMs > 0 && Number.isSafeInteger(packed) ? packed : 0;
@@ -52,7 +53,7 @@ export class SpanTable {
     this.#check = new RowCheck(database, "moment_ms");
   }
 
-  /** The row that covers a revision; undefined before the first row. */
+  /** Returns the row that covers a revision, or undefined if the revision precedes the first row. */
   of(revision: number): SpanRow | undefined {
     const row = this.#existing()?.of.get(revision);
     return row && this.#checked(row);
@@ -77,7 +78,7 @@ export class SpanTable {
     if (this.#existing() !== undefined) this.#database.statement<[], unknown>("DELETE FROM moment_ms").run();
   }
 
-  /** Undefined as long as the file has no such table. */
+  /** Returns the prepared statements, or undefined if the table does not exist yet. */
   #existing(): Statements | undefined {
     const database = this.#database;
     if (this.#statements !== undefined || database.statement<[], unknown>(spanSql.exists).get() === undefined) {
@@ -110,7 +111,7 @@ const spanSql = {
 
 /** Records the spans of time marks while entries are applied. All spans here are packed. */
 export class SpanRecorder {
-  /** Of what is written now. */
+  /** The span for new revisions. */
   #span = 0;
   #newestRowSpan = 0;
   /** The table is complete up to this revision. */
@@ -142,7 +143,7 @@ export class SpanRecorder {
     this.#newestRowSpan = 0;
   }
 
-  /** To be called at the end of each transaction. */
+  /** Call at the end of each transaction. */
   save({ tables: { meta } }: StateStore): void {
     const [span, until] = [this.#span, this.#until];
     if (span === this.#saved.span && until === this.#saved.until) return;
@@ -170,7 +171,7 @@ export interface RevisionRun {
   readonly span: TimeSpan | undefined;
 }
 
-/** Far more than the marks of one second. */
+/** Far more than the number of time marks in one second. */
 const runsMax = 1000;
 
 /** Splits the revisions from `first` to `last` by their spans. */

@@ -1,24 +1,24 @@
-/** The table of moments: when revisions were written, and through whom. A row counts up to the next one. */
+/** The `moment` table: the timestamp and author of each revision. A row covers all revisions up to the next row. */
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 
-/** Through whom a revision came to be: a user, the end of a lease, or nobody who is known. */
+/** The author of a revision: a user, a lease expiry, or unknown. */
 export interface Author {
-  /** Empty if nobody had to log in. */
+  /** Empty if the write was not authenticated. */
   readonly user: string;
-  /** 0n if it was no lease. */
+  /** ID of the expired lease, or 0n. */
   readonly lease: bigint;
 }
 
-/** When a revision was written, and through whom. */
+/** The timestamp and author of a revision. */
 export interface Moment extends Author {
-  /** Since 1970; 0 if it is not known. */
+  /** Unix time, or 0 if unknown. */
   readonly seconds: number;
-  /** A clock was wrong, or the time is not known. */
+  /** Whether the time is unreliable, because a clock was wrong or the time is unknown. */
   readonly isDoubtful: boolean;
 }
 
-/** A moment, with the first revision that it is that of. */
+/** A timestamp and the first revision that it applies to. */
 export interface StoredMoment extends Moment {
   readonly first: number;
 }
@@ -56,27 +56,27 @@ export class MomentTable {
     return this.#checked(this.#newest.get());
   }
 
-  /** The row that a revision falls into; undefined before the first one. */
+  /** Returns the row that covers a revision, or undefined if the revision precedes the first row. */
   of(revision: number): StoredMoment | undefined {
     return this.#checked(this.#of.get(revision));
   }
 
-  /** The next rows behind a revision. */
+  /** Returns the rows that start after a revision. */
   after(revision: number, rowsMax: number): readonly StoredMoment[] {
     return this.#after.all(revision, rowsMax).map((row) => this.#sound(row));
   }
 
-  /** The newest row whose time is sure and not later than this one. */
+  /** Returns the latest row with a reliable time at or before `seconds`. */
   until(seconds: number): StoredMoment | undefined {
     return this.#checked(this.#until.get(seconds));
   }
 
-  /** The first row whose time is sure and later than this one. */
+  /** Returns the first row with a reliable time after `seconds`. */
   next(seconds: number): StoredMoment | undefined {
     return this.#checked(this.#next.get(seconds));
   }
 
-  /** The first row from a revision on whose time is sure. */
+  /** Returns the first row with a reliable time that starts at or after `revision`. */
   sureFrom(revision: number): StoredMoment | undefined {
     return this.#checked(this.#sureFrom.get(revision));
   }
@@ -86,12 +86,12 @@ export class MomentTable {
     this.#put.run(...fields, rowChecksum(fields));
   }
 
-  /** First revisions of the rows that the changes in [from, to] fall into, and those that they replaced. */
+  /** Returns the first revision of each row that covers a change in [from, to] or the predecessor of such a change. */
   touched(from: bigint, to: bigint): readonly bigint[] {
     return this.#touched.all({ from, to }).flatMap(([first]) => first ?? []);
   }
 
-  /** Removes a row if all of it is before a revision, and nothing is left of its changes. The row before it then counts further. */
+  /** Removes a row if all of its revisions precede `before` and none of their changes remain. The previous row then covers its range. */
   removeEmpty(first: bigint, before: number): void {
     this.#removeEmpty.run({ first, before });
   }
@@ -113,7 +113,7 @@ export class MomentTable {
 const columns = "first, time, doubt, user, lease, crc";
 const nextRow = "(SELECT min(first) FROM moment WHERE first > @first)";
 
-/** Texts of the statements; their plans are pinned by tests. */
+/** Tests pin the query plans of these statements. */
 export const momentSql = {
   newest: `SELECT ${columns} FROM moment ORDER BY first DESC LIMIT 1`,
   of: `SELECT ${columns} FROM moment WHERE first <= ? ORDER BY first DESC LIMIT 1`,

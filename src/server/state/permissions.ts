@@ -1,8 +1,8 @@
 /**
- * Which rights each command needs. The caller travels in the command; what it may do is decided when the command is applied, the
- * same on every member. A read is checked against the rights of the very commit that it reads, so no member serves data that is
- * newer than the rights it knows. What a member does for itself (defragment, snapshot, hash, move-leader) is checked by the
- * member that is asked. A watch is checked when it is made: as in etcd, it goes on when the right or the user is gone.
+ * Permission checks for commands and reads. A command carries its caller and is authorized when it is applied, so every member reaches the
+ * same result. A read is authorized against the same commit that it reads, so a member never serves data that is newer than its
+ * permissions. Member-local operations (defragment, snapshot, hash, move-leader) are authorized by the member that receives the request. A
+ * watch is authorized when it is created and, as in etcd, continues after the permission or the user is removed.
  */
 import {
   AlarmRequest_AlarmAction as Action,
@@ -16,13 +16,13 @@ import { noBytes } from "./key-value.js";
 import type { StateSource } from "./store.js";
 import type { CommandBody } from "./types.js";
 
-/** The state that rights are looked up in. */
+/** The state that permission checks read. */
 export interface AuthorizeParts {
   readonly store: StateSource;
   readonly auth: AuthView;
 }
 
-/** Throws WireError UserEmpty, AuthOldRevision, UserNotFound or PermissionDenied if the caller may not. */
+/** Throws WireError UserEmpty, AuthOldRevision, UserNotFound or PermissionDenied if the caller may not run the command. */
 export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body: CommandBody): void {
   if (!auth.guards(caller)) return;
   switch (body.$case) {
@@ -39,18 +39,18 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
     case "alarm":
       return body.value.action === Action.GET ? auth.assertUser(caller) : auth.assertAdmin(caller);
     case "auth":
-      // A token is asked for only after the password was found right.
+      // A token is proposed only after the password has been verified.
       if (body.value.op?.$case !== "tokenAssign") auth.assertAdmin(caller);
       return;
     case "compact":
     case "downgrade":
       return auth.assertAdmin(caller);
-    // Proposed by members only, never for a client.
+    // Proposed only by members, never on behalf of a client.
     case "memberPublish":
     case "clusterVersionSet":
     case "timeMark":
     case "leaseCheckpoint":
-    // Checked by the member that was asked: a change of the membership is in force before it is applied.
+    // Authorized by the member that received the request, because a membership change takes effect before it is applied.
     case "memberAdd":
     case "memberRemove":
     case "memberUpdate":
@@ -59,20 +59,20 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
   }
 }
 
-/** The same for a transaction that only reads, and does not go through the log. */
+/** Like `authorize`, for a read-only transaction, which bypasses the log. */
 export function authorizeReads({ store, auth }: AuthorizeParts, caller: Caller, request: TxnRequest): void {
   if (auth.guards(caller)) new Checker(store, auth.access(caller)).txn(request);
 }
 
-/** A caller, and the right that it needs. */
+/** A caller and the type of access that it needs. */
 export interface Demand {
   readonly caller: Caller;
   readonly right: Right;
 }
 
 /**
- * Throws WireError unless the caller is a user who has the right to every key that is attached to the leases. As in etcd the
- * age of the credentials matters only where there is a key, and not to administrators.
+ * Throws WireError unless the caller is a user with permission for every key attached to the leases. As in etcd, the caller's auth revision
+ * is checked only if there are attached keys, and never for administrators.
  */
 export function authorizeLeases(
   { store, auth }: AuthorizeParts,
@@ -86,7 +86,7 @@ export function authorizeLeases(
   for (const { id } of attached) assertLeaseKeys(store, access, right, id);
 }
 
-/** Skips the permitted ranges: at most one index seek per gap between them, however many keys the lease has. */
+/** Skips over permitted ranges, so it needs at most one index seek per gap between them, regardless of the number of keys. */
 function assertLeaseKeys(store: StateSource, access: Access, right: Right, id: bigint): void {
   for (let from = access.firstDenied(right, noBytes); from !== undefined; ) {
     const key = store.tables.keys.firstOfLease(id, from);
@@ -105,7 +105,7 @@ class Checker {
     this.#access = access;
   }
 
-  /** A lease deletes all its keys when it ends: to attach one takes the right to write the others. */
+  /** Revoking a lease deletes all of its keys, so attaching a key requires write permission on the other keys too. */
   put({ key, lease, prevKv }: PutRequest): void {
     const range: KeyRange = { key, rangeEnd: noBytes };
     this.#access.assert("write", range);
@@ -118,7 +118,7 @@ class Checker {
     if (request.prevKv) this.#access.assert("read", request);
   }
 
-  /** Both branches, at any depth, whichever is taken. */
+  /** Checks both branches and all nested transactions, regardless of which branch will run. */
   txn({ compare, success, failure }: TxnRequest): void {
     for (const condition of compare) this.#access.assert("read", condition);
     for (const operation of [...success, ...failure]) this.#operation(operation);
@@ -139,36 +139,36 @@ class Checker {
   }
 }
 
-/** What `key` and `rangeEnd` of a request or a permission say: see `intervalOf`. */
+/** The `key` and `rangeEnd` of a request or permission; see `intervalOf`. */
 export interface KeyRange {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
 }
 
 /**
- * The range for which a read or a watch needs permission. As in etcd, an empty range needs it for its start key. Deletes and
- * transactions are denied an empty range instead: members of all versions must apply a log entry with the same result.
+ * Returns the range for which a read or watch needs permission. As in etcd, an empty range requires permission for its start key. Deletes
+ * and transactions on an empty range are denied instead, because all versions must apply a log entry with the same result.
  */
 export function rangeToAuthorize(range: KeyRange): KeyRange {
   return isEmpty(spanOf(range)) ? { key: range.key, rangeEnd: noBytes } : range;
 }
 
-/** From `from` on, up to and without `to`; without an end if `to` is undefined. */
+/** The half-open interval [from, to). Unbounded if `to` is undefined. */
 interface Span {
   readonly from: Uint8Array;
   readonly to: Uint8Array | undefined;
 }
 
-/** A set of keys, as intervals that neither touch nor overlap, in order: what a user may read or write in all. */
+/** A set of keys, such as all keys that a user may read, stored as sorted intervals that neither touch nor overlap. */
 export class KeySet {
   readonly #spans: readonly Span[];
 
-  /** All keys of all ranges. A range that holds no key adds nothing. */
+  /** Builds the union of the ranges, ignoring empty ones. */
   constructor(ranges: readonly KeyRange[]) {
     this.#spans = merged(ranges.map(spanOf).filter((span) => !isEmpty(span)));
   }
 
-  /** Whether every key of the range is in the set. A range that holds no key is in no set. */
+  /** Whether every key of the range is in the set. False for an empty range. */
   covers(range: KeyRange): boolean {
     const span = spanOf(range);
     if (isEmpty(span)) return false;
@@ -182,7 +182,7 @@ export class KeySet {
     return holder !== undefined && compareEnds(from, holder.to) < 0 ? holder.to : from;
   }
 
-  /** The last interval that begins at `key` or before it. */
+  /** Returns the last interval that starts at or before `key`. */
   #lastFrom(key: Uint8Array): Span | undefined {
     let low = 0;
     let high = this.#spans.length;
@@ -196,7 +196,7 @@ export class KeySet {
   }
 }
 
-/** The smallest key after another one. */
+/** Appending this byte to a key gives the next possible key. */
 const zero = Buffer.alloc(1);
 
 function spanOf({ key, rangeEnd }: KeyRange): Span {
@@ -213,7 +213,7 @@ function merged(spans: readonly Span[]): readonly Span[] {
   const result: Span[] = [];
   for (const span of spans.toSorted((a, b) => Buffer.compare(a.from, b.from))) {
     const last = result.at(-1);
-    // One that begins where the last one ends goes on with it.
+    // Adjacent intervals are merged too.
     const joins = last !== undefined && compareEnds(span.from, last.to) <= 0;
     if (!joins) result.push(span);
     else if (compareEnds(span.to, last.to) > 0) result[result.length - 1] = { from: last.from, to: span.to };
@@ -221,7 +221,7 @@ function merged(spans: readonly Span[]): readonly Span[] {
   return result;
 }
 
-/** Order of two ends; undefined is behind all others. */
+/** Compares two interval ends. Undefined sorts last. */
 function compareEnds(a: Uint8Array | undefined, b: Uint8Array | undefined): number {
   if (a === undefined) return b === undefined ? 0 : 1;
   return b === undefined ? -1 : Buffer.compare(a, b);

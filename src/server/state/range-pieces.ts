@@ -1,31 +1,31 @@
-/** Ranges that are read piece by piece: where each piece begins, how many keys it has, and how its pairs are encoded. */
+/** Reads large ranges in chunks: where each chunk starts, how many keys it has, and how its pairs are encoded. */
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../base/keys.js";
 import { keyFieldBytes, keyOf } from "./key-value.js";
 import type { RangePiece, StateReader } from "./types.js";
 
-/** Also for small keys: a client makes objects of them, which take many times their size on the wire. */
+/** Applies even if the keys are small, because the objects that a client decodes them into are many times their wire size. */
 const pieceKeysMax = 2048;
 
-/** A range that is being read. */
+/** The state of a chunked range read. */
 export interface Progress {
-  /** The revision that all pieces are read at. */
+  /** The revision at which all chunks are read. */
   readonly revision: number;
-  /** The pieces after the first, encoded. */
+  /** The encoded chunks after the first. */
   readonly rest: Uint8Array[];
   piece: RangePiece;
-  /** How many keys the piece could have. */
+  /** The key limit of the latest chunk. */
   keys: number;
-  /** Keys of all pieces so far. */
+  /** Total number of keys read so far. */
   taken: number;
 }
 
 export interface Turn {
   readonly reader: Pick<StateReader, "rangePiece">;
-  /** A piece is about so large. */
+  /** Target size of a chunk. */
   readonly pieceBytes: number;
-  /** Whether another piece is to be read; asked after each. */
+  /** Called after each chunk. Returns whether to read another. */
   readonly goesOn: () => boolean;
 }
 
@@ -33,7 +33,7 @@ export function isDone({ limit }: RangeRequest, { piece, taken }: Progress): boo
   return !piece.more || (limit > 0n && BigInt(taken) >= limit);
 }
 
-/** Reads at least one piece more, and others while the turn goes on. */
+/** Reads at least one more chunk, and continues while `goesOn` returns true. */
 export function readOn(request: RangeRequest, progress: Progress, { reader, pieceBytes, goesOn }: Turn): void {
   do {
     const next = followingPiece(request, progress, pieceBytes);
@@ -41,7 +41,7 @@ export function readOn(request: RangeRequest, progress: Progress, { reader, piec
   } while (!isDone(request, progress) && goesOn());
 }
 
-/** The request for the piece after the newest one. */
+/** Returns the request for the next chunk. */
 export function followingPiece(request: RangeRequest, progress: Progress, pieceBytes: number): RangeRequest {
   const { piece, keys, taken, revision } = progress;
   return nextPiece(request, nextKeys(bytesOf(piece), keys, pieceBytes), { lastKey: lastKeyOf(piece), taken, revision });
@@ -60,9 +60,9 @@ export function firstPiece(request: RangeRequest, keys: number): RangeRequest {
   return pieceRequest(request, keys, 0);
 }
 
-/** Where the next piece begins. */
+/** Where the next chunk starts. */
 interface Position extends Pick<Progress, "taken" | "revision"> {
-  /** Undefined if there was no key. */
+  /** Undefined if no key has been read. */
   readonly lastKey: Uint8Array | undefined;
 }
 
@@ -73,14 +73,14 @@ export function nextPiece(request: RangeRequest, keys: number, { lastKey, taken,
   return { ...pieceRequest(request, keys, taken), revision: at, key };
 }
 
-/** Asks for no more keys than the request's own limit leaves. */
+/** Builds a chunk request that stays within the original request's limit. */
 function pieceRequest(request: RangeRequest, keys: number, taken: number): RangeRequest {
   const left = request.limit > 0n ? request.limit - BigInt(taken) : BigInt(keys);
   const limit = left < BigInt(keys) ? left : BigInt(keys);
   return { ...request, limit, sortOrder: RangeRequest_SortOrder.NONE, sortTarget: RangeRequest_SortTarget.KEY };
 }
 
-/** How many keys the next piece may have: twice as many while pieces are small, half as many after a large one. */
+/** Returns the key limit of the next chunk: doubled after a small chunk, halved after a large one. */
 export function nextKeys(bytes: number, keys: number, pieceBytes: number): number {
   if (bytes < pieceBytes / 2) return Math.min(keys * 2, pieceKeysMax);
   return bytes > pieceBytes * 2 ? Math.max(1, Math.floor(keys / 2)) : keys;
@@ -95,10 +95,10 @@ export function lastKeyOf({ pairs }: RangePiece): Uint8Array | undefined {
   return last === undefined ? undefined : keyOf(last);
 }
 
-/** Number and kind of the field `kvs` of a RangeResponse. */
+/** Protobuf tag of the `kvs` field of RangeResponse. */
 const kvsTag = 0x12;
 
-/** Pairs as the repeated field of an answer; `before` has its other fields. */
+/** Encodes pairs as the `kvs` field of a response, after the already encoded fields in `before`. */
 export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = noBytes): Uint8Array {
   let size = before.length;
   for (const { length } of pairs) size += 1 + varintBytes(length) + length;
@@ -116,7 +116,7 @@ export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = n
   return bytes;
 }
 
-/** The pairs of an encoded field `kvs`, in wire form. */
+/** Yields the encoded pairs of an encoded `kvs` field. */
 export function* splitPairs(field: Uint8Array): Generator<Uint8Array> {
   for (let start = 0; start < field.length; ) {
     // A pair in this field has the same layout as the key in a pair: a tag, a length and the bytes.

@@ -1,4 +1,4 @@
-/** Range with all its options, at the newest or at an older revision, and what `key` and `range_end` select. */
+/** Executes Range requests with all their options, at the latest or a past revision, and interprets `key` and `range_end`. */
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -10,13 +10,13 @@ import type { Filter, Interval, KeyOnly, Scan, ScanOrder } from "./scan.js";
 import type { StateSource } from "./store.js";
 import type { RangePiece, RangeResult } from "./types.js";
 
-/** What a read may see: the newest revision, and the oldest one that was not compacted (-1: all). */
+/** The revisions that a read can see: the latest, and the oldest that is not compacted (-1 if the store was never compacted). */
 export interface ReadPoint {
   readonly revision: number;
   readonly compactRevision: number;
 }
 
-/** Larger limits are the same as none; keeps limit + 1 exact. */
+/** Larger limits are treated as no limit, which keeps limit + 1 exact. */
 const limitMax = 2 ** 31;
 const int64Max = 2n ** 63n - 1n;
 
@@ -27,14 +27,14 @@ export function range(store: StateSource, point: ReadPoint, request: RangeReques
   const source = sourceOf(store, point, request);
   if (request.countOnly) return { kvs: [], count: source.count(), more: false, revision: point.revision };
   const { kvs, more, filtered } = take(source, request);
-  // Only a read that was neither cut nor filtered has seen every key.
+  // The result has every key only if it was neither truncated nor filtered.
   const count = more || filtered ? source.count() : kvs.length;
   return { kvs, count, more, revision: point.revision };
 }
 
 /**
- * A piece of a long read, with the event loop free between two of them: a million keys in one go would hold it for seconds and
- * cost a leader its leadership. Counts no keys beyond those it gives, and leaves the pairs as they are stored.
+ * Reads one chunk of a large range, so that the event loop can run between chunks. Reading a million keys at once would block it for
+ * seconds and could trigger a leader election. Does not count the remaining keys, and returns the pairs still encoded.
  */
 export function rangePiece(store: StateSource, point: ReadPoint, request: RangeRequest): RangePiece {
   assertReadable(request.revision, point);
@@ -42,7 +42,7 @@ export function rangePiece(store: StateSource, point: ReadPoint, request: RangeR
   return { ...sourceOf(store, point, request).piece(limit), revision: point.revision };
 }
 
-/** The number of keys in a piece follows from the piece before it, which says nothing about the size of the next values. */
+/** Byte limit of a chunk. Its key limit is derived from the previous chunk, which does not predict the size of the next values. */
 const pieceBytesMax = 4 * 2 ** 20;
 
 function pieceScan(interval: Interval, limit: number): Scan {
@@ -52,7 +52,7 @@ function pieceScan(interval: Interval, limit: number): Scan {
 
 type Piece = Omit<RangePiece, "revision">;
 
-/** Cuts the result of a {@link pieceScan}, which has one pair too many if others follow. */
+/** Trims the result of a {@link pieceScan}, which has one extra pair if more follow. */
 function cutPiece(found: readonly Uint8Array[], limit: number): Piece {
   const length = Math.min(found.length, limit);
   let taken = 0;
@@ -75,7 +75,7 @@ interface Taken {
   readonly filtered: boolean;
 }
 
-/** As many pairs as the request allows, and whether there are more. */
+/** Returns the pairs up to the request's limit, and whether there are more. */
 function take(source: Source, request: RangeRequest): Taken {
   const limit = limitOf(request);
   const { kvs, filtered } = select(source, request, limit);
@@ -83,7 +83,7 @@ function take(source: Source, request: RangeRequest): Taken {
   return { kvs: more ? kvs.slice(0, limit) : kvs, more, filtered };
 }
 
-/** Whether a read at `requested` is possible at all; at or below 0 means the newest. */
+/** Throws WireError FutureRev or Compacted if `requested` cannot be read. 0 or less means the latest revision. */
 export function assertReadable(requested: bigint, { revision, compactRevision }: ReadPoint): void {
   if (requested <= 0n) return;
   if (requested > BigInt(revision)) throw new WireError(status.FutureRev);
@@ -102,8 +102,8 @@ function getOne(store: StateSource, { revision }: ReadPoint, { key }: RangeReque
 }
 
 /**
- * Holds pairs against what was asked for. A key that points to the change of another one, which is sound in itself, shows in
- * the order. Throws StorageFailure `corrupt`.
+ * Verifies that pairs are sorted and inside the interval. This detects a key that points to another key's change, whose checksum is valid.
+ * Throws StorageFailure `corrupt`.
  */
 function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): void {
   let former: Uint8Array | undefined;
@@ -116,18 +116,18 @@ function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): vo
 }
 
 function disordered(): never {
-  throw new StorageFailure("corrupt", "a key of the state points to the change of another key; replace this member");
+  throw new StorageFailure("corrupt", "a key in the state file points to a change of another key; replace this member");
 }
 
 /** The pairs of one interval at one revision. */
 interface Source {
   /** Pairs in `order`, at most `rowsMax` of them (-1: all). */
   fetch(order: ScanOrder, rowsMax: number): readonly KeyValue[];
-  /** Whether `fetch` sorts by something else than the key. */
+  /** Whether `fetch` can sort by fields other than the key. */
   readonly sorts: boolean;
-  /** Whether `fetch` leaves out what the filters exclude. */
+  /** Whether `fetch` applies the revision filters. */
   readonly filters: boolean;
-  /** At most `limit` pairs, in the order of keys and in wire form. */
+  /** Returns at most `limit` encoded pairs in key order. */
   piece(limit: number): Piece;
   count(): number;
 }
@@ -189,7 +189,7 @@ function select(source: Source, request: RangeRequest, limit: number): { kvs: re
   return { kvs, filtered: filter !== undefined };
 }
 
-/** How a request is answered from a source: what the source does, and what is left to do with the pairs. */
+/** The query plan: the order and limit passed to the source, and the filtering and sorting done in memory afterwards. */
 interface Plan {
   readonly order: ScanOrder;
   readonly rowsMax: number;
@@ -206,7 +206,7 @@ function planOf(request: RangeRequest, source: Source, limit: number): Plan {
     const rowsMax = filter === undefined ? cut : -1;
     return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, compare: undefined };
   }
-  // Order NONE with a target: etcd applies the limit first and sorts then; clients can see it, so it is copied.
+  // With sort order NONE and a sort target, etcd applies the limit before sorting. Clients can observe this, so we do the same.
   const cutBeforeSort = sortOrder === RangeRequest_SortOrder.NONE && filterOf(request) === undefined;
   const column = sortColumn(sortTarget);
   if (source.sorts && column !== undefined && !cutBeforeSort) {
@@ -216,7 +216,7 @@ function planOf(request: RangeRequest, source: Source, limit: number): Plan {
   return { order: "keyAscending", rowsMax: cutBeforeSort ? cut : -1, filter, compare };
 }
 
-/** What rows of keys can be sorted by; they hold no values. */
+/** Returns the key table column to sort by. The key tables hold no values. */
 function sortColumn(target: RangeRequest_SortTarget): "create" | "mod" | "version" | undefined {
   switch (target) {
     case RangeRequest_SortTarget.CREATE:
@@ -231,7 +231,7 @@ function sortColumn(target: RangeRequest_SortTarget): "create" | "mod" | "versio
   }
 }
 
-/** Ties keep the order of keys: the sort is stable and starts from key order. */
+/** Ties stay in key order, because the sort is stable and its input is in key order. */
 function comparator(target: RangeRequest_SortTarget, sign: 1 | -1): (a: KeyValue, b: KeyValue) => number {
   switch (target) {
     case RangeRequest_SortTarget.CREATE:
@@ -247,7 +247,7 @@ function comparator(target: RangeRequest_SortTarget, sign: 1 | -1): (a: KeyValue
   }
 }
 
-/** Undefined if no filter is on. 0 switches a bound off; a negative maximum excludes everything. */
+/** Returns undefined if no filter is set. 0 disables a bound, and a negative maximum excludes everything. */
 function filterOf(request: RangeRequest): Filter | undefined {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   if ((minModRevision | maxModRevision | minCreateRevision | maxCreateRevision) === 0n) return undefined;
@@ -286,12 +286,12 @@ function withoutValue(kv: KeyValue): KeyValue {
   return { ...kv, value: noBytes };
 }
 
-/** With the lease, as etcd up to 3.6 answers; 3.7 lost it by mistake. */
+/** Includes the lease, as etcd does up to 3.6. etcd 3.7 omits it by mistake. */
 function fromKeyOnly({ key, createRevision, modRevision, version, lease }: KeyOnly): KeyValue {
   return { key, createRevision, modRevision, version, value: noBytes, lease };
 }
 
-/** Empty `rangeEnd`: one key. The single byte 0: everything from `key` on. Anything else: an excluded end. */
+/** An empty `rangeEnd` selects one key, a single 0 byte selects all keys from `key` on, and anything else is an exclusive end. */
 export function intervalOf({ key, rangeEnd }: KeyRange): Interval {
   if (rangeEnd.length === 0) return { kind: "one", key };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { kind: "from", from: key };

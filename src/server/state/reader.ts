@@ -1,6 +1,6 @@
 /**
- * Reads of the local state: through the connection that applies, as fresh as that, or through one of its own, for threads that do
- * not write, as fresh as the last commit.
+ * Reads the local state, either through the connection that applies entries, or through a separate read-only connection that sees the
+ * latest commit. The latter is for threads that do not write.
  */
 import { join } from "node:path";
 import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -44,7 +44,7 @@ import type {
 } from "./types.js";
 import type { PreviousReader } from "./write.js";
 
-/** What the reader looks at. */
+/** The components that the reader reads from. */
 export interface ReaderParts {
   readonly store: StateSource;
   readonly counters: CounterValues;
@@ -55,11 +55,11 @@ export interface ReaderParts {
   readonly wholeAside?: WholeAside | undefined;
 }
 
-/** Where the reader finds the auth store. */
+/** Provides the auth store to the reader. */
 export interface AuthSource {
-  /** As of what this thread was told, or later. */
+  /** Returns the auth store as of the last change that this thread was notified of, or later. */
   known(): AuthView;
-  /** As of the commit that is being read; inside a read only. */
+  /** Returns the auth store as of the commit being read. Call only inside a read. */
   current(): AuthView;
 }
 
@@ -127,7 +127,7 @@ export class LocalReader implements StateReader {
     request: TxnRequest,
     caller: Caller = theServer,
   ): { readonly response: TxnOutcome; readonly revision: number } {
-    invariant(isReadOnly(request), "a transaction that writes has to go through the log");
+    invariant(isReadOnly(request), "a transaction that writes must go through the Raft log");
     const response = this.#store.read(() => {
       authorizeReads({ store: this.#store, auth: this.#auth.current() }, caller, request);
       return readOnlyTxn(this.#store, this.#counters, request);
@@ -242,34 +242,35 @@ export class LocalReader implements StateReader {
 
 export interface StateReaderOptions {
   readonly dir: string;
-  /** File name inside `dir`; {@link openState} has made it, and its schema is in place. */
+  /** File name inside `dir`. {@link openState} must already have created the file and its schema. */
   readonly file: string;
-  /** Told about every StorageFailure before it is thrown: a damaged pair found by a read has to end the process. */
+  /** Called with every StorageFailure before it is thrown, because corruption found by a read must end the process. */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
   /**
-   * Calls back when the event loop's turn is over; reads of one turn then share what costs most of a small one. The
-   * giver calls {@link StateReaderHandle.outdated} after each commit that a client may know of.
+   * Schedules a callback for the end of the current event-loop iteration. Reads in one iteration then share a read transaction, which is
+   * most of the cost of a small read. If set, the caller must call {@link StateReaderHandle.outdated} after each commit that a client may
+   * have observed.
    */
   readonly afterTurn?: ((work: () => void) => void) | undefined;
   readonly rangeAside?: RangeAside | undefined;
   readonly wholeAside?: WholeAside | undefined;
 }
 
-/** Reads through a connection of its own, which it owns; each call is consistent in itself. */
+/** A reader that owns a separate connection. Each call sees one consistent commit. */
 export interface StateReaderHandle {
   /**
-   * Its counters (`revision`, `appliedIndex` and so on) are those of the newest commit that any call has seen: never older than
-   * the rows of an earlier call, and never going back.
+   * The reader's counters (`revision`, `appliedIndex` and so on) come from the latest commit that any call has seen. They are never older
+   * than the rows returned by an earlier call, and never decrease.
    */
   readonly reader: StateReader;
-  /** What a change replaced, also one that another thread has applied. */
+  /** Reads the pair that a change replaced, even if another thread applied the change. */
   readonly previous: PreviousReader;
   /**
-   * There may be a new commit: the next read sees it, and so does the next look at the counters, or at the auth store if that
-   * has changed.
+   * Signals that there may be a new commit. The next read or counter access sees it, and so does the next access to the auth store if the
+   * argument is "auth".
    */
   outdated(auth: "auth" | "no auth"): void;
-  /** Goes over to another file of the directory, which must not be older. */
+  /** Switches to another file in the directory, which must not hold an older state. */
   switchFile(file: string): void;
   close(): void;
 }
@@ -292,7 +293,7 @@ export function openStateReader({
   };
   const store = new ReadStore({ dir, file, onChange, onFailure, afterTurn });
   const auth = new FollowedAuth(store);
-  // Looked up inside the read, which may find that the file has changed since.
+  // Check the cache inside the read, because starting the read may invalidate it.
   const list = (): readonly Alarm[] => store.read(() => (knownAlarms ??= alarmsOf(store.tables.alarms.all())));
   const previous = previousReader(store, () => counters.compactRevision);
   const fresh = new FreshCounters(counters, () => store.read(() => undefined));
@@ -312,8 +313,7 @@ export function openStateReader({
 }
 
 /**
- * The counters, read from the file when they are asked for: a member applies far more often than that, and each look takes locks of
- * the file.
+ * Counters that are reloaded lazily. A member applies entries far more often than the counters are read, and each reload takes file locks.
  */
 class FreshCounters implements CounterValues {
   readonly #counters: CounterValues;
@@ -355,29 +355,29 @@ class FreshCounters implements CounterValues {
 
 export interface ReadStoreOptions {
   readonly dir: string;
-  /** File name; another connection of this process has it open for writing. */
+  /** File name. Another connection in this process has the file open for writing. */
   readonly file: string;
-  /** Called inside the first read that sees another state than the read before; it may read. */
+  /** Called inside the first read that sees a new commit. The callback may read. */
   readonly onChange: (source: StateSource) => void;
   /**
-   * Calls back when the event loop's turn is over: all reads of a turn see one commit then, which is begun and ended once. If
-   * absent, each read has its own.
+   * Schedules a callback for the end of the current event-loop iteration. If set, all reads in an iteration share one read transaction.
+   * Otherwise each read has its own.
    */
   readonly afterTurn?: ((work: () => void) => void) | undefined;
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
 /**
- * After so many snapshots without a change the file is mapped into memory: keys side by side lie on pages far apart, so that a range then
- * takes half as long. The system takes the memory back when it needs it.
+ * The file is memory-mapped after this many read transactions without a change. Adjacent keys are stored on distant pages, so mapping
+ * halves the time of a range read. The OS reclaims the memory when it needs to.
  */
 const quietReadsMin = 200;
 const mappedBytesMax = 2 ** 30;
 
 /**
- * A state file read beside the connection that writes it, which may be in another thread. Owns its connection. Each read
- * sees one commit, and holds on to it no longer than it runs, or than the turn lasts: the write-ahead log cannot
- * be emptied while an old state is read.
+ * A read-only connection to a state file that another connection, possibly on another thread, is writing. Each read sees one commit. Its
+ * transaction ends with the read, or at the latest with the event-loop iteration, because the WAL cannot be reset while an old snapshot is
+ * in use.
  */
 export class ReadStore implements StateSource {
   readonly #options: ReadStoreOptions;
@@ -386,7 +386,7 @@ export class ReadStore implements StateSource {
   #version: number | undefined;
   #reading = false;
   #holds = false;
-  /** Snapshots since the last change. */
+  /** Read transactions since the last change. */
   #quietReads = 0;
   #isMapped = false;
 
@@ -435,7 +435,7 @@ export class ReadStore implements StateSource {
     this.#database.map(isMapped ? mappedBytesMax : 0);
   }
 
-  /** The next read sees the newest commit. */
+  /** Ends the read transaction, so that the next read sees the latest commit. */
   letGo(): void {
     if (!this.#holds) return;
     this.#holds = false;
@@ -446,7 +446,7 @@ export class ReadStore implements StateSource {
     return this.read(() => sizeOf(this.#database));
   }
 
-  /** Goes over to another file of the directory. */
+  /** Switches to another file in the directory. */
   switchTo(file: string): void {
     const database = openDatabase(this.#options, file);
     const tables = openTables(database);
@@ -467,8 +467,8 @@ export class ReadStore implements StateSource {
 }
 
 /**
- * A commit of another connection empties the cache, page by page: a large one would be paid for after every write and would
- * rarely be full. A get that finds only the inner pages in it takes 3 us longer.
+ * Kept small because every commit by another connection empties the page cache, page by page. A large cache would add that cost after every
+ * write and would rarely fill up. A get that finds only interior pages in the cache takes 3 us longer.
  */
 const cacheSizeKib = 8 * 1024;
 

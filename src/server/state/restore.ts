@@ -1,4 +1,4 @@
-/** State files for a new cluster: from a snapshot of ours, or filled with the history that another store has kept. */
+/** Builds the state file of a new cluster, either from a litecd snapshot or by importing another store's history. */
 import { invariant } from "../../base/invariant.js";
 import type { StoredPermission, StoredUser } from "./auth.js";
 import { compact } from "./compact.js";
@@ -10,10 +10,10 @@ import type { StoredLease } from "./small-tables.js";
 import { StateStore } from "./store.js";
 import type { Member } from "./types.js";
 
-/** Revisions are numbered with 43 bits: a change is its revision and its position, in the 63 bits of a row's id. */
+/** Revisions have 43 bits, because a change's revision and position must fit in the 63 bits of a row id. */
 export const revisionMax = 2 ** 43 - 1;
 
-/** The revision cannot be raised so far. */
+/** The requested revision bump exceeds the maximum revision. */
 export class RevisionLimit extends Error {
   override readonly name = "RevisionLimit";
 }
@@ -25,22 +25,22 @@ export interface RestoreStateOptions {
   readonly clusterId: bigint;
   readonly members: readonly Member[];
   /**
-   * Added to the revision; all history up to the new one counts as compacted then, so that a watcher that has seen more than
-   * the snapshot holds cannot go on as if nothing had happened. 0 leaves both as they are.
+   * Amount to add to the revision. All history up to the new revision is then marked as compacted, so that a watcher that has seen later
+   * revisions than the snapshot's cannot silently resume. 0 changes neither.
    */
   readonly bumpRevision: bigint;
 }
 
-/** Identifies the content of a restored state, independently of the file's layout and of how far physical compaction has come. */
+/** Identifies the content of a restored state, independently of the file's layout and the progress of physical compaction. */
 export interface RestoredDigest {
   readonly revision: number;
   readonly hash: number;
 }
 
 /**
- * Makes the state of a snapshot that of a new cluster, durably: same keys, leases and users, other members. It stands for entry 1
- * of term 1 afterwards, as a founder's does. Alarms go: they speak of members that are no more. Throws RevisionLimit,
- * StorageRefused and StorageFailure.
+ * Durably rewrites a snapshot's state for a new cluster, with the same keys, leases and users but new members. Like an initial member's
+ * state, the result corresponds to entry 1 of term 1. Alarms are dropped, since they refer to the old members. Throws RevisionLimit,
+ * StorageRefused or StorageFailure.
  */
 export function restoreState(options: RestoreStateOptions): RestoredDigest {
   const store = new StateStore({ dir: options.dir, file: options.file, mode: "existing" });
@@ -48,7 +48,7 @@ export function restoreState(options: RestoreStateOptions): RestoredDigest {
     const revision = store.read(() => store.tables.meta.number("revision") ?? 1);
     if (BigInt(revision) + options.bumpRevision > BigInt(revisionMax)) {
       throw new RevisionLimit(
-        `revision ${revision} cannot be raised by ${options.bumpRevision}: at most ${revisionMax}`,
+        `cannot raise revision ${revision} by ${options.bumpRevision}: the maximum revision is ${revisionMax}`,
       );
     }
     store.writeDurably(() => rewrite(store, options));
@@ -71,10 +71,10 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   tables.meta.putNumber("applied_index", 1);
   tables.meta.putNumber("applied_term", 1);
   tables.meta.putNumber("durable_index", 1);
-  // The new members agree on a version of their own.
+  // The new members negotiate their own cluster version.
   tables.meta.removeText("cluster_version");
   tables.meta.removeText("downgrade_target");
-  // Marks are named by entries of the former log.
+  // Hash marks refer to indexes in the old log.
   tables.marks.clear();
   for (const { id } of tables.members.all()) tables.members.remove(id);
   tables.removed.clear();
@@ -91,19 +91,19 @@ function bump(store: StateStore, by: number): void {
   compact(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }, BigInt(revision));
 }
 
-/** A change as it once happened; `position` counts those of its revision. */
+/** A change to import. `position` is its index within its revision. */
 export interface LoadedChange {
   readonly kind: "put" | "delete";
   readonly position: number;
-  /** Of a deletion, key and mod revision count. */
+  /** For a deletion, only the key and mod revision are used. */
   readonly pair: Pair;
 }
 
-/** Everything but the history. */
+/** All imported state other than the history. */
 export interface LoadedRest {
-  /** The newest, which may be beyond the last change. */
+  /** The latest revision, which may be greater than that of the last change. */
   readonly revision: number;
-  /** -1 if there was no compaction. What it has left to delete, the member that starts from the file deletes. */
+  /** -1 if the store was never compacted. The member that starts from the file finishes any pending physical compaction. */
   readonly compactRevision: number;
   readonly leases: Iterable<StoredLease>;
   readonly auth: LoadedAuth;
@@ -117,31 +117,31 @@ export interface LoadedAuth {
   readonly permissions: readonly StoredPermission[];
 }
 
-/** Whether a change has a place here: revisions and positions are numbered with fewer bits than in etcd. */
+/** Whether a change can be stored. litecd uses fewer bits than etcd for revisions and positions. */
 export function hasRoomFor(revision: number, position: number): boolean {
   return revision <= revisionMax && position < revisionChangesMax;
 }
 
 /**
- * Fills a new state file with a history that another store has kept: same revisions, same versions, same leases. Owns the file,
- * which is of no use before {@link StateLoader.finish} has returned.
+ * Imports another store's history into a new state file, preserving revisions, versions and leases. Owns the file, which is unusable until
+ * {@link StateLoader.finish} returns.
  */
 export class StateLoader {
   readonly #store: StateStore;
 
-  /** The file must not exist. Throws StorageRefused and StorageFailure, as all methods do. */
+  /** The file must not exist. The constructor and all methods may throw StorageRefused or StorageFailure. */
   constructor(file: { readonly dir: string; readonly file: string }) {
     this.#store = new StateStore({ ...file, mode: "create" });
   }
 
-  /** The next changes, oldest first, in one transaction. */
+  /** Appends changes, oldest first, in one transaction. */
   add(changes: readonly LoadedChange[]): void {
     this.#store.write(() => {
       for (const change of changes) this.#insert(change);
     });
   }
 
-  /** The rest; all of it is on disk when this returns. */
+  /** Writes the remaining state. The whole file is durable on return. */
   finish({ revision, compactRevision, leases, auth }: LoadedRest): void {
     this.#store.writeDurably(() => {
       const { tables } = this.#store;
@@ -165,17 +165,20 @@ export class StateLoader {
   #insert({ kind, position, pair }: LoadedChange): void {
     const { keys, revisions } = this.#store.tables;
     const { key, modRevision, createRevision, version, lease } = pair;
-    invariant(hasRoomFor(modRevision, position), "a loaded change has no place", { modRevision, position });
+    invariant(hasRoomFor(modRevision, position), "an imported change has an out-of-range revision or position", {
+      modRevision,
+      position,
+    });
     const id = revisionId(modRevision, position);
     const current = keys.get(key);
-    invariant(current === undefined || current.id < id, "loaded changes are out of order", { id });
+    invariant(current === undefined || current.id < id, "imported changes are out of order", { id });
     const deleted = kind === "delete";
     const stored = deleted ? tombstonePair(key, modRevision) : pair;
     revisions.insert({ id, previous: current?.id, deleted, kv: encodePair(stored) });
     const row = { id, createRevision: BigInt(createRevision), version: BigInt(version), lease };
     if (current === undefined) keys.insert(key, row);
     else if (!deleted) keys.update(key, row);
-    // Compaction may have left the tombstone alone.
+    // After compaction, a tombstone may be the only remaining change of its key.
     if (deleted) keys.bury(key, id);
   }
 }

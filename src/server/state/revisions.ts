@@ -1,49 +1,47 @@
-/** The largest table of a state file: `rev` has every change of every key, in the order it happened. */
+/** The MVCC history. `rev`, the largest table of a state file, holds every change of every key in order. */
 import { pairChecksum, revisionChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 import { StorageFailure } from "../sqlite/failure.js";
 
-/** Positions inside one revision take this many bits of an id. */
+/** Number of low bits of a change id that hold the position within the revision. */
 export const positionBits = 20n;
 
 const idMax = 2n ** 63n - 1n;
 
-/** Changes that one revision can hold. */
+/** Maximum number of changes in one revision. */
 export const revisionChangesMax = 2 ** Number(positionBits) - 1;
 
-/** Changes that are read at once. */
+/** Maximum number of changes fetched per query. */
 const packedRunMax = 1024;
 
-/** One row of `rev`; its checksum was right when it was read. */
+/** A row of `rev` whose checksum has been verified. */
 export interface StoredRevision {
   readonly id: bigint;
   readonly deleted: boolean;
-  /** Encoded KeyValue; memory of its own. */
+  /** The encoded KeyValue, in memory that SQLite does not own. */
   readonly kv: Uint8Array;
 }
 
-/** id, prev, del, crc, kv. */
 export type RevisionRow = [id: bigint, prev: bigint | null, del: bigint, crc: bigint, kv: Buffer];
-/** What an outer join gives for a change that is not there. */
+/** The row that an outer join returns for a missing change. */
 export type MissingRow = [id: null, prev: null, del: null, crc: null, kv: null];
 export const revisionColumns = "r.id, r.prev, r.del, r.crc, r.kv";
 
-/** The key of a change in `rev`. Never a JS number: those lose bits beyond 2^53. */
+/** Returns a change's id, the primary key of `rev`. It is a bigint because a JS number loses precision above 2^53. */
 export function revisionId(revision: number, position: number): bigint {
   return (BigInt(revision) << positionBits) | BigInt(position);
 }
 
-/** The revision that an id belongs to. */
 export function revisionOf(id: bigint): number {
   return Number(id >> positionBits);
 }
 
-/** The position of an id inside its revision. */
+/** Returns a change's position within its revision. */
 export function positionOf(id: bigint): number {
   return Number(BigInt.asUintN(Number(positionBits), id));
 }
 
-/** What a new row holds. `previous` is the id of the former change of the key. */
+/** A row to insert. `previous` is the id of the key's previous change. */
 export interface NewRevision {
   readonly id: bigint;
   readonly previous: bigint | undefined;
@@ -51,7 +49,7 @@ export interface NewRevision {
   readonly kv: Uint8Array;
 }
 
-/** Stands for a long pair, which is read only when an iteration reaches it. */
+/** Placeholder for a large pair, which is read only when an iteration reaches it. */
 const unread = new Uint8Array(0);
 
 function placeholderOf(id: bigint): StoredRevision {
@@ -111,7 +109,7 @@ export class RevisionTable {
     return this.#has.get(id) !== undefined;
   }
 
-  /** Whether more than `count` changes are stored from an id on. */
+  /** Whether more than `count` changes are stored at or after `id`. */
   hasMoreFrom(id: bigint, count: number): boolean {
     return this.#atOffset.get(id, count) !== undefined;
   }
@@ -121,15 +119,15 @@ export class RevisionTable {
     return this.#last.get()?.[0] ?? undefined;
   }
 
-  /** A change that something points to is not there. */
+  /** Throws StorageFailure `corrupt` for a change that is referenced but missing. */
   missing(id?: bigint): never {
     const change = id === undefined ? "the newest change of a key" : `change ${id}`;
     throw new StorageFailure("corrupt", `${this.#path}: ${change} is missing; replace this member`);
   }
 
   /**
-   * The newest change of the key of `id` that is older than `bound`; undefined if there is none any more. What a change from
-   * `whole` on follows directly is there for sure: throws StorageFailure `corrupt` if it is missing.
+   * Follows the key's history back from `id` and returns its latest change before `bound`, or undefined if none remains. If `id` is at or
+   * after `whole()`, its direct predecessor must exist; throws StorageFailure `corrupt` if it is missing.
    */
   before(id: bigint, bound: bigint, whole: () => bigint): StoredRevision | undefined {
     const direct = this.#previousOf(id);
@@ -149,7 +147,7 @@ export class RevisionTable {
 
   /** Changes with from <= id < to, oldest first. */
   *between(from: bigint, to: bigint): Generator<StoredRevision> {
-    // Few rows first: the reader may need no more, and they may be large.
+    // Start with a small batch, since the caller may stop early and rows may be large.
     for (let rowsMax = 64, start = from; ; rowsMax = Math.min(rowsMax * 2, packedRunMax)) {
       const rows = unpacked(this, this.#packed.get(start, to, rowsMax), { readLong: placeholderOf });
       for (const row of rows) yield row.kv === unread ? this.get(row.id) : row;
@@ -159,7 +157,7 @@ export class RevisionTable {
     }
   }
 
-  /** The next changes after one, oldest first, each with the id of the former change of its key. */
+  /** Returns the changes after `id`, oldest first, each with the id of its key's previous change. */
   after(id: bigint, rowsMax: number): readonly (StoredRevision & { readonly previous: bigint | null })[] {
     return this.#run.all(id + 1n, idMax, rowsMax).map((row) => ({ ...this.checked(row), previous: row[1] }));
   }
@@ -174,7 +172,7 @@ export class RevisionTable {
     return this.#stepEnd.get(from, to, rowsMax)?.[0] ?? undefined;
   }
 
-  /** Deletes the predecessors of the rows in [first, last], and says how many. */
+  /** Deletes the predecessors of the rows in [first, last] and returns how many were deleted. */
   dropPrevious(first: bigint, last: bigint): number {
     return this.#dropPrevious.run(first, last).changes;
   }
@@ -184,22 +182,22 @@ export class RevisionTable {
     return this.#tombstones.all(first, before).map((row) => this.checked(row));
   }
 
-  /** Says how many there were. */
+  /** Deletes the tombstones in [first, before) and returns how many were deleted. */
   dropTombstones(first: bigint, before: bigint): number {
     return this.#dropTombstones.run(first, before).changes;
   }
 
-  /** The row, if its checksum is right; else StorageFailure `corrupt`. */
+  /** Returns the row if its checksum is valid. Otherwise throws StorageFailure `corrupt`. */
   checked([id, prev, del, crc, kv]: RevisionRow): StoredRevision {
     const deleted = del !== 0n;
-    // Damage can make another type of a value.
+    // Corruption can change a value's type.
     const readable = kv instanceof Uint8Array && (prev === null || typeof prev === "bigint");
     if (!readable) this.#unsound(id);
     this.assertSound({ id, previous: prev ?? 0n, deleted, kv }, Number(crc));
     return { id, deleted, kv };
   }
 
-  /** Throws StorageFailure `corrupt` if the checksum is not that of the change; `previous` is 0 if there is none. */
+  /** Throws StorageFailure `corrupt` if `crc` does not match the change. `previous` is 0 if there is no predecessor. */
   assertSound({ id, previous, deleted, kv }: StoredRevision & { readonly previous: bigint }, crc: number): void {
     if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv))) this.#unsound(id);
   }
@@ -209,7 +207,7 @@ export class RevisionTable {
   }
 }
 
-/** Texts of the statements; their plans are pinned by tests. */
+/** Tests pin the query plans of these statements. */
 export const revisionSql = {
   get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
   since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
@@ -219,40 +217,40 @@ export const revisionSql = {
   dropTombstones: "DELETE FROM rev WHERE id >= ? AND id < ? AND del = 1",
 } as const;
 
-/** Longer pairs are worth an object of their own. */
+/** Larger pairs are not packed, since a separate Buffer is cheap relative to their size. */
 const packedBytesMax = 16 * 1024;
 /**
- * {@link revisionColumns} for a select inside {@link packed}. SQLite loads every column of a subquery with a limit, so a long pair is
- * replaced by a placeholder of its length, which takes no memory.
+ * {@link revisionColumns} for a SELECT inside {@link packed}. SQLite loads every column of a subquery that has a LIMIT, so a large pair is
+ * replaced by a zeroblob of the same length, which takes no memory.
  */
 export const packedColumns: string = `r.id, r.prev, r.del, r.crc,
   CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;
-/** More changes than that do not go into one row: SQLite can not make a value of a gigabyte. */
+/** Maximum changes per packed row, because SQLite cannot create a value of a gigabyte. */
 export const packedRowsMax = 32 * 1024;
 
-/** What {@link packed} gives, always once: pairs one after the other, and a record for each. Null if there is no change. */
+/** The single row that {@link packed} returns: the concatenated pairs, and one record per change. Null if there are no changes. */
 export type PackedRow = [pairs: Buffer | null, records: Buffer | null];
 
 /**
- * A statement that gives all changes of a select of `id`, `prev`, `del`, `crc` and `kv` in one row, in its order. The driver
- * makes an object with memory of its own for every blob, which costs several times what SQLite needs to find it.
+ * Wraps a SELECT of `id`, `prev`, `del`, `crc` and `kv` so that it returns all changes in one row, in order. The driver allocates a Buffer
+ * for every blob, which costs several times as much as SQLite's lookup.
  */
 export function packed(select: string): string {
   return `SELECT CAST(group_concat(CASE WHEN octet_length(kv) <= ${packedBytesMax} THEN kv END, '') AS BLOB),
     unhex(group_concat(format('%08x%016llx%016llx%016llx%02x', octet_length(kv), id, prev, crc, del IS NOT 0), '')) FROM (${select})`;
 }
 
-/** Length, id, former id, checksum and tombstone flag; the id is 0 where a change is missing. */
+/** Size of a record: length, id, previous id, checksum and tombstone flag. The id is 0 for a missing change. */
 const recordBytes = 29;
 
 export interface Unpacking {
   /** Once the pairs have this many bytes, only one more change is returned. */
   readonly bytesMax?: number | undefined;
-  /** Provides a change whose pair is too long to be packed. By default it is read from the table. */
+  /** Loads a change whose pair is too large to be packed. By default it is read from the table. */
   readonly readLong?: (id: bigint) => StoredRevision;
 }
 
-/** The changes of a row. Throws StorageFailure `corrupt` if one is missing or its checksum is wrong. */
+/** Unpacks the changes of a packed row. Throws StorageFailure `corrupt` if a change is missing or has a wrong checksum. */
 export function unpacked(
   revisions: RevisionTable,
   [pairs, records]: PackedRow = [null, null],

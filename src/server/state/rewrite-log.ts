@@ -1,4 +1,4 @@
-/** Changes of a log that no member runs on: for a member that goes on alone, and for an older litecd. */
+/** Offline rewrites of the Raft log, for `--force-new-cluster` and for downgrading to an older litecd. */
 import { invariant } from "../../base/invariant.js";
 import { decodeChange, encodeChange } from "../raft/membership.js";
 import type { Entry, MemberId, Membership, MembershipChange } from "../raft/types.js";
@@ -8,14 +8,13 @@ import { decodeCommand, encodeCommand } from "./command.js";
 import type { CommandBody, Member, StateReader } from "./types.js";
 
 /**
- * Makes a member the only one of its cluster, when the others are lost for good: changes of the membership that a quorum would have
- * had to agree to are written into the log as if it had. Everything else in the log stays: the entries after the known commit
- * index too, since any of them may have been acknowledged.
+ * Makes this member the only member of its cluster, for when the others are permanently lost. Membership changes that would normally need a
+ * quorum are written directly to the log. All other entries are retained, including those after the known commit index, since any of them
+ * may have been acknowledged.
  *
- * Appends what is needed, durably, and marks all of the log as committed. `log` and `state` were just opened and nothing has
- * run on them; open the log again afterwards, since `log.initial` is what was there before. Harmless if repeated. Returns
- * the ids of the members that are left out from now on.
- * Throws StorageRefused `notInitialized` if this member has not received the state of the cluster yet, or was removed.
+ * Durably appends the changes and marks the whole log as committed. `log` and `state` must be freshly opened and unused. Reopen the log
+ * afterwards, since `log.initial` is then stale. Idempotent. Returns the IDs of the removed members. Throws StorageRefused `notInitialized`
+ * if this member has not received the cluster's state yet, or was removed.
  */
 export function forceNewCluster(
   log: LogStore,
@@ -29,7 +28,7 @@ export function forceNewCluster(
   const isLearner = membership.learners.includes(self);
   if (!isLearner && !membership.voters.includes(self)) throw refusal("has not received the state of its cluster yet");
   const others = [...membership.voters, ...membership.learners].filter((id) => id !== self);
-  // First the promotion: a configuration without a voter can not be.
+  // Promote first, because a configuration must have a voter.
   const changes: MembershipChange[] = isLearner ? [{ op: "promote", member: self }] : [];
   changes.push(...others.map((member): MembershipChange => ({ op: "remove", member })));
   log.append(batchOf(initial, kept, changes));
@@ -37,10 +36,10 @@ export function forceNewCluster(
 }
 
 function refusal(why: string): StorageRefused {
-  return new StorageRefused("notInitialized", `this member ${why}; it cannot become a cluster of its own`);
+  return new StorageRefused("notInitialized", `cannot force a new cluster: this member ${why}`);
 }
 
-/** All entries, unless one that may still be taken back would remove this very member. */
+/** Returns all entries, but stops before an uncommitted entry that would remove this member. */
 function entriesToKeep({ identity, entries, hardState }: InitialState, applied: number): readonly Entry[] {
   const settled = Math.max(hardState.commit, applied);
   const end = entries.findIndex((entry) => {
@@ -51,7 +50,7 @@ function entriesToKeep({ identity, entries, hardState }: InitialState, applied: 
   return end < 0 ? entries : entries.slice(0, end);
 }
 
-/** The configuration once an entry is committed. */
+/** Returns the configuration after an entry is committed. */
 export function membershipAfter(before: Membership, { kind, data }: Entry): Membership {
   if (kind !== "change") return before;
   const { op, member } = decodeChange(data).change;
@@ -70,17 +69,17 @@ export function membershipAfter(before: Membership, { kind, data }: Entry): Memb
   }
 }
 
-/** No member proposes under this id, so it identifies the entries of {@link forceNewCluster}. */
+/** No member proposes with this request ID, so it identifies the entries written by {@link forceNewCluster}. */
 const forcedRequest = { origin: 0n, boot: 0, sequence: 0 } as const;
 
-/** The members that {@link forceNewCluster} removed with any of these entries. */
+/** Returns the members that {@link forceNewCluster} removed in these entries. */
 export function forgottenIn(entries: readonly Entry[]): readonly MemberId[] {
   return changeCommands(entries).flatMap(({ request, body }) => {
     return request.origin === forcedRequest.origin && body.$case === "memberRemove" ? [body.value.id] : [];
   });
 }
 
-/** The members that these entries add or move, oldest first. */
+/** Returns the members that these entries add or give new peer URLs, oldest first. */
 export function peerAddressesIn(entries: readonly Entry[]): readonly Pick<Member, "id" | "peerUrls">[] {
   return changeCommands(entries).flatMap(({ body }) => {
     return body.$case === "memberAdd" || body.$case === "memberUpdate" ? [body.value] : [];
@@ -92,7 +91,7 @@ function changeCommands(entries: readonly Entry[]): readonly ReturnType<typeof d
 }
 
 /**
- * The other members may have used the same term and indexes for different entries. Raft cannot tell the two logs apart, so this member
+ * The other members may have used the same term and indexes for different entries. Raft cannot distinguish the two logs, so this member
  * must never exchange messages with them again (member/force-new-cluster.ts).
  */
 function batchOf(initial: InitialState, kept: readonly Entry[], changes: readonly MembershipChange[]): LogBatch {
@@ -114,14 +113,14 @@ function batchOf(initial: InitialState, kept: readonly Entry[], changes: readonl
 }
 
 function commandOf({ op, member: id }: MembershipChange): CommandBody {
-  invariant(op === "remove" || op === "promote", "a forced cluster only loses members", { op });
+  invariant(op === "remove" || op === "promote", "forcing a new cluster only removes or promotes members", { op });
   return op === "remove" ? { $case: "memberRemove", value: { id } } : { $case: "memberPromote", value: { id } };
 }
 
 /**
- * Takes out of the log what an older litecd would stop at. Drops it up to where the cluster's version last changed: what lies
- * before may hold commands that only members of another version know. `applied` is what the state holds durably, and the log
- * loses nothing beyond it. Nothing has run on `log` yet.
+ * Removes entries that would halt an older litecd. Compacts the log up to the last cluster version change, since earlier entries may hold
+ * commands that only another version supports. `applied` is the state's durable applied index; later entries are never removed. `log` must
+ * be freshly opened and unused.
  */
 export function forgetNewerCommands(log: LogStore, applied: number): void {
   const { entries, membership } = log.initial;

@@ -1,4 +1,4 @@
-/** Range queries over keys and their changes. The texts are built here, once per shape, so that their plans can be pinned. */
+/** Range queries over keys and their changes. The SQL for each query shape is built here, so that tests can pin the query plans. */
 import type { Database, Statement } from "../sqlite/database.js";
 import {
   type KeyRef,
@@ -31,10 +31,10 @@ export type Interval =
   | { readonly kind: "from"; readonly from: Uint8Array };
 
 export type ScanOrder = "keyAscending" | "keyDescending" | SortedOrder;
-/** Orders that need a sort; ties are in key order. */
+/** Orders that need a sort. Ties are in key order. */
 export type SortedOrder = `${"create" | "mod" | "version"}${"Ascending" | "Descending"}`;
 
-/** Bounds of mod and create revision, both ends included. */
+/** Inclusive bounds on the mod and create revisions. */
 export interface Filter {
   readonly modMin: bigint;
   readonly modMax: bigint;
@@ -48,7 +48,7 @@ export interface Scan {
   readonly filter: Filter | undefined;
   /** -1: no limit. */
   readonly rowsMax: number;
-  /** In key order, a scan with a small `rowsMax` may end early: one row after its pairs have reached this size. */
+  /** In key order, a scan with a small `rowsMax` may stop early, one row after its pairs reach this total size. */
   readonly bytesMax?: number;
 }
 
@@ -63,7 +63,7 @@ export interface KeyOnly {
 
 type Parameters = (Uint8Array | bigint | number | { readonly bound: bigint; readonly olderThan?: bigint })[];
 
-/** Reads ranges of keys: the newest state, or the state as of an older revision. */
+/** Reads ranges of keys at the latest or a past revision. */
 export class Scanner {
   readonly #database: Database;
   readonly #revisions: RevisionTable;
@@ -77,7 +77,7 @@ export class Scanner {
     this.#latestOne = database.rawStatement(scanSql.latestOne);
   }
 
-  /** The newest change of one living key. */
+  /** Returns the latest change of a key, or undefined if the key does not exist. */
   latestOne(key: Uint8Array): StoredRevision | undefined {
     const row = this.#latestOne.get(key, key);
     if (row === undefined) {
@@ -90,13 +90,13 @@ export class Scanner {
     return dead ? undefined : this.#revisions.checked([id, prev, del, crc, kv]);
   }
 
-  /** Living keys with their newest change. */
+  /** Returns the latest change of each live key. */
   latest(scan: Scan): readonly StoredRevision[] {
     if (needsSort(scan.order)) return this.#sorted(scan);
     return this.#rows(scanSql.latest, scan, parametersOf(scan));
   }
 
-  /** Sorts small rows first: SQLite promises no order for a join over a sorted subquery. */
+  /** Sorts the ids first and then fetches each change, because SQLite guarantees no order for a join over a sorted subquery. */
   #sorted(scan: Scan): readonly StoredRevision[] {
     const ids = this.#database.rawStatement<Parameters, [bigint]>(scanSql.latestIds(scan)).all(...parametersOf(scan));
     return ids.map(([id]) => this.#revisions.get(id));
@@ -110,7 +110,7 @@ export class Scanner {
     });
   }
 
-  /** Living keys of an interval, in byte order. */
+  /** Returns the live keys of an interval in byte order. */
   latestRefs(interval: Interval): readonly KeyRef[] {
     const statement = this.#database.rawStatement<Parameters, StoredKeyRow>(scanSql.latestRefs(interval));
     return statement.all(...twice(intervalParameters(interval))).map((row) => this.#keys.checked(row));
@@ -120,7 +120,7 @@ export class Scanner {
     return this.#count(scanSql.countLatest(interval), twice(intervalParameters(interval)));
   }
 
-  /** Keys of an interval, dead ones as well. The count is exact below `keysMax`, and stops soon after it. */
+  /** Counts the keys of an interval, including deleted ones. The count is exact below `keysMax` and stops soon after reaching it. */
   countUpTo(interval: Interval, keysMax: number): number {
     const parameters = twice<Uint8Array | number>([...intervalParameters(interval), keysMax]);
     return this.#count(scanSql.countUpTo(interval), parameters);
@@ -133,7 +133,7 @@ export class Scanner {
     return this.#count(scanSql.bytesPast(interval), [...parameters, { bound }]);
   }
 
-  /** Keys as they were before the change `bound`, in key order; `filter` is not looked at. */
+  /** Returns the pairs as they were before the change `bound`, in key order. Ignores `filter`. */
   past(scan: Scan, bound: bigint): readonly StoredRevision[] {
     return this.#rows(scanSql.past, scan, [...twice(intervalParameters(scan.interval)), scan.rowsMax, { bound }]);
   }
@@ -142,7 +142,7 @@ export class Scanner {
     return this.#count(scanSql.countPast(interval), [...twice(intervalParameters(interval)), { bound }]);
   }
 
-  /** All keys as they were before `bound`, whose change then is older than `olderThan`; in order of change. */
+  /** Returns each key's latest change before `bound`, if that change is also older than `olderThan`. Ordered by change id. */
   pastChanges(bound: bigint, olderThan: bigint): IterableIterator<RevisionRow> {
     return this.#database.rawStatement<Parameters, RevisionRow>(scanSql.pastChanges).iterate({ bound, olderThan });
   }
@@ -181,7 +181,7 @@ function needsSort(order: ScanOrder): order is SortedOrder {
 
 const filterSql = " AND (c.id >> 20) BETWEEN ? AND ? AND c.crt BETWEEN ? AND ?";
 
-/** Follows `prev` from the newest change of a key to the newest one before the bound. */
+/** Follows `prev` from a key's latest change to its latest change before the bound. */
 const idBeforeSql = `CASE WHEN c.id < @bound THEN c.id ELSE (
     WITH RECURSIVE chain(id) AS (
       SELECT prev FROM rev WHERE id = c.id
@@ -194,11 +194,11 @@ const pairBytesSql = "coalesce(sum(octet_length(r.kv)), 0)";
 const changeColumns = "id, prev, del, crc, kv";
 
 /**
- * Texts of the statements; their plans are pinned by tests. Only a key that says so is dead: a row that damage has left without
- * that column comes out, and its checksum gives it away.
+ * Tests pin the query plans of these statements. A key counts as deleted only if `dead` is exactly 1, so a row that lost this column to
+ * corruption is returned and then fails its checksum.
  *
- * SQLite plans by the values of parameters: for a new one behind LIMIT, or behind `=` in a join, it prepares the whole text again, which
- * takes longer than a get. It does not look behind the sign of `+?`.
+ * SQLite plans queries using parameter values. A new value after LIMIT, or after `=` in a join, makes it prepare the statement again, which
+ * takes longer than a get. Writing `+?` hides the value from the planner.
  */
 export const scanSql = {
   latestOne: ofBothTables(
@@ -233,7 +233,7 @@ export const scanSql = {
   )}) ORDER BY id`,
 } as const;
 
-/** Changes of both tables in the order of their keys, made inside: SQLite would sort all of them outside. */
+/** Selects the changes of both tables in key order. The ORDER BY is in the subquery, because outside it SQLite would sort all rows. */
 function inKeyOrder(order: ScanOrder, select: SelectOfKeys): string {
   return `SELECT ${changeColumns} FROM (${ofBothTables(select)} ORDER BY ${orderSql[order]} LIMIT +?)`;
 }
@@ -250,12 +250,12 @@ function living({ interval, filter }: Pick<Scan, "interval" | "filter">): string
   return `${intervalSql(interval)} AND c.dead IS NOT 1${filter === undefined ? "" : filterSql}`;
 }
 
-/** Keys that were there before the bound, with their newest change then. */
+/** SQL fragment for the keys that existed before the bound, joined with their latest change at that point. */
 function pastOf(table: string): string {
   return `${table} c CROSS JOIN rev r ON r.id = ${idBeforeSql} WHERE r.del IS NOT 1`;
 }
 
-/** Of a select over both tables. */
+/** Repeats the parameters for a SELECT over both tables. */
 function twice<Parameter>(parameters: readonly Parameter[]): Parameter[] {
   return [...parameters, ...parameters];
 }

@@ -1,23 +1,27 @@
-/** Tables of a state file, and how older ones are brought up to date. */
+/** The schema of a state file, and its migrations. */
 import type { Schema, SchemaStep } from "../sqlite/migrations.js";
 
 /**
- * `rev`: one row a change, never updated. id = revision * 2^20 + position inside the revision; prev = id of the former change of
- * the same key (it may be compacted); del = 1 for a tombstone; kv = the KeyValue as it goes on the wire (a tombstone's holds
- * key and mod_revision); crc over all of it.
- * `cur` and `young`: one row, in one of them, for each key that exists or whose tombstone is not compacted yet. id points into
- * `rev`; crt = create revision; ver = version; lease = lease id or 0; dead = 1 for a tombstone.
- * `meta`: applied_index, applied_term, revision, compact_revision, compact_cursor, cluster_id (8 bytes) and so on.
- * `moment`: from the revision `first` on, up to the next row, all were written at this time (seconds since 1970, 0: not known), by
- * this user, or by the end of this lease; doubt = 1 where a clock was wrong or the time is not known.
- * `moment_ms` has the milliseconds; milliseconds.ts creates it. Its span is 100 * the first ms since 1970 + the length in ms.
- * `lease`: ttl and remaining in seconds (remaining = 0: full). `member`, `removed` and `alarm`: ids are 8 bytes, URLs are
- * JSON lists; removed members stay in `removed` for ever. `mark`: the rolling hash of the state (`meta` has the newest) as
- * it was when the entry idx was applied; the last few are kept, for comparing members.
- * `auth_user`: roles is a JSON list; `auth_permission`: range_end is empty for one key, a single 0 byte for "from key on", else
- * excluded; type is 0 READ, 1 WRITE, 2 READWRITE. `meta` has auth_enabled, auth_revision, and auth_version, which moves
- * with every change of all this.
- * `crc` of every other table: checksum of the row (checksum.ts); null in a row of an older litecd, which gave it none.
+ * - `rev`: one row per change, never updated. id = revision * 2^20 + position within the revision; prev = id of the key's previous change
+ *   (which may be compacted); del = 1 for a tombstone; kv = the encoded KeyValue (only key and mod_revision for a tombstone); crc covers
+ *   all of these.
+ * - `cur` (the main key table) and `young` (the staging table for new keys): each key that exists, or whose tombstone is not compacted yet,
+ *   has a row in exactly one of them. id references `rev`; crt = create revision; ver = version; lease = lease ID or 0; dead = 1 for a
+ *   tombstone.
+ * - `meta`: applied_index, applied_term, revision, compact_revision, compact_cursor, cluster_id (8 bytes) and so on.
+ * - `moment` (revision timestamps): the revisions from `first` up to the next row were written at `time` (Unix seconds, 0 if unknown) by
+ *   `user` or by the expiry of `lease`. doubt = 1 if a clock was wrong or the time is unknown.
+ * - `moment_ms` (created by milliseconds.ts): the milliseconds of the timestamps. span = 100 * start in Unix ms + length in ms.
+ * - `lease`: ttl and remaining are in seconds. remaining = 0 means the full TTL.
+ * - `member`, `removed` and `alarm`: IDs are 8 bytes and URLs are JSON arrays. Removed members stay in `removed` permanently.
+ * - `mark`: the rolling state hash after applying entry idx. The last few are retained for comparing members; the current hash is in
+ *   `meta`.
+ * - `auth_user`: roles is a JSON array.
+ * - `auth_permission`: range_end is empty for one key, a single 0 byte for an open-ended range, and otherwise an exclusive end. type is 0
+ *   READ, 1 WRITE or 2 READWRITE.
+ *
+ * `meta` also has auth_enabled, auth_revision and auth_version; auth_version is incremented by every auth change. In tables other than
+ * `rev`, `crc` is the row's checksum (checksum.ts), or null if an older litecd wrote the row.
  */
 const tables = `
   CREATE TABLE rev(
@@ -56,7 +60,7 @@ const tables = `
     PRIMARY KEY (role, key, range_end)
   ) STRICT, WITHOUT ROWID`;
 
-/** All that hold neither keys nor changes. */
+/** The tables that do not grow with keys or changes. */
 export const smallTables = [
   "meta",
   "lease",
@@ -69,10 +73,7 @@ export const smallTables = [
   "auth_permission",
 ];
 
-/**
- * Version 2 has users, roles and their permissions. The first builds that wrote version 1 had no removed members and no marks
- * yet.
- */
+/** Version 2 adds users, roles and permissions. The earliest version 1 files also lack the `removed` and `mark` tables. */
 const addAuth: SchemaStep = {
   forward: (database) =>
     database.exec(`
@@ -88,7 +89,7 @@ const addAuth: SchemaStep = {
       ) STRICT, WITHOUT ROWID`),
 };
 
-/** Those of version 2, for good: a step that has landed never changes. */
+/** The tables of version 2. This list is frozen, because a merged migration must never change. */
 const checksummedTables = [
   "cur",
   "meta",
@@ -102,14 +103,14 @@ const checksummedTables = [
   "auth_permission",
 ];
 
-/** Version 3 has a checksum in every row. Rows that are there already get theirs when they change. */
+/** Version 3 adds a checksum to every row. Existing rows get one when they next change. */
 const addChecksums: SchemaStep = {
   forward: (database) => {
     for (const table of checksummedTables) database.exec(`ALTER TABLE ${table} ADD COLUMN crc INTEGER`);
   },
 };
 
-/** Version 4 keeps new keys of a large store in a table of their own. */
+/** Version 4 adds `young`, the staging table for new keys in a large store. */
 const addYoungKeys: SchemaStep = {
   forward: (database) =>
     database.exec(`
@@ -127,7 +128,7 @@ const addYoungKeys: SchemaStep = {
   },
 };
 
-/** Version 5 knows when revisions were written, and by whom. */
+/** Version 5 adds `moment`, the timestamps and authors of revisions. */
 const addMoments: SchemaStep = {
   forward: (database) =>
     database.exec(`

@@ -1,34 +1,34 @@
 /**
- * Reads and writes the small tables of a state file: meta, mark, lease, member, removed, alarm. Every row is held against its
- * checksum when it is read.
+ * Reads and writes the small tables of a state file: meta, mark, lease, member, removed and alarm. Every row's checksum is verified when
+ * the row is read.
  */
 import type { Membership } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import { decodeId, encodeId, RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 
-/** Numbers in `meta`. Absent means: never written. */
+/** Keys of the numeric values in `meta`. A value that was never written has no row. */
 export type MetaNumber =
   | "applied_index"
   | "applied_term"
   | "revision"
   | "compact_revision"
-  /** Up to this revision there may be numbers that no change has: the history came from another store. */
+  /** Up to this revision the history was imported from another store, so some revisions may have no changes. */
   | "gaps_until"
   | "durable_index"
   | "state_hash"
   | "auth_enabled"
   | "auth_revision"
   | "auth_version"
-  /** Of what is written now, in seconds since 1970; 0 if it is not known. */
+  /** The timestamp for new revisions, in Unix seconds; 0 if unknown. */
   | "time"
-  /** The newest time that is sure. */
+  /** The latest reliable timestamp. */
   | "time_sure"
-  /** Revisions from here on get the time of the next mark; 0 if there are none. */
+  /** Revisions from this one on get the time of the next time mark; 0 if none are waiting. */
   | "time_waiting"
-  /** The packed span of what is written now (milliseconds.ts); 0 if there is none. */
+  /** The packed span for new revisions (milliseconds.ts); 0 if there is none. */
   | "time_ms"
-  /** The table of spans is complete up to this revision. */
+  /** The `moment_ms` table is complete up to this revision. */
   | "time_ms_until";
 
 type MetaText = "cluster_version" | "downgrade_target" | "history_gaps";
@@ -54,7 +54,7 @@ export class MetaTable {
     this.#remove = database.statement("DELETE FROM meta WHERE k = ?");
   }
 
-  /** Looks at all rows: a row whose name is damaged is one that no other read meets. Throws StorageFailure `corrupt`. */
+  /** Verifies all rows, since a lookup by key never finds a row whose key is damaged. Throws StorageFailure `corrupt`. */
   verify(): void {
     this.#check.assertPages();
     for (const { k, v, crc } of this.#all.all()) this.#check.assert(crc, [k, v]);
@@ -66,7 +66,7 @@ export class MetaTable {
   }
 
   putNumber(key: MetaNumber, value: number): void {
-    // As an integer: a JS number would be stored as floating point in a column of any type.
+    // Bind as a bigint, because a JS number would be stored as floating point in a column of type ANY.
     this.#store(key, BigInt(value));
   }
 
@@ -104,7 +104,6 @@ export class MetaTable {
   }
 }
 
-/** Texts of the statements. */
 export const metaSql = {
   get: "SELECT k, v, crc FROM meta WHERE k = ?",
   all: "SELECT k, v, crc FROM meta",
@@ -113,7 +112,7 @@ export const metaSql = {
 
 const cursorName = "compact_cursor";
 
-/** Where physical compaction goes on: the next id to look at. Kept in `meta`; no row means it has caught up. */
+/** The next change id for physical compaction to examine. Stored in `meta`; the row is absent if compaction has caught up. */
 export class CompactCursor {
   readonly #check: RowCheck;
   readonly #get: Statement<[string], [k: string, v: bigint, crc: bigint | null]>;
@@ -144,13 +143,13 @@ export class CompactCursor {
   }
 }
 
-/** The rolling hash of the state as it was when the entry `index` was applied. */
+/** The rolling state hash after applying entry `index`. */
 export interface StoredMark {
   readonly index: number;
   readonly hash: number;
 }
 
-/** Marks that are kept. */
+/** Number of marks retained. */
 const marksMax = 8;
 
 export class MarkTable {
@@ -190,11 +189,10 @@ export class MarkTable {
   }
 }
 
-/** A lease as it is stored; seconds. */
 export interface StoredLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** What was left of it at the last checkpoint; 0 if there was none. */
+  /** Remaining TTL at the last checkpoint; 0 if there was none. */
   readonly remainingSeconds: number;
 }
 
@@ -224,7 +222,7 @@ export class LeaseTable {
   get(id: bigint): StoredLease | undefined {
     const row = this.#get.get(id);
     if (row !== undefined) return this.#checked(row);
-    // As for keys: a lease whose id is damaged is not found, but the search has ended beside it.
+    // As with keys, a lease with a damaged ID is not found, but its row is next to where the search ended.
     for (const neighbour of this.#beside.all(id, id)) this.#checked(neighbour);
     return undefined;
   }
@@ -242,7 +240,7 @@ export class LeaseTable {
     this.#insert.run(id, ttlSeconds, remainingSeconds, rowChecksum([id, ttlSeconds, remainingSeconds]));
   }
 
-  /** Remembers what is left of a lease; 0 takes that back. */
+  /** Stores a lease's remaining TTL. 0 clears the checkpoint. */
   checkpoint({ id, ttlSeconds, remainingSeconds }: StoredLease): void {
     this.#checkpoint.run(remainingSeconds, rowChecksum([id, ttlSeconds, remainingSeconds]), id);
   }
@@ -257,7 +255,6 @@ export class LeaseTable {
   }
 }
 
-/** Texts of the statements. */
 export const leaseSql = {
   get: "SELECT id, ttl, remaining, crc FROM lease WHERE id = ?",
   beside: `SELECT * FROM (SELECT id, ttl, remaining, crc FROM lease WHERE id < ? ORDER BY id DESC LIMIT 1)
@@ -267,7 +264,7 @@ export const leaseSql = {
   checkpoint: "UPDATE lease SET remaining = ?, crc = ? WHERE id = ?",
 } as const;
 
-/** The configuration that members make up. */
+/** Returns the Raft configuration that consists of these members. */
 export function membershipOf(members: readonly StoredMember[]): Membership {
   return {
     voters: members.filter(({ learner }) => !learner).map(({ id }) => id),
@@ -297,7 +294,7 @@ export class MemberTable {
     this.#put = database.statement(memberSql.put);
   }
 
-  /** In order of id. */
+  /** Sorted by ID. */
   all(): readonly StoredMember[] {
     this.#check.assertPages();
     return this.#all.all().map(({ id, name, peer_urls, client_urls, learner, crc }) => {
@@ -322,13 +319,12 @@ export class MemberTable {
   }
 }
 
-/** Texts of the statements. */
 export const memberSql = {
   all: "SELECT id, name, peer_urls, client_urls, learner, crc FROM member ORDER BY id",
   put: "REPLACE INTO member(id, name, peer_urls, client_urls, learner, crc) VALUES (?, ?, ?, ?, ?, ?)",
 } as const;
 
-/** Ids that were members once and can never be again. */
+/** IDs of removed members, which can never rejoin. */
 export class RemovedTable {
   readonly #check: RowCheck;
   readonly #all: Statement<[], { readonly id: Buffer; readonly crc: number | null }>;
@@ -346,7 +342,7 @@ export class RemovedTable {
     return this.all().includes(id);
   }
 
-  /** In order of id. */
+  /** Sorted by ID. */
   all(): readonly bigint[] {
     this.#check.assertPages();
     return this.#all.all().map(({ id, crc }) => {
@@ -365,7 +361,7 @@ export class RemovedTable {
   }
 }
 
-/** `type` is the number that the wire gives the alarm. */
+/** `type` is the protobuf enum value. */
 export interface StoredAlarm {
   readonly memberId: bigint;
   readonly type: number;
@@ -384,7 +380,7 @@ export class AlarmTable {
     this.#remove = database.statement("DELETE FROM alarm WHERE member = ? AND type = ?");
   }
 
-  /** In order of member id, then type. */
+  /** Sorted by member ID, then type. */
   all(): readonly StoredAlarm[] {
     this.#check.assertPages();
     return this.#all.all().map(({ member, type, crc }) => {
@@ -398,7 +394,7 @@ export class AlarmTable {
     this.#insert.run(member, type, rowChecksum([member, type]));
   }
 
-  /** True if there was such an alarm. */
+  /** Returns true if the alarm existed. */
   remove({ memberId, type }: StoredAlarm): boolean {
     return this.#remove.run(encodeId(memberId), type).changes > 0;
   }

@@ -1,4 +1,4 @@
-/** The state of one member, opened from its file: what applies, what reads, and what keeps the file in shape. */
+/** Opens a member's state file and ties together the state machine, the reader and file maintenance. */
 import { join } from "node:path";
 import type { Entry } from "../raft/types.js";
 import type { InitialState, LogStore } from "../raft-log/types.js";
@@ -30,30 +30,30 @@ import type {
 
 export interface StateOptions {
   readonly dir: string;
-  /** File name inside `dir`, as {@link LogStore.initial} names it. */
+  /** File name inside `dir`, from {@link LogStore.initial}. */
   readonly file: string;
   readonly clusterId: bigint;
   /**
-   * What a new member starts from. Give it only while the log still starts at its first entry (see {@link stateBootstrapOf}):
-   * then a file that is missing or empty can be made again from the log. Ignored if the file holds a state.
+   * Initial state of a new member. Set it only while the log still starts at its first entry (see {@link stateBootstrapOf}), so that a
+   * missing or empty file can be rebuilt from the log. Ignored if the file holds a state.
    */
   readonly bootstrap?: StateBootstrap | undefined;
-  /** Applied entries from one mark of the rolling hash to the next; 1024 if not given, and the same on all members. */
+  /** Number of applied entries between marks of the rolling hash. Defaults to 1024 and must be the same on all members. */
   readonly markIntervalEntries?: number | undefined;
-  /** For tests; as the sizes of the caches want it if undefined. */
+  /** Limits of the staging table, for tests. The default is tuned to the cache sizes. */
   readonly youngKeys?: YoungKeys | undefined;
-  /** Never waits for the disk. For tests. */
+  /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
-  /** Told about every StorageFailure before it is thrown; a damaged pair found by a read has to end the process too. */
+  /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
-/** A founder's state stands for entry 1 of term 1 and holds the founders. A joiner's is empty and has applied nothing. */
+/** An initial member's state corresponds to entry 1 of term 1 and lists the initial members. A joining member's state is empty. */
 export type StateBootstrap =
   | { readonly kind: "found"; readonly members: readonly Member[] }
   | { readonly kind: "join" };
 
-/** What the state file can be made again from, as long as the log goes back to the start of this member's history. */
+/** Returns the initial state for rebuilding the state file, or undefined if the log does not reach back to this member's first entry. */
 export function stateBootstrapOf({
   firstIndex,
   previousTerm,
@@ -64,7 +64,7 @@ export function stateBootstrapOf({
   return sinceFounding ? { kind: "found", members: founders } : undefined;
 }
 
-/** Rows that one step of physical compaction looks at: about a millisecond of work. */
+/** Rows examined per step of physical compaction: about a millisecond of work. */
 const compactRowsMax = 1000;
 
 /** Throws StorageRefused (`notInitialized`, `wrongCluster`, `unsupportedVersion`) and StorageFailure. */
@@ -85,15 +85,13 @@ export function openState(options: StateOptions): State {
 
 export type CopyOptions = Pick<StateOptions, "dir" | "file" | "markIntervalEntries" | "youngKeys" | "unsafeNoFsync">;
 
-/**
- * Opens a copy that {@link State.exportTo} has written. Its failures are thrown by what is called, and reported to nothing else.
- */
+/** Opens a copy written by {@link State.exportTo}. Its failures are only thrown, not reported to `onFailure`. */
 export function openCopy({ markIntervalEntries, ...options }: CopyOptions): StateCopy {
   const store = new StateStore({ ...options, mode: "existing" });
   return new FollowingCopy(store, new SqliteState(store, markIntervalEntries));
 }
 
-/** A new file gets the cluster id and the first members; an old one must belong to the cluster. */
+/** Writes the cluster ID and initial members to a new file, or verifies that an existing file belongs to the cluster. */
 function initialize(store: StateStore, { clusterId, bootstrap }: StateOptions): void {
   const found = store.read(() => store.tables.meta.clusterId());
   const path = join(store.dir, store.file);
@@ -103,7 +101,7 @@ function initialize(store: StateStore, { clusterId, bootstrap }: StateOptions): 
     return;
   }
   if (found === clusterId) return;
-  const ids = `it belongs to cluster ${found.toString(16)}, this member to ${clusterId.toString(16)}`;
+  const ids = `it belongs to cluster ${found.toString(16)}, but this member belongs to cluster ${clusterId.toString(16)}`;
   throw new StorageRefused("wrongCluster", `${path}: ${ids}`);
 }
 
@@ -138,7 +136,7 @@ class SqliteState implements State {
     this.#hash = new StateHash(markIntervalEntries);
     const [auth, counters, alarms, hash, times] = [this.#auth, this.#counters, this.#alarms, this.#hash, this.#times];
     this.#machine = new CommandMachine({ store, counters, alarms, auth, previous, hash, times });
-    // This reader shares the connection that applies: nothing can be newer.
+    // This reader shares the connection that applies entries, so its auth store is always current.
     const source = { known: () => auth, current: () => auth };
     this.reader = new LocalReader({ store, counters, alarms, auth: source, previous });
     this.#load();
@@ -154,7 +152,7 @@ class SqliteState implements State {
 
   makeDurable(): number {
     const { appliedIndex } = this.#counters;
-    // A sync covers every earlier commit, but only a commit that changes something syncs.
+    // A sync covers all earlier commits, but SQLite syncs only on a commit that changes something.
     this.#store.writeDurably(() => this.#store.tables.meta.putNumber("durable_index", appliedIndex));
     return appliedIndex;
   }
@@ -209,20 +207,20 @@ class SqliteState implements State {
 }
 
 /**
- * Writes the state into a new file without free pages and goes over to it; the log's pointer decides which of the two counts
- * after a crash. Nothing may be applied meanwhile. The reader stays valid. Throws ExportFailed if there is no room for the
- * copy; then nothing has changed.
+ * Copies the state to a new file without free pages and switches to it. After a crash, the pointer in the log determines which file is
+ * current. No entries may be applied in the meantime. The reader stays valid. Throws ExportFailed, with nothing changed, if there is no
+ * space for the copy.
  */
 export function defragState(state: State, log: LogStore, dir: string): void {
   const next = nextStateFile(state.file);
-  // What an earlier attempt may have left: no pointer names it.
+  // Remove leftovers of an earlier attempt. The pointer does not reference them.
   removeDatabase(join(dir, next));
   state.exportTo(join(dir, next));
   state.switchFile(next, () => log.switchStateFile(next));
 }
 
 /**
- * A copy of a state that follows it by applying the same entries, so that it can take its place without a long pause. Owns the
+ * A copy of the state that catches up by applying the same entries, so that it can replace the original without a long pause. Owns the
  * store.
  */
 export class FollowingCopy implements StateCopy {

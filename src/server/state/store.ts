@@ -1,4 +1,4 @@
-/** A state file: its transactions, and how it is copied, made durable and kept small. */
+/** A connection to a state file: transactions, WAL checkpoints, read points and exports. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { Database, neverWriting } from "../sqlite/database.js";
@@ -26,37 +26,37 @@ import type { CheckpointPart, HeldReadPoint, StateSize } from "./types.js";
 
 export interface StateStoreOptions {
   readonly dir: string;
-  /** File name, as the pointer in raft.db has it. */
+  /** File name, as stored in the pointer in raft.db. */
   readonly file: string;
   /**
-   * `create` makes a new file if there is none; `existing` refuses then. `beside` is a further connection to a file that
-   * another one in this process writes: for copies and checkpoints.
+   * `create` creates the file if it is missing; `existing` throws instead. `beside` opens a secondary connection, for copies and
+   * checkpoints, to a file that another connection in this process writes.
    */
   readonly mode: "create" | "existing" | "beside";
-  /** For tests; as the sizes of the caches want it if undefined. */
+  /** Limits of the staging table, for tests. The default is tuned to the cache sizes. */
   readonly youngKeys?: YoungKeys | undefined;
-  /** Never waits for the disk. For tests. */
+  /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
-  /** Told about every StorageFailure, reads included, before it is thrown. */
+  /** Called with every StorageFailure, including those from reads, before it is thrown. */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
-/** Frames in the write-ahead log that make a checkpoint worth its time (about 6 ms each thousand). */
+/** Minimum number of pending WAL frames for a checkpoint to be worthwhile (about 6 ms per thousand). */
 const checkpointFramesMin = 1000;
-/** From this length on the write-ahead log is to begin anew soon. */
+/** WAL length at which the WAL should be reset soon. */
 const longWalFrames = 20_000;
-/** A commit that finds this many pages waiting checkpoints by itself, so that the log can not grow for ever. */
+/** A commit checkpoints automatically once the WAL has this many pages, so that the WAL cannot grow without bound. */
 const checkpointFencePages = 32_000;
 
-/** Maximum wait for readers before the write-ahead log is truncated. Nothing is applied meanwhile. */
+/** Maximum wait for readers before the WAL is truncated. No entries are applied during the wait. */
 const truncateWaitMs = 50;
 
-/** What a member writes to again and again; the system keeps the rest of the file. */
+/** Sized for the pages that are written repeatedly. The OS caches the rest of the file. */
 const writerCacheKib = 32 * 1024;
-/** Checkpoints, copies and hashes meet each page once. */
+/** Small, because checkpoints, copies and hashes visit each page once. */
 const besideCacheKib = 8 * 1024;
 
-/** The tables of the file that is open now; do not keep it across a switch of files. */
+/** The tables of the currently open file. Do not hold on to them across a file switch. */
 export interface StateTables {
   readonly revisions: RevisionTable;
   readonly keys: KeyTable;
@@ -75,10 +75,10 @@ export interface StateTables {
   readonly permissions: PermissionTable;
 }
 
-/** What can be read of a state file, by the connection that writes it or by another one. */
+/** Read access to a state file, through either the writing connection or another one. */
 export interface StateSource {
   readonly tables: StateTables;
-  /** Runs reads; nested calls are one. */
+  /** Runs reads. Nested calls are part of the outer read. */
   read<T>(work: () => T): T;
   size(): StateSize;
 }
@@ -122,11 +122,11 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Goes over to another file of the same directory. `commit` makes the change known (the pointer in raft.db); until it has
-   * returned, the old file stays in use, and it is deleted only afterwards.
+   * Switches to another file in the same directory. `commit` records the switch by updating the pointer in raft.db. The old file stays in
+   * use until `commit` returns, and is deleted only afterwards.
    */
   switchTo(file: string, commit: () => void): void {
-    // What is left in its write-ahead log stays there: no more than the switch is to be waited for.
+    // Do not checkpoint the new file's WAL here, to keep the pause short.
     const database = openDatabase(join(this.dir, file), this.#options);
     const tables = openTables(database, this.#options.youngKeys);
     commit();
@@ -143,39 +143,39 @@ export class StateStore implements StateSource {
     return this.#database.read(work);
   }
 
-  /** Runs reads that all see the same commit, whatever another connection writes meanwhile. */
+  /** Runs reads that all see the same commit, regardless of concurrent writes by another connection. */
   readSnapshot<T>(work: () => T): T {
     return this.#database.readSnapshot(work);
   }
 
-  /** One transaction; what it throws ends the use of this store. */
+  /** Runs one transaction. Any exception makes this store unusable. */
   write<T>(work: () => T): T {
     return this.#database.write(() => this.tables.keys.write(work));
   }
 
-  /** One transaction that is on disk, with everything before it, when this returns. */
+  /** Runs one transaction. It and all earlier transactions are durable on return. */
   writeDurably<T>(work: () => T): T {
     return this.#database.writeDurably(work);
   }
 
-  /** Bytes of the file as SQLite sees it, the write-ahead log not counted. */
+  /** Returns the database size according to SQLite, excluding the WAL. */
   size(): StateSize {
     return sizeOf(this.#database);
   }
 
-  /** Whether the file's pages fit together; see {@link Database.quickCheck}. */
+  /** Whether the file's structure is intact; see {@link Database.quickCheck}. */
   quickCheck(): boolean {
     return this.#database.quickCheck();
   }
 
-  /** Whether the pages of all tables that hold neither keys nor changes fit together: they are small. */
+  /** Whether the structure of all small tables is intact. */
   quickCheckSmallTables(): boolean {
     return smallTables.every((table) => this.#database.quickCheckOf(table));
   }
 
   /**
-   * Copies what is waiting in the write-ahead log into the file, if it is worth it. While another connection writes, some is always left
-   * (`most`), and the write-ahead log grows; when the one that writes copies the `rest`, it begins anew.
+   * Checkpoints the WAL if that is worthwhile. While another connection is writing, a checkpoint always leaves some frames (`most`) and the
+   * WAL keeps growing. The WAL is reset once the writing connection checkpoints the `rest`.
    */
   checkpoint(part: CheckpointPart): void {
     const database = this.#database;
@@ -193,8 +193,8 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * See `State.holdReadPoint`. Only for the connection that writes: no commit can then come between the start of the read transaction
-   * and the count of its frames. After the last release, a checkpoint with `truncate` must follow.
+   * See `State.holdReadPoint`. Call only on the writing connection, so that no commit can occur between starting the read transaction and
+   * counting the WAL frames. A `truncate` checkpoint must follow the last release.
    */
   holdReadPoint(): HeldReadPoint | undefined {
     const { meta } = this.#tables;
@@ -205,12 +205,12 @@ export class StateStore implements StateSource {
     const reader = new Database({ path: database.path, ...neverWriting, ...limits, schema: stateSchema });
     reader.holdSnapshot();
     readPoints.add(reader);
-    // Each commit would otherwise sort the whole write-ahead log for a checkpoint that the reader blocks.
+    // Otherwise each commit would sort the whole WAL for a checkpoint that the reader blocks.
     database.setAutocheckpoint(0);
     const { all, moved } = database.walFrames();
     const [index = 0, term = 0] = this.read(() => [meta.number("applied_index"), meta.number("applied_term")]);
     return {
-      // Once all frames are in the file, the reader may be ignoring the write-ahead log, and the next commit may overwrite it.
+      // If all frames are checkpointed, the reader may be ignoring the WAL, and the next commit may overwrite it.
       facts: { index, term, pageCount: reader.pragma("page_count"), walFrames: moved === all ? 0 : all },
       release: () => {
         readPoints.delete(reader);
@@ -220,15 +220,15 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Writes a compact copy to a path that must not exist; it is durable when this returns, and every member that the cluster's
-   * version allows can read it. Throws {@link ExportFailed} (and leaves nothing behind) if the target is to blame,
-   * StorageFailure if the state can not be read.
+   * Writes a compact copy to a path that must not exist. The copy is durable on return, and readable by every member that the cluster
+   * version allows. Throws {@link ExportFailed} and leaves nothing behind if the destination is at fault, or StorageFailure if the state
+   * cannot be read.
    */
   exportTo(path: string): void {
     try {
       createNewFile(path);
     } catch (error) {
-      // The name is taken, or the disk is full or failing. The state itself is untouched.
+      // The path exists, or the disk is full or failing. The state itself is unaffected.
       throw new ExportFailed(`cannot create ${path}: ${String(error)}`, { cause: error });
     }
     try {
@@ -250,13 +250,13 @@ export class StateStore implements StateSource {
     this.#database.close();
   }
 
-  /** Instead of {@link StateStore.close}, for a file that other connections have open too, or that is of no use any more. */
+  /** Use instead of {@link StateStore.close} for a file that other connections still have open, or that is being discarded. */
   abandon(): void {
     this.#database.abandon();
   }
 }
 
-/** Bytes of a file as SQLite sees it, the write-ahead log not counted. */
+/** Returns the database size according to SQLite, excluding the WAL. */
 export function sizeOf(database: Database): StateSize {
   const pageBytes = database.pragma("page_size");
   const pages = database.pragma("page_count");

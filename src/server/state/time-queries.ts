@@ -9,25 +9,25 @@ import { revisionId } from "./revisions.js";
 import type { StateSource } from "./store.js";
 import type { MomentAnswer, MomentRequest } from "./types.js";
 
-/** One millisecond, or without `milliseconds` a whole second. */
+/** A specific millisecond, or a whole second if `milliseconds` is absent. */
 export interface AskedTime {
-  /** Since 1970. */
+  /** Unix time. */
   readonly seconds: number;
   readonly milliseconds?: number | undefined;
 }
 
-/** The newest revision at a time. */
+/** The latest revision at a given time. */
 export interface RevisionThen {
-  /** 0 if it is not known, or compacted. */
+  /** 0 if unknown or compacted. */
   readonly revision: number;
-  /** The newest revision that was surely written before the time. Those after it, up to `revision`, may be later than the time. */
+  /** The latest revision that was certainly written before the time. Later ones, up to `revision`, may have been written after it. */
   readonly orderedRevision: number;
-  /** There may have been further revisions, which have no reliable timestamp. */
+  /** Whether there may have been later revisions, which have no reliable timestamp. */
   readonly isDoubtful: boolean;
-  /** The first time with a readable revision; 0 if there is none. */
+  /** The earliest time that has a readable revision; 0 if there is none. */
   readonly earliestSeconds: number;
   readonly earliestMilliseconds: number;
-  /** The period without history that the time falls into. */
+  /** The history gap that contains the time, if any. */
   readonly gap: HistoryGap | undefined;
 }
 
@@ -37,7 +37,7 @@ export function revisionAt(
   time: AskedTime,
 ): RevisionThen {
   const { moments, meta } = store.tables;
-  // What compaction has left is the state at its revision, which is that of its time.
+  // The oldest readable state is the one at the compact revision, so that revision's timestamp is the earliest time.
   const oldest = moments.of(compactRevision);
   const first = oldest === undefined || oldest.isDoubtful ? moments.sureFrom(compactRevision) : oldest;
   const earliestSeconds = first?.seconds ?? 0;
@@ -77,7 +77,7 @@ function search(
   return { revision, orderedRevision: Math.min(unordered - 1, revision), isDoubtful: isDoubtful && revision === last };
 }
 
-/** The first and last millisecond in which revisions of a second may have been written. A span of another second is of no use. */
+/** Returns the first and last millisecond of a second in which the revisions may have been written. A span in another second is ignored. */
 function withinSecond(seconds: number, span: TimeSpan | undefined): { readonly fromMs: number; readonly toMs: number } {
   if (span === undefined || Math.floor(span.startMs / 1000) !== seconds) return { fromMs: 0, toMs: 999 };
   const fromMs = span.startMs % 1000;
@@ -88,10 +88,10 @@ function spanOf(store: StateSource, revision: number): TimeSpan | undefined {
   return revisionRuns(store, { first: revision, last: revision })[0]?.span;
 }
 
-/** Changes of a revision that are looked at in one go, in the search for one that the caller may know of. */
+/** Maximum changes examined per call while searching a revision for one that the caller may read. */
 const changesMax = 1000;
 
-/** When a revision was written and through whom, if it has changed a key of the range. */
+/** Returns the timestamp and author of a revision, if it changed a key in the range. */
 export function momentOf(store: StateSource, point: ReadPoint, request: MomentRequest): MomentAnswer {
   const { revision, position } = request;
   const { revisions, moments } = store.tables;
@@ -105,9 +105,9 @@ export function momentOf(store: StateSource, point: ReadPoint, request: MomentRe
   if (!isChanged)
     return rows.length < changesMax ? { kind: "none" } : { kind: "more", position: position + changesMax };
   const { seconds, isDoubtful, user, lease } = moments.of(revision) ?? unknown;
-  // Members are at different steps of deleting the spans of compacted revisions.
+  // Ignore the spans of compacted revisions, because members delete them at different times.
   const span = revision < point.compactRevision ? undefined : spanOf(store, revision);
-  // The reading of a clock that the leader did not trust is only in the span.
+  // If the leader did not trust its clock, the reading is stored only in the span.
   const shown = seconds === 0 && span !== undefined ? Math.floor(span.startMs / 1000) : seconds;
   const milliseconds = withinSecond(shown, span).fromMs;
   return { kind: "found", moment: { seconds: shown, milliseconds, isDoubtful, user, lease } };
@@ -115,7 +115,7 @@ export function momentOf(store: StateSource, point: ReadPoint, request: MomentRe
 
 const unknown: Moment = { seconds: 0, isDoubtful: true, user: "", lease: 0n };
 
-/** Whether a compacted change is what the key had at the compact revision. */
+/** Whether a compacted change was still the key's current version at the compact revision. */
 function isLeft(store: StateSource, point: ReadPoint, key: Uint8Array, revision: number): boolean {
   const request = RangeRequest.fromPartial({ key, revision: BigInt(point.compactRevision) });
   return range(store, point, request).kvs[0]?.modRevision === BigInt(revision);

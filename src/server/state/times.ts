@@ -1,13 +1,13 @@
 /**
- * Records revision timestamps. The leader writes its clock into the log as a time mark, and the revisions that follow have that time.
- * So all members agree, and only the leader's clock counts. Released members apply the same marks, so what a mark does to the table
- * `moment` must not change; milliseconds.ts refines it.
+ * Records revision timestamps. The leader writes its clock to the log as a time mark, and the following revisions get that time. All
+ * members therefore agree, and only the leader's clock matters. Released members apply the same marks, so the effect of a mark on the
+ * `moment` table must not change; milliseconds.ts adds precision separately.
  *
- * A clock can be wrong. Times that are taken for sure never run backwards along the revisions. Where a mark is earlier than what is
- * stored, either it is wrong or what comes after it in time: what a clock that had jumped ahead has written is short beside its
- * jump, and what is written for long is right.
+ * Clocks can be wrong, but timestamps flagged as reliable never decrease with the revision. If a mark is earlier than stored timestamps,
+ * either the mark or those timestamps are wrong. The stored timestamps are considered wrong if the period that they cover is shorter than
+ * the forward jump that preceded them. Otherwise the mark is.
  *
- * Nothing is kept while an older litecd, which writes no marks, may be a member: the times of members would differ.
+ * No timestamps are recorded while the cluster may include an older litecd that writes no marks, because members would then disagree.
  */
 import { compareVersions } from "../../base/versions.js";
 import type { Caller } from "./auth-types.js";
@@ -18,26 +18,26 @@ import type { ReadPoint } from "./range.js";
 import type { StateSource, StateStore } from "./store.js";
 import type { CommandBody } from "./types.js";
 
-/** The first version of members that know marks. */
+/** The first member version that supports time marks. */
 const keptSince = "3.8.0";
 
-/** Whether all members know marks. */
+/** Whether all members support time marks. */
 export function knowMarks(clusterVersion: string | undefined): boolean {
   return clusterVersion !== undefined && compareVersions(clusterVersion, keptSince) >= 0;
 }
 
-/** The first of December 2026: no clock is right that is earlier, for no litecd kept times then. */
+/** 1 December 2026. An earlier clock reading must be wrong, since no litecd recorded timestamps before then. */
 const secondsMin = 1_796_083_200;
-/** The clock of a new leader may be so far behind that of the former one; its times stand still meanwhile. */
+/** How far a new leader's clock may lag the previous leader's. Timestamps do not advance until it catches up. */
 export const driftSecondsMax = 2;
 
 export class Times {
   #isKept = true;
-  /** Of what is written now; 0 if it is not known. */
+  /** The timestamp for new revisions; 0 if unknown. */
   #seconds = 0;
-  /** Of the newest mark that was taken for sure; what was written since has another time only if that is in doubt. */
+  /** The time of the latest reliable mark. A later revision has a different time only if that time is unreliable. */
   #sureSeconds = 0;
-  /** Revisions from this one on are of a term that has no mark yet, and get the time of its first one; 0 if there are none. */
+  /** Revisions from this one on belong to a term with no time mark yet, and get the time of its first mark; 0 if there are none. */
   #waitingFrom = 0;
   #newest: Moment | undefined;
   #hasOpenGap = false;
@@ -46,7 +46,7 @@ export class Times {
   load(store: StateSource): void {
     const { meta, moments } = store.tables;
     const version = meta.text("cluster_version");
-    // A cluster without one has just been founded, or restored with the times that it had.
+    // A cluster without a version has just been bootstrapped, or restored together with its timestamps.
     this.#isKept = version === undefined || knowMarks(version);
     this.#seconds = meta.number("time") ?? 0;
     this.#sureSeconds = meta.number("time_sure") ?? 0;
@@ -56,19 +56,19 @@ export class Times {
     this.#spans.load(store);
   }
 
-  /** To be called at the end of each transaction that applies entries. */
+  /** Call at the end of each transaction that applies entries. */
   save(store: StateStore): void {
     this.#spans.save(store);
   }
 
-  /** A new leader has begun: what it writes before its first mark is not of the time of the last one. */
+  /** Called when a new term starts. Revisions written before the new leader's first mark must not get the previous leader's time. */
   termBegan(store: StateStore, revision: number): void {
     if (!this.#isKept) return;
     this.#set(store, { seconds: 0, sureSeconds: this.#sureSeconds, waitingFrom: revision + 1 });
     this.#spans.mark(store, revision, 0);
   }
 
-  /** Sets the time of the following revisions. `span` is packed; a released leader sends none. */
+  /** Sets the time of the following revisions. `span` is packed, and 0 if the leader runs a release without millisecond support. */
   mark(store: StateStore, { revision, compactRevision }: ReadPoint, clockSeconds: number, span: number): void {
     if (!this.#isKept) return;
     const seconds = this.#judged(store, compactRevision, clockSeconds);
@@ -88,7 +88,7 @@ export class Times {
     }
   }
 
-  /** The members have agreed on another version. Times are forgotten where an older litecd is to take part. */
+  /** Called when the cluster version changes. Deletes all timestamps if the new version admits an older litecd. */
   versionSet(store: StateStore, revision: number, version: string): void {
     const isKept = knowMarks(version);
     if (isKept === this.#isKept) return;
@@ -99,14 +99,14 @@ export class Times {
     this.#set(store, { seconds: 0, sureSeconds: 0, waitingFrom: isKept ? revision + 1 : 0 });
   }
 
-  /** A revision was written. */
+  /** Records the timestamp and author of a new revision. */
   wrote(store: StateStore, revision: number, { user, lease }: Author): void {
     if (!this.#isKept) return;
     this.#spans.wrote(store, revision);
     const seconds = this.#seconds;
     const isDoubtful = seconds === 0 || seconds !== this.#sureSeconds;
     const known = this.#newest;
-    // A second of one author is one row; but what waits for its mark must not become a part of what has none for good.
+    // Revisions with the same second and author share a row. But revisions waiting for a mark must not join a row that will never get one.
     const goesOn =
       known?.seconds === seconds && known.isDoubtful === isDoubtful && known.user === user && known.lease === lease;
     if (goesOn && revision !== this.#waitingFrom) return;
@@ -115,8 +115,9 @@ export class Times {
   }
 
   /**
-   * The time that a clock stands for beside what is stored; undefined if it cannot be right. Takes back the sureness of what a clock
-   * that was ahead has written. Looks at nothing that compaction deletes: members are at different steps of it.
+   * Checks a clock reading against the stored timestamps. Returns the time to use, or undefined if the reading must be wrong. Flags
+   * timestamps from a clock that was ahead as unreliable. Must not depend on rows that compaction deletes, since its progress differs
+   * between members.
    */
   #judged({ tables: { moments } }: StateStore, compactRevision: number, seconds: number): number | undefined {
     const sure = this.#sureSeconds;
@@ -149,9 +150,9 @@ interface Present {
   readonly waitingFrom: number;
 }
 
-/** Through whom a command changes keys. */
+/** Returns the author of a command's changes. */
 export function authorOf(caller: Caller, body: CommandBody): Author {
-  // Only the end of a lease is a revocation that holds for one term.
+  // Only a lease expiry is restricted to one term; a client's revocation is not.
   if (body.$case === "leaseRevoke" && body.value.onlyInTerm !== 0n) return { user: "", lease: body.value.id };
   return { user: caller.kind === "user" ? caller.name : "", lease: 0n };
 }

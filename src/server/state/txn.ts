@@ -1,4 +1,4 @@
-/** Transactions: choose the path, check all of it, then run it. What fails has changed nothing. */
+/** Executes transactions: evaluates the compares, validates the chosen branches, then runs them. A failed transaction changes nothing. */
 import {
   type Compare,
   Compare_CompareResult,
@@ -29,7 +29,7 @@ import {
   rangeWithin,
 } from "./write.js";
 
-/** The branch that a transaction takes, with those of the transactions in it, decided before anything runs. */
+/** The branch taken by a transaction and by its nested transactions, decided before any operation runs. */
 interface Path {
   readonly succeeded: boolean;
   readonly steps: readonly Step[];
@@ -39,7 +39,7 @@ type Step =
   | { readonly kind: "operation"; readonly operation: RequestOp }
   | { readonly kind: "txn"; readonly path: Path };
 
-/** Runs a transaction. Throws WireError before it has changed anything, or not at all. */
+/** Runs a transaction. A WireError is always thrown before anything changes. */
 export function txn(operations: Operations, request: TxnRequest): TxnOutcome {
   const { store, writer, compactRevision } = operations;
   const path = choosePath(store, request);
@@ -47,7 +47,7 @@ export function txn(operations: Operations, request: TxnRequest): TxnOutcome {
   return run(path, (operation) => perform(operations, operation));
 }
 
-/** Runs a transaction that only reads. Throws WireError for revisions that can not be read. */
+/** Runs a read-only transaction. Throws WireError for a revision that cannot be read. */
 export function readOnlyTxn(store: StateSource, point: ReadPoint, request: TxnRequest): TxnOutcome {
   const path = choosePath(store, request);
   assertRanges(flatten(path), point);
@@ -57,7 +57,7 @@ export function readOnlyTxn(store: StateSource, point: ReadPoint, request: TxnRe
   });
 }
 
-/** Whether a transaction, whatever its branch, holds nothing but ranges. */
+/** Whether both branches of a transaction contain only range operations. */
 export function isReadOnly({ success, failure }: TxnRequest): boolean {
   return [...success, ...failure].every(({ request }) => request?.$case === "requestRange");
 }
@@ -73,12 +73,12 @@ function choosePath(store: StateSource, { compare, success, failure }: TxnReques
   return { succeeded, steps };
 }
 
-/** The operations of a path, those of inner transactions in place. */
+/** Returns the operations of a path, with those of nested transactions inlined. */
 function flatten({ steps }: Path): RequestOp[] {
   return steps.flatMap((step) => (step.kind === "txn" ? flatten(step.path) : [step.operation]));
 }
 
-/** What could fail fails here, before the first change: puts first, then ranges, as etcd does. */
+/** Detects every possible failure before the first change. Checks puts first and then ranges, as etcd does. */
 function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void {
   const operations = flatten(path);
   const deleted: Interval[] = [];
@@ -86,7 +86,7 @@ function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void 
   for (const { request } of operations) {
     if (request?.$case === "requestPut") {
       assertPut(store, request.value, deleted);
-      // The put, and its deletion by a later step.
+      // One change for the put, and one in case a later step deletes the key.
       changesMax += 2;
     } else if (request?.$case === "requestDeleteRange") {
       deleted.push(intervalOf(request.value));
@@ -97,7 +97,7 @@ function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void 
   assertChangesFit(changesMax);
 }
 
-/** Other than alone, a range in a transaction takes a negative revision for one that is compacted; etcd's clients see that. */
+/** Unlike a standalone range, a range in a transaction can treat a negative revision as compacted. This matches etcd. */
 function assertRanges(operations: readonly RequestOp[], point: ReadPoint): void {
   for (const { request } of operations) {
     if (request === undefined) throw new WireError(status.KeyNotFound);
@@ -108,7 +108,7 @@ function assertRanges(operations: readonly RequestOp[], point: ReadPoint): void 
   }
 }
 
-/** `deleted` is what earlier steps delete: such a key is gone when the put runs, even if it is still there now. */
+/** `deleted` lists the intervals that earlier steps delete. Their keys still exist during validation, but not when the put runs. */
 function assertPut(store: StateSource, request: PutRequest, deleted: readonly Interval[]): void {
   if (keepsPart(request)) {
     if (deleted.some((interval) => contains(interval, request.key))) throw new WireError(status.KeyNotFound);
@@ -142,7 +142,7 @@ function perform(operations: Operations, { request }: RequestOp): ResponseOp {
     }
     case "requestTxn":
     case undefined:
-      throw new Error("a path holds an operation that was resolved or refused when it was chosen");
+      throw new Error("a transaction path contains a nested transaction or an empty operation");
   }
 }
 
@@ -151,7 +151,7 @@ function rangeResponse({ kvs, count, more, revision }: RangeResult): ResponseOp 
   return { response: { $case: "responseRange", value } };
 }
 
-/** Inside a transaction a header carries the revision only. */
+/** Headers inside a transaction carry only the revision. */
 export function headerInTxn(revision: number): ResponseHeader {
   return { clusterId: 0n, memberId: 0n, revision: BigInt(revision), raftTerm: 0n };
 }
@@ -160,17 +160,17 @@ function emptyHeader(): ResponseHeader {
   return headerInTxn(0);
 }
 
-/** Whether a condition of a transaction holds for every key it names in the state as it is now. */
+/** Whether a compare holds for every key in its range in the current state. */
 export function holds(store: StateSource, compare: Compare): boolean {
   const pairs = comparedOf(store, compare);
-  // No key at all is compared as one that was never written.
+  // An empty range is compared like a key that does not exist.
   if (pairs.length === 0) return compare.target !== Compare_CompareTarget.VALUE && matches(compare, undefined);
   return pairs.every((pair) => matches(compare, pair));
 }
 
-/** What a condition can look at. */
+/** The fields that a compare can test. */
 interface Compared extends Omit<KeyOnly, "key"> {
-  /** Read only if the condition is about it: it lies elsewhere. */
+  /** Loaded only for a value compare, because values are in another table. */
   readonly value: Uint8Array;
 }
 
@@ -202,7 +202,7 @@ function matches(compare: Compare, pair: Compared | undefined): boolean {
   }
 }
 
-/** Sign of what is stored minus what is given. An operand that does not fit the target counts as zero or empty. */
+/** Returns the sign of the stored value minus the operand. An operand that does not match the target counts as zero or empty. */
 function differenceOf({ target, targetUnion }: Compare, pair: Compared | undefined): number {
   switch (target) {
     case Compare_CompareTarget.VERSION:

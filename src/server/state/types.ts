@@ -1,6 +1,6 @@
 /**
- * The replicated state as the rest of the server sees it: what applying returns, and what can be read. Revisions, indexes and terms
- * are safe integers here, which 100 000 writes a second reach the end of in 2 800 years; wire messages carry bigint.
+ * The interfaces of the replicated state: the results of applying entries, and the available reads. Revisions, indexes and terms are safe
+ * integers here, which last 2,800 years at 100,000 writes per second. Protobuf messages use bigint.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -17,43 +17,43 @@ import type { RevisionThen } from "./time-queries.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 
-/** The call that waits for a command: see proto/internal/command.proto. */
+/** Identifies the request that is waiting for a command; see proto/internal/command.proto. */
 export interface RequestId {
   readonly origin: bigint;
   readonly boot: number;
   readonly sequence: number;
 }
 
-/** What one log entry did. `request` is undefined for the leader's empty entry. */
+/** The result of applying one log entry. `request` is undefined for a new leader's no-op entry. */
 export interface Applied {
   readonly index: number;
   readonly term: number;
   readonly request: RequestId | undefined;
   readonly result: CommandResult;
-  /** The changes of one revision, in the order they happened; undefined if the revision did not move. */
+  /** The changes of the new revision, in order; undefined if the entry created no revision. */
   readonly changes: AppliedChanges | undefined;
-  /** Leases that came, went or were checkpointed by this entry, so that the expiry clock can follow. */
+  /** Leases that this entry granted, revoked or checkpointed, used to update the expiry timers. */
   readonly leases: readonly LeaseChange[];
-  /** What a `change` entry did to the membership; absent for every other entry. */
+  /** The membership change of a `change` entry; absent for other entries. */
   readonly membership?: MembershipChange;
-  /** What it did to users, roles, permissions or tokens; absent where it did nothing to them. */
+  /** The effect on users, roles, permissions or tokens; absent if there was none. */
   readonly auth?: AuthChange;
-  /** Absent where it compacted nothing. */
+  /** Absent unless the entry was a compaction. */
   readonly compaction?: Compaction;
 }
 
-/** A move of the compact revision; `previous` is -1 if it was the first. */
+/** A change of the compact revision. `previous` is -1 for the first compaction. */
 export interface Compaction {
   readonly revision: number;
   readonly previous: number;
 }
 
-/** A response without cluster_id, member_id and raft_term, which the api adds; or a failure that every member agrees on. */
+/** A response or a deterministic failure. The API layer adds cluster_id, member_id and raft_term. */
 export type CommandResult =
   | { readonly kind: "ok"; readonly revision: number; readonly response: CommandResponse }
   | { readonly kind: "failed"; readonly revision: number; readonly status: WireStatus };
 
-/** The response part of each command, in wire form (bigint), headers undefined except inside transactions. */
+/** The response of each command, using protobuf types (bigint). Headers are undefined except inside transactions. */
 export type CommandResponse =
   | { readonly kind: "put"; readonly previous: KeyValue | undefined }
   /** If `list` is set, it replaces `previous`. */
@@ -69,9 +69,9 @@ export type CommandResponse =
   | { readonly kind: "leaseGrant"; readonly id: bigint; readonly ttlSeconds: number }
   | { readonly kind: "leaseRevoke" }
   | { readonly kind: "alarm"; readonly alarms: readonly Alarm[] }
-  /** All members as the change left them; the response of `change` entries. */
+  /** The response to a `change` entry: all members after the change. */
   | { readonly kind: "members"; readonly members: readonly Member[] }
-  /** A token was given out that ends with the index of its entry. */
+  /** A token was issued. Its suffix is the index of its entry. */
   | { readonly kind: "token"; readonly index: number }
   | { readonly kind: "none" };
 
@@ -89,26 +89,26 @@ export interface ChangeCounts {
   /** Puts of keys that did not exist. */
   readonly creations: number;
   readonly deletes: number;
-  /** Keys and values of the puts. */
+  /** Total size of the keys and values of the puts. */
   readonly putBytes: number;
-  /** Keys of the deletes. */
+  /** Total size of the deleted keys. */
   readonly deleteBytes: number;
 }
 
 export interface RevisionChanges {
   readonly revision: number;
   readonly changes: readonly Change[];
-  /** Set on the last element of a {@link ChangePage} that is full: where the next page starts, possibly inside this revision. */
+  /** Set on the last element of a full {@link ChangePage}: where the next page starts, possibly inside this revision. */
   readonly next?: ChangePosition;
 }
 
 export interface ChangePosition {
   readonly revision: number;
-  /** Of a change inside the revision. */
+  /** Index of a change within the revision. */
   readonly position: number;
 }
 
-/** Splits a long read of changes. A page holds at least one change. */
+/** Pagination for a long read of changes. A page holds at least one change. */
 export interface ChangePage {
   /** Where to start inside the first revision. */
   readonly position: number;
@@ -116,18 +116,18 @@ export interface ChangePage {
   readonly bytesMax: number;
 }
 
-/** One put or delete. `kv` of a delete holds only key and mod_revision. `previous` is the pair it replaced, if any. */
+/** One put or delete. For a delete, `kv` has only key and mod_revision. */
 export interface Change {
   readonly kind: "put" | "delete";
   readonly kv: KeyValue;
-  /** Reads the replaced pair; undefined when there was none or it is compacted. Lazy: only watchers with prev_kv ask. */
+  /** Reads the replaced pair; undefined if there was none or it is compacted. Lazy, because only watchers with prev_kv need it. */
   previous(): KeyValue | undefined;
 }
 
 export type LeaseChange =
   | { readonly kind: "granted"; readonly id: bigint; readonly ttlSeconds: number }
   | { readonly kind: "revoked"; readonly id: bigint }
-  /** What the leader said is left of it; 0: its full time again. */
+  /** The remaining TTL according to the leader; 0 means the full TTL. */
   | { readonly kind: "checkpointed"; readonly id: bigint; readonly remainingSeconds: number };
 
 export interface Alarm {
@@ -138,62 +138,62 @@ export interface Alarm {
 export type Lease = StoredLease;
 export type Member = StoredMember;
 
-/** The rolling hash of the state as it was when the entry `index` was applied: the same on every member. */
+/** The rolling state hash after applying entry `index`. It must be the same on every member. */
 export type StateMark = StoredMark;
 
-/** A part of a range as it is stored: its pairs in wire form, and whether others follow. */
+/** A chunk of a range: its encoded pairs, and whether more follow. */
 export interface RangePiece {
   readonly pairs: readonly Uint8Array[];
   readonly more: boolean;
-  /** As of {@link RangeResult}. */
+  /** See {@link RangeResult}. */
   readonly revision: number;
 }
 
-/** A piece of a range that another thread is to read. */
+/** Asks the worker thread to continue a range read. */
 export interface PieceAside {
-  /** How large it is to be. */
+  /** Key limit and target size of a chunk. */
   readonly keys: number;
   readonly bytes: number;
-  /** What was read already: it is read again only if there is a newer revision by now. */
+  /** How far the range has been read, and at which revision. The worker restarts the range only if there is a newer revision. */
   readonly lastKey: Uint8Array | undefined;
   readonly revision: number;
 }
 
-/** A part of a range, read by another thread. */
+/** The part of a range that the worker thread read in one time slice. */
 export interface RangeTurn {
-  /** It begins where the range does, and not after {@link PieceAside.lastKey}. */
+  /** Whether the result starts at the beginning of the range instead of after {@link PieceAside.lastKey}. */
   readonly isAnew: boolean;
-  /** As of {@link RangeResult}. */
+  /** See {@link RangeResult}. */
   readonly revision: number;
-  /** As the field `kvs` of an answer. */
+  /** Encoded as the `kvs` field of a response. */
   readonly pairs: Uint8Array<ArrayBuffer>;
   readonly taken: number;
   readonly more: boolean;
-  /** The last pair of them in wire form. */
+  /** The last pair, encoded. */
   readonly last: Uint8Array | undefined;
 }
 
-/** A read that cannot be split into pieces. */
+/** A read that cannot be split into chunks. */
 export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
-  /** As {@link StateReader.rangePiece}. */
+  /** One chunk of a range, as in {@link StateReader.rangePiece}. */
   | { readonly kind: "piece"; readonly request: RangeRequest }
   | { readonly kind: "txn"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
-  /** `order` has the ids that are listed first. */
+  /** `order` holds the IDs to list first. */
   | { readonly kind: "leases"; readonly order: BigInt64Array };
 
-/** The repeated field of a response in wire form, in memory that can be transferred between threads. */
+/** The encoded repeated field of a response, in memory that can be transferred between threads. */
 export type EncodedList = Uint8Array<ArrayBuffer>;
 
-/** The response to a {@link WholeRead} in wire form, without its header. */
+/** The encoded response to a {@link WholeRead}, without its header. */
 export interface EncodedRead {
-  /** As of {@link RangeResult}. */
+  /** See {@link RangeResult}. */
   readonly revision: number;
   /** The fields other than the list. */
   readonly head: Uint8Array;
   readonly list: EncodedList;
-  /** Length of the list. */
+  /** Number of items in the list. */
   readonly items: number;
 }
 
@@ -209,7 +209,7 @@ export interface RangeResult {
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
   readonly count: number;
-  /** The store's revision when it was read, never the one that was asked for. */
+  /** The store's revision at the time of the read, not the requested revision. */
   readonly revision: number;
 }
 
@@ -220,23 +220,22 @@ export interface HashResult {
   readonly revision: number;
 }
 
-/** Applies committed entries, in order, each batch in one transaction together with the applied index. */
+/** Applies committed entries in order. Each batch is one transaction that also stores the applied index. */
 export interface Machine {
   apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[];
 }
 
-/** Told of work as it is done, for metrics. It gives nothing back, so nothing of it can reach the state. */
+/** Observes the state machine's work, for metrics. It returns nothing, so it cannot affect the state. */
 export interface StateProbe {
-  /** The next entry of the batch was applied; `operation` is undefined if it held no command. */
+  /** Called after each entry of the batch. `operation` is undefined if the entry held no command. */
   applied(operation: string | undefined, result: CommandResult): void;
-  /** A step of a compaction has deleted so many stored revisions. */
+  /** Called with the number of stored changes that a compaction step deleted. */
   deleted(revisions: number): void;
 }
 
 /**
- * Reads of the local state. They throw WireError for revisions that are compacted or in the future. Those that are given a
- * caller throw WireError too if it has no right to what they read, as of the very same commit; without one, they are for the
- * server itself.
+ * Reads of the local state. They throw WireError for a compacted or future revision. If given a caller, they also throw WireError if the
+ * caller lacks permission, checked against the same commit as the data. Without a caller, they run as the server itself.
  */
 export interface StateReader {
   /** Current revision: 1 before the first write. */
@@ -247,64 +246,64 @@ export interface StateReader {
   appliedTerm(): number;
   range(request: RangeRequest, caller?: Caller): RangeResult;
   /**
-   * Keys in their own order, without the count, which costs as much as all keys of the range: for reads in pieces. Order and
-   * filters of the request are not looked at. A piece of large pairs ends before the limit, after a few megabytes.
+   * Reads one chunk of a range in key order. Omits the count, which would cost as much as scanning the whole range, and ignores the
+   * request's sort order and filters. A chunk of large pairs ends early, after a few megabytes.
    */
   rangePiece(request: RangeRequest, caller?: Caller): RangePiece;
   /**
-   * Lets another thread read a range at the newest revision, as far as it comes in one turn, and calls `done` with that. False if none is
-   * free; absent if the reader has none. Whether the caller may read it is not looked at.
+   * Reads a range at the latest revision on a worker thread for one time slice, and calls `done` with the result. Returns false if the
+   * worker is busy. Absent if the reader has no worker. Does not check permissions.
    */
   readonly rangeAside?: RangeAside | undefined;
-  /** Whether a range has more keys than so many, at any revision. */
+  /** Whether a range has more than `than` keys, counting keys of any retained revision. */
   hasMoreKeys(request: RangeRequest, than: number): boolean;
   /** Whether a read would block the event loop for more than about 10 ms. */
   isLongRead(read: WholeRead): boolean;
   /**
-   * Lets another thread perform a read, however long it takes, and check the caller's permissions against the same commit. Calls `done`
-   * with undefined if that thread is closed. Absent if the reader has none.
+   * Runs a read to completion on a worker thread, and checks the caller's permissions against the same commit. Calls `done` with undefined
+   * if that thread is closed. Absent if the reader has no worker.
    */
   readonly wholeAside?: WholeAside | undefined;
-  /** A transaction that holds only range operations. Throws if it is not read-only. */
+  /** Runs a transaction that has only range operations. Throws if it is not read-only. */
   readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnOutcome; readonly revision: number };
   /**
-   * Changes from a revision on, whole revisions only, oldest first, at most `revisionsMax` of them. Stops after the revision
-   * that brings the encoded pairs to `bytesMax` (default: no limit). With `page`, it returns only a part of that.
+   * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision at which the
+   * encoded pairs reach `bytesMax` (default: no limit). With `page`, returns only one page of that result.
    */
   changesSince(from: number, revisionsMax: number, bytesMax?: number, page?: ChangePage): readonly RevisionChanges[];
-  /** The caller needs to be allowed to read every key of every lease. */
+  /** The caller needs read permission for every key of every lease. */
   leases(caller?: Caller): readonly Lease[];
   lease(id: bigint): Lease | undefined;
-  /** The caller needs the right to each of the keys. */
+  /** The caller needs permission for every key of the lease. */
   leaseKeys(id: bigint, demand?: Demand): readonly Uint8Array[];
-  /** Throws WireError unless the caller has the permission for every key of the lease. Does not read all of its keys. */
+  /** Throws WireError unless the caller has permission for every key of the lease. Does not read all of the keys. */
   assertLeaseAllowed(demand: Demand, id: bigint): void;
-  /** The auth store as of the last entry that this thread was told of, or later; it moves on by itself. */
+  /** Returns a live view of the auth store, as of the last entry that this thread was notified of or later. */
   auth(): AuthView;
-  /** Throws WireError unless the caller has the right to every key of the range. */
+  /** Throws WireError unless the caller has permission for every key in the range. */
   assertAllowed(demand: Demand, range: KeyRange): void;
   members(): readonly Member[];
-  /** The configuration that the members make up. */
+  /** Returns the Raft configuration that consists of the members. */
   membership(): Membership;
-  /** Whether this id was a member once and was removed; it can never be one again. */
+  /** Whether this ID belongs to a removed member, which can never rejoin. */
   isRemoved(id: bigint): boolean;
-  /** Every id that was removed, in order. */
+  /** Returns the IDs of all removed members, sorted. */
   removedMembers(): readonly bigint[];
   alarms(): readonly Alarm[];
-  /** What all members understand, as x.y.0 of `memberVersion`; undefined until a new cluster has decided. */
+  /** The `memberVersion` that all members support, as x.y.0; undefined until a new cluster has decided it. */
   clusterVersion(): string | undefined;
-  /** Version of members that a downgrade goes to, x.y.0; undefined if there is none under way. */
+  /** The member version that a downgrade targets, as x.y.0; undefined if no downgrade is in progress. */
   downgradeTarget(): string | undefined;
-  /** The newest reliable time, in seconds since 1970; 0 if there is none. */
+  /** The latest reliable timestamp, in Unix seconds; 0 if there is none. */
   sureSeconds(): number;
-  /** The newest revision at the end of a second since 1970, or of one of its milliseconds. */
+  /** Returns the latest revision at the end of a Unix second, or of one of its milliseconds. */
   revisionAt(seconds: number, milliseconds?: number): RevisionThen;
-  /** When a revision was written and through whom, if it has changed a key of the range. */
+  /** Returns the timestamp and author of a revision, if it changed a key in the range. */
   moment(request: MomentRequest, caller?: Caller): MomentAnswer;
   hashKv(revision: number): HashResult;
-  /** The same as it was before a compaction, at its revision; undefined if some of that is deleted. */
+  /** Returns the HashKV at a compaction's revision as it was before that compaction; undefined if some of the input has been deleted. */
   hashCompaction(compaction: Compaction): HashResult | undefined;
-  /** Hash over the whole state, for tests; comparable between members of this implementation only. */
+  /** Hash of the entire state, for tests. Comparable only between litecd members. */
   hashAll(): number;
   /** The last few marks of the rolling hash, oldest first. */
   stateMarks(): readonly StateMark[];
@@ -313,80 +312,80 @@ export interface StateReader {
 
 export interface MomentRequest extends KeyRange {
   readonly revision: number;
-  /** The change of the revision at which the search begins: 0, or where the last answer says. */
+  /** Index of the change at which the search starts: 0, or the `position` from the previous result. */
   readonly position: number;
 }
 
 export type MomentAnswer =
   | { readonly kind: "found"; readonly moment: Moment & { readonly milliseconds: number } }
   | { readonly kind: "none" }
-  /** The revision has so many changes that others are to have a turn first. */
+  /** The revision is large and the search is unfinished. Let other work run, then continue at `position`. */
   | { readonly kind: "more"; readonly position: number };
 
 /**
- * `most`: what waits in the write-ahead log, while another connection writes. `rest`: the remainder, by the connection that writes.
- * `truncate`: the same, and the log's file is emptied.
+ * `most` checkpoints the pending WAL frames while another connection writes. `rest` checkpoints the remainder on the writing connection.
+ * `truncate` is like `rest`, and also truncates the WAL file.
  */
 export type CheckpointPart = "most" | "rest" | "truncate";
 
-/** Where the pages of one commit are. */
+/** Locates the pages of one commit. */
 export interface CommitPages {
   readonly pageCount: number;
-  /** Frames of the write-ahead log up to the commit; 0 if the database file already held all of them. */
+  /** Number of WAL frames up to the commit; 0 if all of them were already checkpointed. */
   readonly walFrames: number;
 }
 
-/** A commit of the state file: the last entry that it holds, and where its pages are. */
+/** A commit of the state file: its last applied entry, and the location of its pages. */
 export interface ReadPointFacts extends CommitPages {
   readonly index: number;
   readonly term: number;
 }
 
-/** A read transaction that keeps the pages of a commit in place. The write-ahead log grows until it is released. */
+/** A read transaction that pins the pages of a commit. The WAL grows until it is released. */
 export interface HeldReadPoint {
   readonly facts: ReadPointFacts;
   release(): void;
 }
 
-/** The state of one member: applied to, read from, copied and closed. */
+/** One member's state: applies entries, serves reads and maintains the state file. */
 export interface State extends Machine {
   readonly reader: StateReader;
-  /** Name of the file it lives in, without the directory. */
+  /** Name of the state file, without the directory. */
   readonly file: string;
-  /** Makes everything applied so far survive a power cut; returns that applied index. */
+  /** Makes everything applied so far durable, and returns the applied index. */
   makeDurable(): number;
-  /** One step of physical compaction over at most `rowsMax` rows (default 1000); false when nothing is left to do. */
+  /** Runs one step of physical compaction over at most `rowsMax` rows (default 1000). Returns false when nothing is left to do. */
   compactStep(rowsMax?: number, probe?: StateProbe): boolean;
-  /** Holds the next rows against what else is stored, `rowsMax` at most. Throws StorageFailure `corrupt`. */
+  /** Runs the self-check on up to `rowsMax` more rows. Throws StorageFailure `corrupt`. */
   check(rowsMax: number): CheckStep;
-  /** Moves pages from the WAL into the file, bounded work, called from idle turns. */
+  /** Checkpoints the WAL. Does a bounded amount of work; called when the member is idle. */
   checkpoint(part: CheckpointPart): void;
-  /** Writes a compact, consistent copy to `path`, durable when this returns. The path must not exist. */
+  /** Writes a compact, consistent copy to `path`, which must not exist. The copy is durable on return. */
   exportTo(path: string): void;
-  /** Holds the latest commit. Undefined if the cluster's version needs an older schema, which only `exportTo` can write. */
+  /** Pins the latest commit. Returns undefined if the cluster version needs an older schema, which only `exportTo` can write. */
   holdReadPoint(): HeldReadPoint | undefined;
-  /** Opens a copy in another file of the same directory, to be brought up to date. The caller closes it. */
+  /** Opens a copy in the same directory so that it can catch up. The caller must close it. */
   openCopy(file: string): StateCopy;
   /**
-   * Goes over to another state file of the same directory and deletes the old one. `commit` moves the pointer in the log
-   * store; until it returns the old file counts. The reader stays valid.
+   * Switches to another state file in the same directory and deletes the old one. `commit` updates the pointer in the log store; until it
+   * returns, the old file is the current one. The reader stays valid.
    */
   switchFile(file: string, commit: () => void): void;
   close(): void;
 }
 
-/** Whether the state goes on applying while a copy catches up, or stands still until it has. */
+/** Whether the state continues to apply entries while a copy catches up, or is paused. */
 export type CopyPace = "running" | "paused";
 
-/** A copy of a state in a file of its own. It can take the place of the original once it has applied as much. */
+/** A copy of the state in a separate file. It can replace the original once it has applied the same entries. */
 export interface StateCopy {
-  /** Name of the file it lives in, without the directory. */
+  /** Name of the copy's file, without the directory. */
   readonly file: string;
-  /** Throws ExportFailed if there is no room for it; the copy is of no use then. */
+  /** Throws ExportFailed if the disk is full, which makes the copy unusable. */
   apply(entries: readonly Entry[], pace: CopyPace): void;
-  /** Makes everything applied so far survive a power cut. Throws as `apply` does. */
+  /** Makes everything applied so far durable. Throws like `apply`. */
   makeDurable(): void;
-  /** Also after a failure. */
+  /** Safe to call after a failure. */
   close(): void;
 }
 

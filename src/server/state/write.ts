@@ -1,4 +1,4 @@
-/** Puts, deletions and ranges as single steps: what a command does alone, and what a transaction does in order. */
+/** Executes single put, delete and range operations, either as standalone commands or as the steps of a transaction. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { DeleteRangeRequest, PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -12,10 +12,10 @@ import { revisionChangesMax, revisionId } from "./revisions.js";
 import type { StateSource, StateStore } from "./store.js";
 import type { AppliedChanges, Change, ChangeCounts, RangeResult } from "./types.js";
 
-/** Reads the pair that the change `id` replaced; undefined if it is unknown or compacted. See {@link Change.previous}. */
+/** Reads the pair that change `id` replaced; undefined if it is unknown or compacted. See {@link Change.previous}. */
 export type PreviousReader = (id: bigint) => KeyValue | undefined;
 
-/** What a writer works with. */
+/** Dependencies of a `RevisionWriter`. */
 export interface WriterParts {
   readonly store: StateStore;
   readonly previous: PreviousReader;
@@ -29,8 +29,8 @@ export interface NewValue {
 }
 
 /**
- * Writes the changes of one command. The first change opens revision `base + 1`; without one the revision stays.
- * Used inside the transaction of the batch, one writer a command.
+ * Writes the changes of one command, inside the batch's transaction. The first change creates revision `base + 1`; a command without
+ * changes creates no revision.
  */
 export class RevisionWriter {
   readonly #store: StateStore;
@@ -46,7 +46,7 @@ export class RevisionWriter {
     this.#base = base;
   }
 
-  /** The newest revision, that of this command included. */
+  /** The latest revision, including this command's changes. */
   get revision(): number {
     return this.#changes.length === 0 ? this.#base : this.#base + 1;
   }
@@ -56,7 +56,7 @@ export class RevisionWriter {
     return { revision: this.#base + 1, counts: countChanges(this.#changes), changes: this.#changes };
   }
 
-  /** `current` is what is stored of the key, read in this transaction. */
+  /** `current` is the key's stored row, read in this transaction. */
   put({ key, value, lease }: NewValue, current: KeyRow | undefined): void {
     const modRevision = this.#base + 1;
     const alive = current !== undefined && !current.dead;
@@ -69,7 +69,7 @@ export class RevisionWriter {
     else this.#store.tables.keys.update(key, row);
   }
 
-  /** Deletes a living key; `id` is its newest change. */
+  /** Deletes a live key whose latest change is `id`. */
   remove({ key, id }: KeyRef): void {
     const deletion = this.#insert(tombstonePair(key, this.#base + 1), id, "delete");
     this.#store.tables.keys.bury(key, deletion);
@@ -79,7 +79,7 @@ export class RevisionWriter {
     const position = this.#changes.length;
     invariant(position < revisionChangesMax, "a revision has too many changes", { revision: pair.modRevision });
     const id = revisionId(pair.modRevision, position);
-    invariant(previous === undefined || previous < id, "a change is not newer than the one before", { id });
+    invariant(previous === undefined || previous < id, "a change is not newer than its predecessor", { id });
     const deleted = kind === "delete";
     const checksum = this.#store.tables.revisions.insert({ id, previous, deleted, kv: encodePair(pair) });
     this.#hash.change(id, deleted, checksum);
@@ -103,7 +103,7 @@ export function countChanges(changes: readonly Change[]): ChangeCounts {
   return counts;
 }
 
-/** A change that can look up what it replaced, as long as that is not compacted. */
+/** A change that can look up the pair that it replaced, unless that pair is compacted. */
 export class StoredChange implements Change {
   readonly kind: Change["kind"];
   readonly kv: KeyValue;
@@ -124,7 +124,7 @@ export class StoredChange implements Change {
   }
 }
 
-/** One command at work inside the batch's transaction. */
+/** Context for executing one command inside the batch's transaction. */
 export interface Operations {
   readonly store: StateStore;
   readonly writer: RevisionWriter;
@@ -137,18 +137,18 @@ export function assertLease(store: StateSource, { lease }: PutRequest): void {
   if (lease !== 0n && store.tables.leases.get(lease) === undefined) throw new WireError(status.LeaseNotFound);
 }
 
-/** Whether a put keeps a part of the pair it replaces, which then has to exist. */
+/** Whether a put reuses the existing value or lease, in which case the key must exist. */
 export function keepsPart({ ignoreValue, ignoreLease }: PutRequest): boolean {
   return ignoreValue || ignoreLease;
 }
 
-/** Throws WireError KeyNotFound if there is no such pair. */
+/** Throws WireError KeyNotFound if the key does not exist. */
 export function assertExists(store: StateSource, key: Uint8Array): void {
   const current = store.tables.keys.get(key);
   if (current === undefined || current.dead) throw new WireError(status.KeyNotFound);
 }
 
-/** Writes a pair that was checked; returns the former one if the request asks for it. */
+/** Executes a validated put. Returns the previous pair if the request sets `prevKv`. */
 export function put({ store, writer }: Operations, request: PutRequest): KeyValue | undefined {
   const { key, ignoreValue, ignoreLease, prevKv } = request;
   const current = store.tables.keys.get(key);
@@ -187,18 +187,18 @@ export function deleteRange(
   return { deleted: found.length, previous: [] };
 }
 
-/** Upper bound of the changes that a deletion makes to the state as it is now. */
+/** Returns an upper bound on the number of changes that a deletion would make to the current state. */
 export function deletionsMax({ tables: { scanner } }: StateSource, request: DeleteRangeRequest): number {
   const interval = intervalOf(request);
   return interval.kind === "one" ? 1 : scanner.countLatest(interval);
 }
 
-/** Throws WireError RequestTooLarge if one revision can not hold so many changes; the same on every member. */
+/** Throws WireError RequestTooLarge if the changes do not fit in one revision. The result is the same on every member. */
 export function assertChangesFit(changesMax: number): void {
   if (changesMax > revisionChangesMax) throw new WireError(status.RequestTooLarge);
 }
 
-/** Reads inside a transaction: what it has changed so far is the newest revision. */
+/** Reads inside a transaction, whose changes so far form the latest revision. */
 export function rangeWithin({ store, writer, compactRevision }: Operations, request: RangeRequest): RangeResult {
   return range(store, { revision: writer.revision, compactRevision }, request);
 }
