@@ -1,7 +1,6 @@
 /**
- * Reads what watchers missed from the state, in blocks of whole revisions, and picks a watcher's part out of a block.
- * The last blocks are kept, each with what was last picked out of it, so that many watchers that fell behind together cost one
- * read and one message, and not one each.
+ * Catch-up for unsynced watchers: reads missed changes from the state in blocks of whole revisions, and selects each watcher's events.
+ * Recent blocks are cached with their last selection, so that watchers that fell behind together share one read and one message.
  */
 import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
@@ -9,7 +8,7 @@ import type { ChangePosition, RevisionChanges, StateReader } from "../state/type
 import { EventBatch, WatchedChange, type WatchLimits, type WatchOptions } from "./watcher.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
-/** Where missed changes are read; asked anew each time, since a member may change to another state file. */
+/** The source of missed changes. `state` is accessed on each use, since a member may switch to another state file. */
 export interface WatchSource {
   readonly state: Pick<StateReader, "revision" | "compactRevision" | "changesSince">;
 }
@@ -21,7 +20,7 @@ interface BlockChange {
   readonly watched: WatchedChange;
 }
 
-/** Every change of the revisions from `from` to `through`. */
+/** All changes from revision `from` to `through`, inclusive. */
 export interface Block {
   readonly from: number;
   readonly through: number;
@@ -30,9 +29,9 @@ export interface Block {
   readonly changes: readonly BlockChange[];
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
-  /** The keys in order, once a second range has been picked out of a long block. */
+  /** The sorted keys. Computed when a second range is selected from a large block. */
   sortedKeys: readonly KeyText[] | undefined;
-  /** What was picked out last. Only one is kept: each may be as large as the block. */
+  /** The last selection. Only one is cached, because each may be as large as the block. */
   last: { readonly need: Need; readonly portion: Portion } | undefined;
 }
 
@@ -59,12 +58,12 @@ export class CatchUpReader {
     this.budget = budget;
   }
 
-  /** A block that holds revision `from`; undefined if that is above the head, or compacted, as the state knows by then. */
+  /** Returns a block that contains revision `from`, or undefined if that revision is in the future or compacted. */
   *blockFor(from: number): Work<Block | undefined> {
     const { state } = this.source;
     const known = this.blocks.find((block) => block.from <= from && from <= block.through);
     if (known !== undefined) return known;
-    // The head is asked for first: a block may know more than it claims, never less.
+    // Read the head first, so that a block may contain more than it claims but never less.
     const head = state.revision();
     if (from > head) return undefined;
     const content = new BlockContent();
@@ -76,7 +75,7 @@ export class CatchUpReader {
       if (this.budget.spend(cost)) yield;
     }
     const { changes, byKey, bytes } = content;
-    // If a limit cut the block short, it reaches to its last revision; with none there is nothing up to the head.
+    // A block ends at its last change, since a limit may have truncated it. An empty block extends to the head.
     const through = changes.at(-1)?.revision ?? head;
     const block = {
       from,
@@ -92,7 +91,7 @@ export class CatchUpReader {
     return block;
   }
 
-  /** The next changes of a block, as many as fit into one slice; undefined if they are compacted. */
+  /** Reads as many of a block's next changes as fit in one slice. Returns undefined if they are compacted. */
   private readPage(
     { revision, position }: ChangePosition,
     content: BlockContent,
@@ -104,7 +103,7 @@ export class CatchUpReader {
     return unlessCompacted(() => state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page));
   }
 
-  /** Keeps as many of the others beside it as together have no more bytes than one block may. */
+  /** Caches a block, and evicts older ones so that the total size stays within the limit for one block. */
   private keep(block: Block): void {
     let bytes = block.bytes;
     const others = this.blocks
@@ -113,13 +112,13 @@ export class CatchUpReader {
     this.blocks = [block, ...others];
   }
 
-  /** Drops the kept blocks: no watcher is behind any more, or the state was replaced. */
+  /** Clears the cache. Called when no watcher is behind, or when the state was replaced. */
   forget(): void {
     this.blocks = [];
   }
 }
 
-/** Another thread may have compacted a moment ago, and only the read itself finds out. */
+/** Another thread may have just compacted the revision, which only the read itself can detect. */
 function unlessCompacted<T>(read: () => T): T | undefined {
   try {
     return read();
@@ -129,14 +128,14 @@ function unlessCompacted<T>(read: () => T): T | undefined {
   }
 }
 
-/** The changes of a block while it is read. */
+/** Accumulates the changes of a block while it is being read. */
 class BlockContent {
   readonly changes: BlockChange[] = [];
   readonly byKey = new Map<KeyText, BlockChange[]>();
   bytes = 0;
   private revisions = 0;
 
-  /** The number of revisions below the one that the next page starts in. */
+  /** Returns the number of revisions read before the one in which the next page starts. */
   revisionsBefore(revision: number): number {
     return this.changes.at(-1)?.revision === revision ? this.revisions - 1 : this.revisions;
   }
@@ -162,15 +161,15 @@ class BlockContent {
   }
 }
 
-/** What a watcher still needs, and how much of it one message may hold. */
+/** The events that a watcher still needs, and the size limit of one message. */
 export interface Need {
   readonly options: WatchOptions;
-  /** Lowest revision that it does not have. */
+  /** The first revision that the watcher has not received. */
   readonly next: number;
   readonly bytesMax: number;
 }
 
-/** The events of a block that a watcher needs: the same for all that need the same. */
+/** Selects a watcher's events from a block. Watchers with the same need share the result. */
 export function* portionOf(block: Block, need: Need, budget: Budget): Work<Portion> {
   if (block.last === undefined || !isSame(block.last.need, need)) {
     block.last = { need, portion: yield* pick(block, need, budget) };
@@ -185,7 +184,7 @@ function isSame(a: Need, b: Need): boolean {
   return a.next === b.next && a.bytesMax === b.bytesMax && isSameRange && isSameKind;
 }
 
-/** Ends early, between two revisions, if the events get large. */
+/** Stops early, at a revision boundary, if the events exceed the size limit. */
 function* pick(block: Block, { options, next, bytesMax }: Need, budget: Budget): Work<Portion> {
   const { interval } = options;
   const batch = new EventBatch();
@@ -202,7 +201,7 @@ function* pick(block: Block, { options, next, bytesMax }: Need, budget: Budget):
 /** A range with up to this many changes is looked up by key. Otherwise thousands of narrow watchers would each scan the whole block. */
 const narrowChangesMax = 500;
 
-/** The changes in the interval and perhaps others, in order. */
+/** Returns a superset of the changes in the interval, in order. */
 function candidatesFor(block: Block, interval: Interval, budget: Budget): readonly BlockChange[] {
   const { changes, byKey } = block;
   if (isSingleKey(interval)) return byKey.get(interval.start) ?? [];

@@ -14,8 +14,8 @@ export interface WatcherGroups {
 }
 
 /**
- * Returns the number of events that were offered to watchers. Watchers may come and go between two slices; one that comes must not
- * want this revision.
+ * Returns the number of events offered to watchers. Watchers may be added or removed between slices, but an added watcher must start after
+ * this revision.
  */
 export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget: Budget): Work<number> {
   const { revision } = applied;
@@ -59,7 +59,7 @@ function* buildEvents(changes: readonly WatchedChange[], options: WatchOptions, 
   return batch;
 }
 
-/** Equal for options that produce the same events. */
+/** Returns the same number for options that produce the same events. */
 function variantOf({ puts, deletes, previousKv }: WatchOptions): number {
   return (puts ? 1 : 0) + (deletes ? 2 : 0) + (previousKv ? 4 : 0);
 }

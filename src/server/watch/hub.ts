@@ -1,7 +1,7 @@
 /**
- * Takes what the state machine applied and hands each change to the watchers that want it. It owns no timer: its owner calls
- * {@link WatchHub.onApplied} after every batch and {@link WatchHub.tick} when progress notifications are due. A batch is delivered
- * before `onApplied` returns, unless it is so large that it takes several slices (work-queue.ts).
+ * The watch hub dispatches applied changes to matching watchers. It has no timer: its owner calls {@link WatchHub.onApplied} after every
+ * batch and {@link WatchHub.tick} when progress notifications are due. A batch is delivered before `onApplied` returns, unless it is large
+ * enough to take several slices (work-queue.ts).
  */
 import { invariant } from "../../base/invariant.js";
 import { contains, type Interval, isSingleKey, type KeyText } from "../../base/keys.js";
@@ -15,13 +15,13 @@ import { type Work, WorkQueue } from "./work-queue.js";
 export interface WatchHubOptions {
   readonly source: WatchSource;
   readonly clock: { monotonicMs(): number };
-  /** Spreads the periodic progress of streams. */
+  /** Adds jitter to periodic progress notifications. */
   readonly random: { below(bound: number): number };
-  /** Calls back in a later iteration of the event loop. An error that the work throws must end the process. */
+  /** Runs the callback in a later event-loop iteration. An error thrown by the callback must end the process. */
   readonly schedule: (work: () => void) => void;
   readonly progressNotifyIntervalMs: number;
   readonly limits?: Partial<WatchLimits>;
-  /** Receives the number of events that each revision put into streams. */
+  /** Called with the number of events that each revision added to streams. */
   readonly onEvents?: (count: number) => void;
 }
 
@@ -29,31 +29,31 @@ export interface WatchStats extends Readonly<WatchTally> {
   readonly streams: number;
 }
 
-/** Builds the hub of one member. It starts at the state's current revision. */
+/** Creates a member's watch hub, starting at the state's current revision. */
 export function createWatchHub(options: WatchHubOptions): WatchHub {
   return new WatchHub(options);
 }
 
-/** Estimated memory of a change that waits for delivery, besides its key and value. */
+/** Estimated memory use of an undelivered change, excluding its key and value. */
 const changeOverheadBytes = 48;
 
 export class WatchHub {
-  /** For long work of streams: reading missed changes, and encoding long messages. It never delays live events. */
+  /** Queue for long-running stream work: reading missed changes and encoding large messages. It never delays live events. */
   readonly streamWork: WorkQueue;
   private readonly deliveries: WorkQueue;
   private readonly options: WatchHubOptions;
   private readonly host: StreamHost;
-  /** Each open stream and when its next progress tick is due, in monotonic milliseconds. */
+  /** Maps each open stream to the time of its next progress tick, in monotonic ms. */
   private readonly streams = new Map<WatchStream, number>();
-  /** The hub's present: every synced watcher has, or has in its queue, all that it wants up to here. */
+  /** The last fully delivered revision. Every synced watcher has received or queued all of its events up to here. */
   private seen: number;
-  /** The revision that is being delivered, or else `seen`. */
+  /** The revision being delivered, or `seen` if there is none. */
   private started: number;
   private lastApplied = 0;
   /** Size of the revisions whose delivery has not started. */
   private backlogBytes = 0;
   private readonly suspensionListeners = new Set<() => void>();
-  /** The member does not follow the log, so no event will come: whoever waits for one has to go to another member. */
+  /** True while the member is not following the log. No events will arrive, so clients must switch to another member. */
   suspended = false;
 
   constructor(options: WatchHubOptions) {
@@ -79,20 +79,20 @@ export class WatchHub {
     };
   }
 
-  /** Opens a stream; its opener closes it. `onReady` is called whenever there may be something to take or to read. */
+  /** Opens a stream, which the caller must close. `onReady` is called whenever there may be a message to take or changes to catch up on. */
   open(onReady: () => void): WatchStream {
     const stream = new WatchStream(this.host, onReady);
     this.streams.set(stream, this.nextProgressMs(this.options.clock.monotonicMs()));
     return stream;
   }
 
-  /** Every applied batch, in order, each once. */
+  /** Must be called exactly once for every applied batch, in order. */
   onApplied(batch: readonly Applied[]): void {
     this.deliveries.refill();
     for (const { changes } of batch) if (changes !== undefined) this.enqueue(changes);
   }
 
-  /** Sends the periodic progress that is due. Returns the time at which to call again. */
+  /** Sends the periodic progress notifications that are due. Returns the time of the next call. */
   tick(nowMs: number): number {
     // A stream that opens later is not due before this time.
     let nextMs = nowMs + this.options.progressNotifyIntervalMs;
@@ -106,7 +106,7 @@ export class WatchHub {
     return nextMs;
   }
 
-  /** The state was replaced by a later one (a snapshot was installed): every watcher reads on from where it stands. */
+  /** Call after a snapshot has replaced the state. Every watcher catches up from its own next revision. */
   restored(): void {
     this.host.reader.forget();
     this.dropBacklog();
@@ -122,7 +122,7 @@ export class WatchHub {
     for (const listener of this.suspensionListeners) listener();
   }
 
-  /** Calls back when {@link suspended} changes. Returns what removes the listener. */
+  /** Registers a listener for changes of {@link suspended}. Returns a function that removes it. */
   onSuspension(listener: () => void): () => void {
     this.suspensionListeners.add(listener);
     return () => this.suspensionListeners.delete(listener);
@@ -139,7 +139,10 @@ export class WatchHub {
 
   private enqueue(changes: AppliedChanges): void {
     const { revision, counts } = changes;
-    invariant(revision > this.lastApplied, "revisions reach the hub in order", { revision, last: this.lastApplied });
+    invariant(revision > this.lastApplied, "revisions must reach the watch hub in order", {
+      revision,
+      last: this.lastApplied,
+    });
     this.lastApplied = revision;
     if (this.deliveries.isIdle && this.host.index.size === 0) return this.delivered(revision);
     if (this.backlogBytes > this.host.limits.backlogBytesMax) return this.dropBacklog();
@@ -162,7 +165,7 @@ export class WatchHub {
     for (const stream of this.host.awaitingProgress) stream.sendRequestedProgress();
   }
 
-  /** Watchers read from the state what they have not received. */
+  /** Discards undelivered revisions. Watchers then read what they missed from the state. */
   private dropBacklog(): void {
     this.deliveries.clear();
     this.backlogBytes = 0;
@@ -173,8 +176,8 @@ export class WatchHub {
 }
 
 /**
- * Which synced watchers want a key: single keys by map, ranges by interval tree, equal intervals share one entry. A put costs one
- * look-up and the watchers it really concerns, however many others there are.
+ * Index of synced watchers by key: a map for single keys and an interval tree for ranges. Equal intervals share one entry. The cost of a
+ * put is one lookup plus the matching watchers, regardless of the total number of watchers.
  */
 export class WatcherIndex implements WatcherGroups {
   private readonly keys = new Map<KeyText, Set<Watcher>>();
@@ -219,27 +222,27 @@ export class WatcherIndex implements WatcherGroups {
   }
 }
 
-/** Of an {@link IntervalTree}. */
+/** A node of an {@link IntervalTree}. */
 interface Node<T> {
   readonly interval: Interval;
   readonly value: T;
-  /** A node lies above those with lower priority; drawn by a fixed generator, which keeps the tree flat. */
+  /** Treap priority: a node is above all nodes with lower priority. Priorities come from a fixed-seed PRNG and keep the tree balanced. */
   readonly priority: number;
-  /** Farthest end in this subtree; undefined when one of them is open. */
+  /** The largest interval end in this subtree; undefined if any interval is unbounded. */
   farthest: KeyText | undefined;
   left: Node<T> | undefined;
   right: Node<T> | undefined;
 }
 
 /**
- * A set of distinct intervals, each with a value, that answers which of them hold a key: a treap ordered by start, where every node
- * knows the farthest end below it. Insertion, removal and the first hit take logarithmic time.
+ * Maps distinct intervals to values and finds the intervals that contain a key. It is a treap ordered by interval start, in which each node
+ * stores the largest end in its subtree. Insertion, removal and finding the first match take logarithmic time.
  */
 export class IntervalTree<T> {
   private root: Node<T> | undefined;
   private draw = 0x9e3779b9;
 
-  /** The value of exactly this interval. */
+  /** Returns the value of exactly this interval. */
   get(interval: Interval): T | undefined {
     let node = this.root;
     while (node !== undefined) {
@@ -268,18 +271,18 @@ export class IntervalTree<T> {
     this.root = without(this.root, interval);
   }
 
-  /** Visits the value of every interval that holds `key`, in order of their starts. */
+  /** Visits the value of every interval that contains `key`, ordered by start. */
   forEachHolding(key: KeyText, visit: (value: T) => void): void {
     walk(this.root, key, visit);
   }
 
-  /** Whether any interval holds `key`. */
+  /** Whether any interval contains `key`. */
   holds(key: KeyText): boolean {
     let node = this.root;
     while (node !== undefined) {
       if (contains(node.interval, key)) return true;
-      // If the left side reaches beyond the key but does not hold it, its reaching interval starts above the key,
-      // and so does everything on the right.
+      // If the left subtree extends past the key without containing it, one of its intervals starts after the key, and so does every
+      // interval in the right subtree.
       node = node.left !== undefined && reaches(node.left, key) ? node.left : node.right;
     }
     return false;
@@ -293,7 +296,7 @@ export class IntervalTree<T> {
   }
 }
 
-/** By start, then by end; an open end comes last. */
+/** Orders by start, then by end. An unbounded end sorts last. */
 function compare(a: Interval, b: Interval): number {
   if (a.start !== b.start) return a.start < b.start ? -1 : 1;
   if (a.end === b.end) return 0;
@@ -323,7 +326,7 @@ function updated<T>(node: Node<T>): Node<T> {
   return node;
 }
 
-/** Cuts a tree into the intervals below `at` and the others. */
+/** Splits a tree into the intervals that sort before `at` and the rest. */
 function split<T>(node: Node<T> | undefined, at: Interval): [Node<T> | undefined, Node<T> | undefined] {
   if (node === undefined) return [undefined, undefined];
   if (compare(node.interval, at) < 0) {
@@ -336,7 +339,7 @@ function split<T>(node: Node<T> | undefined, at: Interval): [Node<T> | undefined
   return [left, updated(node)];
 }
 
-/** Joins two trees of which the first lies wholly below the second. */
+/** Joins two trees. Every interval in `left` must sort before those in `right`. */
 function join<T>(left: Node<T> | undefined, right: Node<T> | undefined): Node<T> | undefined {
   if (left === undefined) return right;
   if (right === undefined) return left;

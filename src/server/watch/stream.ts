@@ -1,6 +1,6 @@
 /**
- * One watch stream: its watchers and its bounded, ordered queue of messages. A watcher whose event finds no room
- * falls behind and reads from the state later, so that nothing is lost, repeated or reordered.
+ * One watch stream: its watchers and its bounded, ordered message queue. If the queue is full, a watcher falls behind and later catches up
+ * from the state, so that no event is lost, duplicated or reordered.
  */
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { invariant } from "../../base/invariant.js";
@@ -10,17 +10,17 @@ import type { WatcherIndex } from "./hub.js";
 import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
 import type { Work, WorkQueue } from "./work-queue.js";
 
-/** The id that speaks for all watchers of a stream; none may have it. */
+/** The watch ID that addresses all watchers of a stream. No watcher may use it. */
 export const everyWatcher = -1n;
 
-/** Why a watcher was not made. */
+/** Why a watcher was not created. */
 export type Refusal = "emptyRange" | "duplicateId" | "compacted";
 
-/** What a stream says, in the order it must be sent. `revision` is that of the header. */
+/** A message of a stream. Messages must be sent in order. `revision` goes in the response header. */
 export type WatchMessage =
   | { readonly kind: "created"; readonly watchId: bigint; readonly revision: number }
   | { readonly kind: "refused"; readonly reason: Refusal; readonly revision: number }
-  /** The caller has no right to watch this; `reason` is what it is told. */
+  /** The caller lacks permission for this watch. `reason` is sent to the client. */
   | { readonly kind: "denied"; readonly reason: string; readonly revision: number }
   | { readonly kind: "canceled"; readonly watchId: bigint; readonly revision: number }
   | { readonly kind: "compacted"; readonly watchId: bigint; readonly compactRevision: number }
@@ -34,11 +34,11 @@ export interface EventsMessage {
   readonly revision: number;
   readonly events: Event[];
   readonly fragment: boolean;
-  /** About the size of the encoded events. */
+  /** Approximate size of the encoded events. */
   readonly sizeBytes: number;
 }
 
-/** What streams share, kept by the hub. */
+/** State that the hub shares with all streams. */
 export interface StreamHost {
   readonly source: WatchSource;
   readonly index: WatcherIndex;
@@ -52,17 +52,17 @@ export interface StreamHost {
   startedRevision(): number;
   /** Highest revision that the hub has received. */
   appliedRevision(): number;
-  /** Streams whose progress request waits for a delivery. */
+  /** Streams whose progress request is waiting for a delivery. */
   readonly awaitingProgress: Set<WatchStream>;
   closed(stream: WatchStream): void;
 }
 
-/** Counts over all streams, for metrics. */
+/** Totals over all streams, for metrics. */
 export interface WatchTally {
   watchers: number;
-  /** Watchers that are behind. */
+  /** Watchers that are behind (unsynced). */
   slowWatchers: number;
-  /** Events that wait in queues. */
+  /** Queued events. */
   pendingEvents: number;
 }
 
@@ -71,7 +71,7 @@ export class WatchStream implements EventSink {
   private readonly onReady: () => void;
   private readonly watchers = new Map<bigint, Watcher>();
   private readonly behindWatchers = new Set<Watcher>();
-  /** Ids of watchers that a compaction ended: as in etcd they stay taken until the client cancels them too. */
+  /** IDs of watchers cancelled by a compaction. As in etcd, they stay in use until the client also cancels them. */
   private readonly compactedIds = new Set<bigint>();
   private queue: WatchMessage[] = [];
   private queuedBytes = 0;
@@ -85,7 +85,7 @@ export class WatchStream implements EventSink {
     this.onReady = onReady;
   }
 
-  /** Messages that wait to be taken. */
+  /** Number of queued messages. */
   get queued(): number {
     return this.queue.length;
   }
@@ -95,7 +95,7 @@ export class WatchStream implements EventSink {
     return this.queue.length >= queueMessagesMax || this.queuedBytes >= queueBytesMax;
   }
 
-  /** Whether some watcher must read from the state: see {@link catchUp}. */
+  /** Whether any watcher must catch up from the state; see {@link catchUp}. */
   get behind(): boolean {
     return this.behindWatchers.size > 0;
   }
@@ -105,7 +105,7 @@ export class WatchStream implements EventSink {
     return this.catchUpJob !== undefined;
   }
 
-  /** Makes a watcher, or says why not: either way exactly one message, in the order of the calls. */
+  /** Creates a watcher or rejects the request. Either way, queues exactly one message, in call order. */
   create(options: WatchOptions): void {
     const revision = this.headRevision();
     const refusal = this.refusal(options);
@@ -128,12 +128,12 @@ export class WatchStream implements EventSink {
     this.push({ kind: "created", watchId: watcher.id, revision });
   }
 
-  /** Says why there is no watcher, in the place of {@link create}. */
+  /** Called instead of {@link create} to reject a request for lack of permission. */
   deny(reason: string): void {
     this.push({ kind: "denied", reason, revision: this.headRevision() });
   }
 
-  /** Ends a watcher; an unknown id is ignored. */
+  /** Cancels a watcher. An unknown ID is ignored. */
   cancel(watchId: bigint): void {
     const watcher = this.watchers.get(watchId);
     if (watcher === undefined && !this.compactedIds.delete(watchId)) return;
@@ -142,8 +142,8 @@ export class WatchStream implements EventSink {
   }
 
   /**
-   * One message for all watchers, if every one of them has everything up to the current revision; else nothing. It follows the
-   * events of all writes that were acknowledged before the request.
+   * Queues one progress message for all watchers, but only if every watcher is up to date with the current revision. The message follows
+   * the events of all writes that were acknowledged before the request.
    */
   requestProgress(): void {
     this.progressAfter = this.host.appliedRevision();
@@ -160,7 +160,7 @@ export class WatchStream implements EventSink {
     this.push({ kind: "progress", watchId: everyWatcher, revision });
   }
 
-  /** The periodic progress of each watcher that wants it and had no events since the last tick. */
+  /** Queues a periodic progress message for each watcher that requested them and has had no events since the last tick. */
   tickProgress(): void {
     const revision = this.host.seenRevision();
     for (const watcher of this.watchers.values()) {
@@ -171,7 +171,7 @@ export class WatchStream implements EventSink {
     }
   }
 
-  /** The next message to send. */
+  /** Dequeues the next message to send. */
   take(): WatchMessage | undefined {
     const message = this.queue.shift();
     if (message?.kind === "events") {
@@ -182,11 +182,15 @@ export class WatchStream implements EventSink {
   }
 
   offer(watcher: Watcher, revision: number, batch: EventBatch): void {
-    invariant(watcher.synced && revision >= watcher.next, "a live event reaches a watcher that is ready for it", {
-      watchId: watcher.id,
-      revision,
-      next: watcher.next,
-    });
+    invariant(
+      watcher.synced && revision >= watcher.next,
+      "a live event was offered to a watcher that is not ready for it",
+      {
+        watchId: watcher.id,
+        revision,
+        next: watcher.next,
+      },
+    );
     if (this.full) {
       this.fallBehind(watcher, revision);
       return;
@@ -196,9 +200,8 @@ export class WatchStream implements EventSink {
   }
 
   /**
-   * One bounded step for the watchers that are behind: the oldest first, from one block of the state, until the queue
-   * is full. Call it when the queue is empty, again and again while {@link behind}. A long step continues after this call has
-   * returned: see {@link catchingUp}.
+   * Runs one bounded catch-up step: serves the watchers that are furthest behind from one block of changes, until the queue is full. Call
+   * it whenever the queue is empty while {@link behind} is true. A long step continues after this call returns; see {@link catchingUp}.
    */
   catchUp(onError: (error: unknown) => void): void {
     if (this.catchUpJob !== undefined) return;
@@ -206,7 +209,7 @@ export class WatchStream implements EventSink {
     this.host.work.add(this.catchUpJob);
   }
 
-  /** The hub skips the revisions up to `head`: a live watcher reads on from its own next revision. */
+  /** Called when the hub skips the revisions up to `head`. Each synced watcher catches up from its own next revision. */
   resync(head: number): void {
     const seen = this.host.seenRevision();
     for (const watcher of this.watchers.values()) {
@@ -253,7 +256,7 @@ export class WatchStream implements EventSink {
     }
   }
 
-  /** The newest revision that a read finds: the state may be ahead of what the hub was told. */
+  /** The latest revision that a read would see. The state may be ahead of the hub. */
   private headRevision(): number {
     return Math.max(this.host.seenRevision(), this.host.source.state.revision());
   }
@@ -264,7 +267,7 @@ export class WatchStream implements EventSink {
     return watchId === everyWatcher || (watchId !== 0n && this.taken(watchId)) ? "duplicateId" : undefined;
   }
 
-  /** Counts up, past ids that clients chose, and never back: a freed id is not given again. */
+  /** Returns the next watch ID, skipping IDs chosen by clients. Freed IDs are never reused. */
   private freeId(): bigint {
     while (this.taken(this.nextId)) this.nextId += 1n;
     this.nextId += 1n;
@@ -275,7 +278,7 @@ export class WatchStream implements EventSink {
     return this.watchers.has(id) || this.compactedIds.has(id);
   }
 
-  /** Live if it wants nothing that exists already, else behind. */
+  /** Marks a watcher as synced if it needs no past revision, and as behind otherwise. */
   private place(watcher: Watcher): void {
     if (watcher.next <= this.host.startedRevision()) {
       this.fallBehind(watcher, watcher.next);
@@ -304,7 +307,7 @@ export class WatchStream implements EventSink {
     if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
   }
 
-  /** Ends the watchers that want a revision that is compacted. */
+  /** Cancels the watchers that need a compacted revision. */
   private cancelCompacted(): void {
     const compactRevision = this.host.source.state.compactRevision();
     for (const watcher of this.behindWatchers) {
@@ -329,7 +332,7 @@ export class WatchStream implements EventSink {
   }
 }
 
-/** Whether a synced watcher has everything up to `revision`, and not merely because it starts later. */
+/** Whether a synced watcher is up to date with `revision`. False for a watcher whose start revision is later. */
 function reached(watcher: Watcher, revision: number): boolean {
   return watcher.options.startRevision <= revision && watcher.next <= revision + 1;
 }

@@ -1,4 +1,4 @@
-/** One watcher: what it wants to see, where it stands, and the events that one change becomes for it. */
+/** A single watcher: its options and position, the conversion of changes to events, and event encoding. */
 import { encoded } from "../../../proto/encoded.js";
 import { type Event, Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -6,25 +6,25 @@ import { type Interval, type KeyText, keyText } from "../../base/keys.js";
 import type { Change } from "../state/types.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
-/** What the creator of a watcher asks for. */
+/** Options of a watch create request. */
 export interface WatchOptions {
   readonly interval: Interval;
-  /** First revision wanted; 0 for what comes after the current one. */
+  /** First revision to deliver; 0 means the revision after the current one. */
   readonly startRevision: number;
-  /** 0n lets the stream choose. */
+  /** 0n lets the stream assign an ID. */
   readonly watchId: bigint;
   readonly puts: boolean;
   readonly deletes: boolean;
   readonly previousKv: boolean;
-  /** Periodic progress messages, see {@link WatchStream}. */
+  /** Whether to send periodic progress messages; see {@link WatchStream}. */
   readonly progressNotify: boolean;
-  /** Carried along with every message of events: the sender may cut it to size. */
+  /** Whether the sender may split large messages. Copied to every events message. */
   readonly fragment: boolean;
 }
 
-/** Where a watcher's live events go. */
+/** Receives a watcher's live events. */
 export interface EventSink {
-  /** Takes every event of one revision for one watcher, or makes the watcher fall behind if there is no room. */
+  /** Queues all events of one revision for a watcher, or marks the watcher as behind if the queue is full. */
   offer(watcher: Watcher, revision: number, batch: EventBatch): void;
 }
 
@@ -32,15 +32,15 @@ export interface Watcher {
   readonly id: bigint;
   readonly options: WatchOptions;
   readonly sink: EventSink;
-  /** Lowest revision that was not put into the stream's queue yet; nothing below it is ever sent. */
+  /** The first revision that has not been queued yet. Earlier revisions are never sent. */
   next: number;
-  /** Whether live changes reach it; otherwise it reads from the state until it has caught up. */
+  /** Whether the watcher receives live changes. Otherwise it reads from the state until it has caught up. */
   synced: boolean;
-  /** Whether it got no events since the last progress tick. */
+  /** Whether the watcher has had no events since the last progress tick. */
   quiet: boolean;
 }
 
-/** One change as events with and without the former pair, each made at most once, however many watchers see it. */
+/** A change and its events with and without prev_kv. Each event is built at most once and shared by all watchers. */
 export class WatchedChange {
   readonly key: KeyText;
   readonly change: Change;
@@ -52,7 +52,7 @@ export class WatchedChange {
     this.key = keyText(change.kv.key);
   }
 
-  /** The event for a watcher of this key; undefined if its filters drop it. */
+  /** Returns the event for a watcher of this key, or undefined if its filters exclude the event. */
   eventFor(options: WatchOptions): Event | undefined {
     if (this.change.kind === "put" ? !options.puts : !options.deletes) return undefined;
     if (!options.previousKv) {
@@ -89,7 +89,7 @@ export class EventBatch {
 const wireForms = new WeakMap<Event, Uint8Array>();
 const wireFormsTogether = new WeakMap<readonly Event[], Uint8Array>();
 
-/** Events as fields of a WatchResponse: encoded once, however many watchers get them. */
+/** Encodes events as fields of a WatchResponse. The result is cached and shared by all watchers. */
 export function wireFormOf(events: readonly Event[]): Uint8Array {
   const [first] = events;
   if (events.length === 1 && first !== undefined) return wireForm(first);
@@ -100,10 +100,10 @@ export function wireFormOf(events: readonly Event[]): Uint8Array {
 
 const wireChunks = new WeakMap<readonly Event[], readonly Uint8Array[]>();
 
-/** Bytes of events that are encoded without a pause. */
+/** Bytes of events to encode without yielding. */
 export const chunkBytesMax: number = 128 * 1024;
 
-/** {@link wireFormOf} for a long list of events, in chunks. */
+/** Like {@link wireFormOf} for a long list of events, but works in chunks. */
 export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<readonly Uint8Array[]> {
   const known = wireChunks.get(events);
   if (known !== undefined) return known;
@@ -135,10 +135,10 @@ function encodeEvents(events: readonly Event[]): Uint8Array {
 
 const noResponse = WatchResponse.create();
 
-/** Upper bound of an event's fields other than its bytes, encoded. */
+/** Upper bound on the encoded size of an event, excluding its keys and values. */
 const eventOverheadBytes = 64;
 
-/** About how many bytes an event takes in memory and on the wire. */
+/** Returns the approximate size of an event in memory and on the wire. */
 export function eventBytes({ kv, prevKv }: Event): number {
   return eventOverheadBytes + pairBytes(kv) + pairBytes(prevKv);
 }
@@ -147,23 +147,23 @@ function pairBytes(kv: Event["kv"]): number {
   return kv === undefined ? 0 : kv.key.length + kv.value.length;
 }
 
-/** Bounds on what watch streams hold, and on how much one synchronous step does. */
+/** Limits on the memory of watch streams and on the work done in one synchronous step. */
 export interface WatchLimits {
-  /** Messages that wait in one stream before its watchers fall behind. */
+  /** Maximum queued messages per stream before its watchers fall behind. */
   readonly queueMessagesMax: number;
-  /** Bytes of events that wait in one stream; one message may pass it. */
+  /** Maximum queued event bytes per stream. One message may exceed it. */
   readonly queueBytesMax: number;
-  /** Most revisions in one block of missed changes, and so in one message. */
+  /** Maximum revisions in one catch-up block, and therefore in one message. */
   readonly blockRevisionsMax: number;
-  /** Bytes of pairs that end a block, with the revision that brings it there. */
+  /** A block ends with the revision at which its pairs reach this size. */
   readonly blockBytesMax: number;
-  /** A message of missed changes ends with the first revision that brings it to this many bytes. */
+  /** A catch-up message ends with the revision at which it reaches this size. */
   readonly catchUpMessageBytesMax: number;
-  /** Watchers that one catch-up step serves. */
+  /** Maximum watchers served by one catch-up step. */
   readonly stepWatchersMax: number;
-  /** Estimated work between two pauses for the event loop; see `costs`. */
+  /** Maximum estimated work before yielding to the event loop; see `costs`. */
   readonly sliceCostMax: number;
-  /** Bytes of revisions that wait while an earlier one is delivered. Beyond this, all watchers read from the state. */
+  /** Maximum bytes of revisions waiting while an earlier one is delivered. Beyond this, all watchers catch up from the state. */
   readonly backlogBytesMax: number;
 }
 

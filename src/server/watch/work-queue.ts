@@ -1,7 +1,7 @@
 /**
- * Runs long synchronous jobs in slices, with the event loop free in between. One revision can hold a million changes; handling them in
- * one go would stop heartbeats for longer than an election timeout. Jobs run one after the other, so only one holds partial results,
- * and later jobs find the cached results of earlier ones.
+ * Runs long synchronous jobs in time slices, yielding to the event loop in between. One revision can hold a million changes, and handling
+ * them at once would block heartbeats for longer than an election timeout. Jobs run sequentially, so only one holds partial results, and
+ * later jobs can reuse the cached results of earlier ones.
  */
 
 /** A job yields whenever {@link Budget.spend} returns true. */
@@ -12,7 +12,7 @@ export interface Budget {
   spend(cost: number): boolean;
 }
 
-/** Estimated costs, about one unit per microsecond. Estimates instead of a clock keep the simulator deterministic. */
+/** Estimated costs, about one unit per microsecond. Using estimates instead of a clock keeps the simulator deterministic. */
 export const costs = {
   skipChange: 0.1,
   sortKey: 0.5,
@@ -25,7 +25,7 @@ export const costs = {
 } as const;
 
 export interface WorkQueueOptions {
-  /** Calls back in a later iteration of the event loop. */
+  /** Runs the callback in a later event-loop iteration. */
   readonly schedule: (work: () => void) => void;
   readonly sliceCostMax: number;
 }
@@ -35,7 +35,7 @@ export class WorkQueue implements Budget {
   /** In order of arrival. */
   private readonly jobs = new Set<Work>();
   private spent = 0;
-  /** A slice is running or scheduled. */
+  /** Whether a slice is running or scheduled. */
   private isActive = false;
 
   constructor(options: WorkQueueOptions) {
@@ -51,12 +51,12 @@ export class WorkQueue implements Budget {
     return this.spent >= this.options.sliceCostMax;
   }
 
-  /** Starts a new slice. Without this call, jobs share the current slice however far apart they arrive. */
+  /** Starts a new slice. Without this call, jobs share the current slice's budget no matter how far apart they arrive. */
   refill(): void {
     if (!this.isActive) this.spent = 0;
   }
 
-  /** Starts the job at once if the queue is idle. An error of the job is thrown by the call that runs its slice. */
+  /** Starts the job immediately if the queue is idle. An error in the job is thrown by the call that runs its slice. */
   add(job: Work): void {
     this.jobs.add(job);
     if (!this.isActive) this.runSlice();

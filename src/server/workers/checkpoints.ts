@@ -1,6 +1,6 @@
 /**
- * Brings what is applied to the disk while the member goes on: syncs the write-ahead log of the state, and moves it into the file. Both in
- * small steps, since a large one makes every fsync of the machine wait, those of the log too.
+ * Background WAL syncs and checkpoints of the state file. Both run in small steps, because a large flush stalls every fsync on the machine,
+ * including the Raft log's.
  */
 import { close, openSync } from "node:fs";
 import { syncDataAsync } from "../../base/disk-sync.js";
@@ -10,40 +10,40 @@ import { type DatabaseFiles, pageBytes } from "./page-reader.js";
 export interface CheckpointOptions {
   /** The state file. */
   readonly path: string;
-  /** False if nothing ever waits for the disk. */
+  /** False if fsync is disabled. */
   readonly syncs: boolean;
-  /** Moves what the write-ahead log holds into the file, while more is written. */
+  /** Checkpoints the WAL while writes continue. */
   readonly moveMost: (done: () => void) => void;
   /**
-   * Moves the little that came meanwhile, while nothing is written, if the write-ahead log is long: only then does it begin anew.
-   * With `truncate` it does so at any length, and empties the log's file.
+   * Checkpoints the remaining frames while writes are paused, which is the only way for the WAL to be reset. With `rest` this happens only
+   * if the WAL is long. With `truncate` it always happens, and the WAL file is truncated.
    */
   readonly moveRest: (part: "rest" | "truncate", done: () => void) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
-/** After so much was applied, a checkpoint is worth its time. A small put changes several pages of 4 KiB. */
+/** Minimum applied work for a checkpoint to be worthwhile. Even a small put dirties several 4 KiB pages. */
 const entriesMin = 1000;
 const bytesMin = 4 * 1024 * 1024;
-/** Under load it waits for more: a page that changes again and again is then moved once. */
+/** Under load, wait for this interval or this many bytes, so that a frequently changed page is copied only once. */
 const intervalMs = 1000;
 const bytesMax = 64 * 1024 * 1024;
 
-/** After so much more was applied, the write-ahead log is synced. */
+/** The WAL is synced after this much has been applied since the last sync. */
 const unsyncedEntries = 200;
 const unsyncedBytes = 1024 * 1024;
 
-/** Between two syncs of the state file while pages are moved there. */
+/** Pause between syncs of the state file during a checkpoint. */
 const syncPauseMs = 2;
 
-/** What a transaction has changed: `pages` that lie apart, or what so many entries do. */
+/** The size of a transaction: entries and their bytes, or a number of scattered `pages`. */
 interface Change {
   readonly entries?: number;
   readonly bytes?: number;
   readonly pages?: number;
 }
 
-/** What has changed since something was done about it. */
+/** Accumulates changes since the last sync or checkpoint. */
 class Changes {
   private entries = 0;
   bytes = 0;
@@ -63,7 +63,7 @@ class Changes {
   }
 }
 
-/** Holds the state file and its write-ahead log open until {@link Checkpoints.letGo}. */
+/** Holds the state file and its WAL open until {@link Checkpoints.letGo}. */
 export class Checkpoints {
   private readonly options: CheckpointOptions;
   private readonly unmoved = new Changes();
@@ -74,7 +74,7 @@ export class Checkpoints {
   private stopped = false;
   /** Callers of {@link Checkpoints.truncate} that are waiting. */
   private readonly truncations: (() => void)[] = [];
-  /** The owner, and everybody who has borrowed the descriptors. */
+  /** Reference count of the descriptors: the owner plus all borrowers. */
   private users = 1;
   private readonly database: SyncedFile;
   private readonly wal: SyncedFile;
@@ -86,7 +86,7 @@ export class Checkpoints {
     this.wal = new SyncedFile(`${path}-wal`, onFailure);
   }
 
-  /** The descriptors, which stay open until {@link Checkpoints.giveBack}. */
+  /** Returns the descriptors, which stay open until {@link Checkpoints.giveBack}. */
   borrow(): DatabaseFiles {
     this.users += 1;
     return { database: this.database.descriptor, wal: this.wal.descriptor };
@@ -99,19 +99,19 @@ export class Checkpoints {
     this.wal.close();
   }
 
-  /** Makes a checkpoint that frees the disk space of the write-ahead log, unless a long read still uses it. */
+  /** Runs a checkpoint that frees the WAL's disk space, unless a long read is still using the WAL. */
   truncate(done: () => void): void {
     if (this.stopped) return done();
     this.truncations.push(done);
     this.begin();
   }
 
-  /** {@link Checkpoints.truncate}, unless one is pending. */
+  /** Calls {@link Checkpoints.truncate} unless a truncation is already pending. */
   truncateSoon(): void {
     if (this.truncations.length === 0) this.truncate(() => undefined);
   }
 
-  /** A transaction has ended. */
+  /** Call after each transaction. */
   changed(change: Change): void {
     if (this.stopped) return;
     this.unmoved.add(change);
@@ -122,7 +122,7 @@ export class Checkpoints {
     this.begin();
   }
 
-  /** Makes a checkpoint, if it is worth it. */
+  /** Starts a checkpoint if one is due. */
   begin(): void {
     const truncations = this.truncations.length;
     if (this.underWay || this.stopped || (truncations === 0 && !this.isDue())) return;
@@ -130,7 +130,7 @@ export class Checkpoints {
     this.underWay = true;
     this.unmoved.clear();
     this.moveMost(() =>
-      // So that little is left for the rest, which keeps the store from its other work.
+      // A second pass leaves less for the final step, which blocks the store thread.
       this.moveMost(() =>
         this.options.moveRest(truncations > 0 ? "truncate" : "rest", () => {
           this.underWay = false;
@@ -155,15 +155,16 @@ export class Checkpoints {
     else moveMost(done);
   }
 
-  /** Nothing more is begun. */
+  /** Stops starting new syncs and checkpoints. */
   stop(): void {
     this.stopped = true;
     for (const done of this.truncations.splice(0)) done();
   }
 
   /**
-   * Lets go of the files, in a thread of Node's pool: the last one to close a deleted file frees its space, which takes a second for a
-   * gigabyte. No connection of this process may have them open: to close a file drops all locks that the process has on it.
+   * Releases the files. They are closed on Node's thread pool, because the last close of a deleted file frees its space, which takes a
+   * second per gigabyte. No connection in this process may still have them open, since closing a file drops all of the process's locks on
+   * it.
    */
   letGo(): void {
     this.stop();
@@ -171,7 +172,7 @@ export class Checkpoints {
   }
 }
 
-/** A file that others write. */
+/** Syncs a file that other threads write. */
 class SyncedFile {
   private readonly path: string;
   private readonly onFailure: (error: unknown) => void;
@@ -185,7 +186,7 @@ class SyncedFile {
     this.descriptor = openSync(path, "r+");
   }
 
-  /** False if it is being synced already: who wants more has to ask again. */
+  /** Returns false if a sync is already in flight. The caller must then retry to cover later writes. */
   sync(done: () => void = () => undefined): boolean {
     if (this.syncing || this.closed) return false;
     this.syncing = true;
@@ -198,7 +199,7 @@ class SyncedFile {
     return true;
   }
 
-  /** Syncs the file again and again while `work` writes it, and once more when that is done. */
+  /** Syncs the file repeatedly while `work` writes it, and once more afterwards. */
   syncWhile(work: (done: () => void) => void, done: () => void): void {
     let working = true;
     const next = (): void => {

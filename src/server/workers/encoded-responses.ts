@@ -1,6 +1,6 @@
 /**
- * Long responses, encoded by the thread that produced them. Their bytes are transferred to the main thread, which would be blocked for
- * seconds by cloning and encoding a million pairs.
+ * Encodes large responses on the thread that produced them. The bytes are transferred to the main thread, which cloning and encoding a
+ * million pairs would block for seconds.
  */
 import { encoded } from "../../../proto/encoded.js";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -11,16 +11,16 @@ import { orderLeases } from "../state/long-reads.js";
 import { encodePairs } from "../state/range-pieces.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 
-/** Cloning or encoding a pair costs about as much as copying this many bytes; its other fields are shorter than this. */
+/** Cloning or encoding a pair costs about as much as copying this many bytes. Its fields other than key and value are smaller than this. */
 const pairOverheadBytes = 128;
-/** Shorter results are cloned. */
+/** Smaller results are cloned. */
 const clonedBytesMax = 128 * 1024;
 /** gRPC's limit for a message. */
 const messageBytesMax = 2 ** 31 - 1;
 
 const noFields = new Uint8Array(0);
 
-/** Performs a read as its caller. Throws WireError if the read is refused. */
+/** Runs a read with the caller's permissions. Throws WireError if the read is rejected. */
 export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller): EncodedRead {
   switch (read.kind) {
     case "range": {
@@ -55,7 +55,7 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
   }
 }
 
-/** Replaces the list of a long result by its encoding. */
+/** Replaces the list in a large result with its encoding. */
 export function encodeLongResult(result: CommandResult): CommandResult {
   if (result.kind === "failed") return result;
   const { response } = result;
@@ -73,12 +73,12 @@ export function encodeLongResult(result: CommandResult): CommandResult {
   return result;
 }
 
-/** The encoded list of a result, if it has one. */
+/** Returns the encoded list of a result, if it has one. */
 export function encodedListOf(result: CommandResult | undefined): EncodedList | undefined {
   return result?.kind === "ok" && "list" in result.response ? result.response.list : undefined;
 }
 
-/** A result that no message can hold is not encoded: to fail here would stop the member, not only the call. */
+/** A result that exceeds the message limit is not encoded here, where a failure would halt the member instead of failing the request. */
 function isLong(pairs: readonly KeyValue[], responses = 0): boolean {
   return (
     pairBytes(pairs, pairOverheadBytes) + responses * pairOverheadBytes > clonedBytesMax &&
@@ -122,7 +122,7 @@ function pairsIn(responses: readonly rpc.ResponseOp[]): readonly KeyValue[] {
 
 const noPairs: readonly KeyValue[] = [];
 
-/** Only the given fields, in memory of their own. They are not passed to `create`, which would copy every pair. */
+/** Encodes only the given fields into a new buffer. They are not passed to `create`, which would copy every pair. */
 function encode<Message>(type: rpc.MessageFns<Message>, fields: Partial<Message>): EncodedList {
   return encoded((writer) => type.encode({ ...type.create(), ...fields }, writer));
 }

@@ -1,7 +1,6 @@
 /**
- * The thread for work on the state file that may take long and must hold up neither applying nor the event loop: moving
- * the write-ahead log into the file, copies, hashes, and the inspection of files from elsewhere. It has a connection of
- * its own.
+ * The helper thread runs slow work on the state file that must not block applying or the event loop: WAL checkpoints, copies, hashes, and
+ * checks of received files. It has its own connection.
  */
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/failure.js";
@@ -18,7 +17,7 @@ import { unpackEntries } from "./packing.js";
 import { opened, serve } from "./thread-link.js";
 import type { CopyStep, HashOutcome, StateFacts, TimedCheck } from "./types.js";
 
-/** A class does not survive the way between threads. */
+/** A plain value, because an error loses its class when sent between threads. */
 export type ExportOutcome =
   | { readonly kind: "exported"; readonly facts: StateFacts }
   | { readonly kind: "failed"; readonly message: string };
@@ -30,7 +29,7 @@ interface PackedCopyStep extends Omit<CopyStep, "entries"> {
 }
 
 export interface HelperWork {
-  /** Goes over to a state file that the store thread has opened. */
+  /** Switches to a state file that the store thread has opened. */
   readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly answer: undefined };
   readonly checkpoint: { readonly request: undefined; readonly answer: undefined };
   readonly check: { readonly request: number; readonly answer: TimedCheck };
@@ -59,7 +58,7 @@ function exportTo(path: string): ExportOutcome {
   return { kind: "exported", facts: factsOfCopy(path) };
 }
 
-/** Reads the state as of one commit, whatever is applied meanwhile. */
+/** Reads the state as of one commit, regardless of entries applied concurrently. */
 function atOneCommit<T>(work: (source: StateSource, point: ReadPoint) => T): T {
   const source = opened(store);
   return source.readSnapshot(() => {

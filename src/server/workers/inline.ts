@@ -1,6 +1,6 @@
 /**
- * Durable work in the thread that asks for it: for tests, and for the simulator, which delays it. The work of a runner
- * is performed in order, and so are its reports; without a scheduler both happen inside the call.
+ * Runs storage work on the calling thread, for tests and for the simulator, which delays it. Each runner does its work in order and calls
+ * its callbacks in order. Without a scheduler, both happen synchronously.
  */
 import { statSync } from "node:fs";
 import { join } from "node:path";
@@ -30,9 +30,9 @@ export interface InlineOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly observer: WorkObserver | undefined;
   readonly onFatal: (error: unknown) => void;
-  /** Shared by a log and its state: their work is performed in one order, as it is by one thread. */
+  /** Shared by a log and its state, so that their work runs in a single order, as on the store thread. */
   readonly order: SerialWork;
-  /** Delays each piece of work and, separately, each report; at once if undefined. */
+  /** Delays each task and, separately, each callback. If undefined, both run immediately. */
   readonly defer?: Defer | undefined;
 }
 
@@ -87,7 +87,7 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     leaveCopy: (done) => worker.perform(() => copyUpdater.leave(), done),
     open: (file, done) =>
       worker.perform(() => {
-        // The pointer has been moved before.
+        // The pointer has already been updated.
         state.switchFile(file, ignore);
         copyUpdater.leave();
       }, done),
@@ -127,7 +127,7 @@ export function timedCheck(nowMs: () => number, check: () => CheckStep): TimedCh
   return { ...check(), durationMs: nowMs() - startedMs };
 }
 
-/** Performs the work of one runner and reports on it, each in order. A failure stops both. */
+/** Runs one runner's tasks and their callbacks, each in order. A failure stops both. */
 class SerialWorker {
   private readonly work: SerialWork;
   private readonly reports = new SerialWork();
@@ -150,7 +150,7 @@ class SerialWorker {
     }, this.defer);
   }
 
-  /** Calls `done` even after a failure, without the work. */
+  /** After a failure, skips `work` but still calls `done`. */
   close(work: () => void, done: () => void): void {
     this.work.push(() => {
       if (!this.failed) this.attempt(work);
@@ -189,7 +189,7 @@ function failureOf(write: () => void): ExportFailed | undefined {
   return undefined;
 }
 
-/** A class does not survive the way between threads, so a refusal is a value. */
+/** Returns a rejection as a plain value, because an error loses its class when sent between threads. */
 export function hashOutcome(hash: () => HashResult): HashOutcome {
   try {
     return { kind: "hashed", result: hash() };
@@ -199,24 +199,24 @@ export function hashOutcome(hash: () => HashResult): HashOutcome {
   }
 }
 
-/** The facts of a copy that was just written from a sound file, which must hold a state. */
+/** Returns the summary of a fresh copy of a valid state file. */
 export function factsOfCopy(path: string): StateFacts {
   const facts = readStateFacts(path);
-  invariant(facts !== undefined, "a copy of the state holds no state", { path });
+  invariant(facts !== undefined, "a copy of the state file contains no state", { path });
   return facts;
 }
 
-/** Size of the write-ahead log beside a database. */
+/** Returns the size of a database's WAL file. */
 export function walBytesOf(path: string): number {
   return statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
 }
 
-/** Bytes of the entries' data; what metrics count as written. */
+/** Returns the total size of the entries' data, which metrics report as bytes written. */
 export function bytesOf(batch: LogBatch): number {
   return batch.entries.reduce((sum, { data }) => sum + data.byteLength, 0);
 }
 
-/** Applies entries to a copy of the state, one copy at a time, in the thread that does this work. */
+/** Applies entries to a copy of the state on the current thread. Only one copy is open at a time. */
 export class CopyUpdater {
   private readonly open: (file: string) => StateCopy;
   private copy: StateCopy | undefined;
@@ -225,14 +225,14 @@ export class CopyUpdater {
     this.open = open;
   }
 
-  /** Returns the failure if there was no room; the copy is useless then. */
+  /** Returns the failure if the disk is full, which makes the copy unusable. */
   apply({ file, entries, pace }: CopyStep): ExportFailed | undefined {
     if (this.copy?.file !== file) this.leave();
     const copy = (this.copy ??= this.open(file));
     return failureOf(() => copy.apply(entries, pace));
   }
 
-  /** A copy that nothing was applied to is durable since its export. */
+  /** A copy with no applied entries is already durable from its export. */
   sync(): ExportFailed | undefined {
     return failureOf(() => this.copy?.makeDurable());
   }
@@ -243,16 +243,14 @@ export class CopyUpdater {
   }
 }
 
-/** Calls `work` now or later, and exactly once. */
+/** Calls `work` exactly once, immediately or later. */
 export type Defer = (work: () => void) => void;
 
-/**
- * Performs work in order, each piece after the end of the one before it, whatever order the schedulers call back in.
- */
+/** Runs tasks one at a time in submission order, regardless of the order in which the schedulers call back. */
 export class SerialWork {
   private readonly waiting: { readonly work: () => void; readonly defer: Defer }[] = [];
   private busy = false;
-  /** A piece of work failed: nothing after it may be performed. */
+  /** True once a task has failed. No later task may run. */
   failed = false;
 
   push(work: () => void, defer: Defer): void {
@@ -273,5 +271,4 @@ export class SerialWork {
   }
 }
 
-/** No delay at all. */
 export const atOnce: Defer = (work) => work();

@@ -1,6 +1,6 @@
 /**
- * The changes of one revision, packed for another thread. They are unpacked only while they are iterated, so a deletion of a million
- * keys costs the main thread nothing unless there are watchers.
+ * Packs the changes of one revision for another thread. They are unpacked only on iteration, so deleting a million keys costs the main
+ * thread nothing unless there are watchers.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { revisionId } from "../state/revisions.js";
@@ -8,9 +8,9 @@ import type { AppliedChanges, Change, ChangeCounts } from "../state/types.js";
 import { type PreviousReader, StoredChange } from "../state/write.js";
 import type { SlotReader, SlotSize, SlotWriter } from "./slots.js";
 
-/** The fields of {@link ChangeCounts}. */
+/** One slot per field of {@link ChangeCounts}. */
 const countSlots = 5;
-/** 1 for a deletion, bytes of the key, bytes of the value, create revision, version, lease. */
+/** Slots per change: deletion flag, key length, value length, create revision, version and lease. */
 const changeSlots = 6;
 
 const noChanges: ChangeCounts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
@@ -39,7 +39,7 @@ export function writeChanges(writer: SlotWriter, changes: AppliedChanges | undef
   }
 }
 
-/** Moves the reader past the changes. `previous` belongs to this thread. */
+/** Reads packed changes lazily, and advances the reader past them. `previous` must belong to this thread. */
 export function readChanges(
   reader: SlotReader,
   revision: number,

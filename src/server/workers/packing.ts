@@ -1,6 +1,6 @@
 /**
- * Entries, and what was applied, on their way between threads: one buffer a batch, which is handed over and not copied.
- * A batch as an array of objects would cost the sender several times as much.
+ * Packs log entries and apply results for sending between threads. Each batch is one buffer, which is transferred without copying. An array
+ * of objects would cost the sender several times as much.
  */
 import type { ResponseOp } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
@@ -16,13 +16,13 @@ const kinds: readonly EntryKind[] = ["noop", "command", "change"];
 const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
 
 const countBytes = 4;
-/** Index and term as 8-byte floating point (they are safe integers), kind 1 byte, length 4 bytes. */
+/** Entry header: index and term as 8-byte floats (they are safe integers), 1 byte of kind, 4 bytes of length. */
 const headBytes = 21;
 
-/** Copies the entries into memory of their own, whatever they are views into. */
+/** Copies the entries into one new buffer. */
 export function packEntries(entries: readonly Entry[]): ArrayBuffer {
   const size = entries.reduce((sum, { data }) => sum + headBytes + data.length, countBytes);
-  // Not from Node's pool, which cannot be handed over.
+  // Avoid Node's buffer pool, which cannot be transferred.
   const bytes = Buffer.allocUnsafeSlow(size);
   bytes.writeUInt32LE(entries.length, 0);
   let at = countBytes;
@@ -37,7 +37,7 @@ export function packEntries(entries: readonly Entry[]): ArrayBuffer {
   return bytes.buffer;
 }
 
-/** What was packed; the data are views into `packed`. */
+/** Unpacks entries. Their data are views into `packed`. */
 export function unpackEntries(packed: ArrayBuffer): readonly Entry[] {
   const bytes = Buffer.from(packed);
   const count = bytes.readUInt32LE(0);
@@ -54,31 +54,31 @@ export function unpackEntries(packed: ArrayBuffer): readonly Entry[] {
     });
     at = dataEnd;
   }
-  invariant(at === bytes.length, "a batch between threads was not read to its end", { at, bytes: bytes.length });
+  invariant(at === bytes.length, "a packed batch of entries has trailing bytes", { at, bytes: bytes.length });
   return entries;
 }
 
-/** What was packed, each entry in memory of its own, so that dropping an entry frees its memory. */
+/** Unpacks entries into separate buffers, so that dropping an entry frees its memory. */
 export function unpackOwnEntries(packed: ArrayBuffer): Entry[] {
   return unpackEntries(packed).map((entry) => ({ ...entry, data: entry.data.slice() }));
 }
 
 function kindOf(code: number | undefined): EntryKind {
   const kind = code === undefined ? undefined : kinds[code];
-  invariant(kind !== undefined, "a batch between threads cannot be read", { code });
+  invariant(kind !== undefined, "a packed entry has an unknown kind", { code });
   return kind;
 }
 
 /**
- * What was applied. Changes, and results without content, are numbers and bytes in `buffer`; other results are plain
- * objects. Send it with `postMessage(packed, transferList(packed))`.
+ * A packed batch of apply results. Changes and simple results are stored in `buffer`; other results are plain objects. Send it with
+ * `postMessage(packed, transferList(packed))`.
  */
 export interface PackedApplied {
-  /** First `slots` numbers of 8 bytes, then the keys and values of all changes. */
+  /** `slots` 8-byte numbers, followed by the keys and values of all changes. */
   readonly buffer: ArrayBuffer;
   readonly slots: number;
   readonly entries: number;
-  /** What does not go into numbers; in order of `at`, the position of the entry. */
+  /** Data that does not fit in slots, sorted by `at`, the entry's position in the batch. */
   readonly extras: readonly PackedExtra[];
 }
 
@@ -91,10 +91,10 @@ interface PackedExtra {
   readonly compaction: Applied["compaction"];
 }
 
-/** The member and boot whose calls wait on the other side. */
+/** The member and boot whose requests are waiting on the receiving thread. */
 export type RequestOrigin = Pick<RequestId, "origin" | "boot">;
 
-/** Results without content; every other one is in the extras. */
+/** Codes for simple results. All other results are in `extras`. */
 const resultCodes = {
   extra: 0,
   put: 1,
@@ -106,10 +106,10 @@ const resultCodes = {
   txnOfPuts: 7,
 } as const;
 
-/** index, term, origin, boot, sequence (-1: no request), result code, its count, revision. The changes follow. */
+/** Slots per entry: index, term, origin, boot, sequence (-1 if no request), result code, its count, revision. The changes follow. */
 const entrySlots = 8;
 
-/** With `own`, the answers to all other calls go without the pairs that only their caller needs. */
+/** If `own` is given, results for other origins omit their pairs, which only the requester needs. */
 export function packApplied(applied: readonly Applied[], own?: RequestOrigin): PackedApplied {
   const sizes = applied.map(({ changes }) => packedSize(changes));
   const slots = sizes.reduce((sum, size) => sum + entrySlots + size.slots, 0);
@@ -130,12 +130,12 @@ export function packApplied(applied: readonly Applied[], own?: RequestOrigin): P
   return { buffer: writer.buffer, slots, entries: applied.length, extras };
 }
 
-/** The buffers that are transferred with the message instead of being copied. */
+/** Returns the buffers to transfer with the message instead of copying. */
 export function transferList({ buffer, extras }: PackedApplied): ArrayBuffer[] {
   return [buffer, ...extras.flatMap(({ result }) => encodedListOf(result)?.buffer ?? [])];
 }
 
-/** What was packed; what changes replaced is read through `source`, which belongs to this thread. */
+/** Unpacks apply results. Previous values are read through `source`, which must belong to this thread. */
 export function unpackApplied(
   packed: PackedApplied,
   source: { readonly previous: PreviousReader },
@@ -154,7 +154,7 @@ function isOf({ request }: Applied, { origin, boot }: RequestOrigin): boolean {
   return request !== undefined && request.origin === origin && request.boot === boot;
 }
 
-/** The same result without the pairs in it, for a call that waits elsewhere. */
+/** Strips the pairs from the result of a request that is not waiting here. */
 function withoutPairs(result: CommandResult): CommandResult {
   if (result.kind === "failed") return result;
   const { response } = result;
@@ -206,7 +206,7 @@ function codeOf(result: CommandResult): readonly [code: number, count: number] {
   }
 }
 
-/** Whether a put in a transaction says no more than its revision. */
+/** Whether the response is a put that carries nothing but the given revision. */
 function isBarePut({ response }: ResponseOp, revision: number): boolean {
   if (response?.$case !== "responsePut") return false;
   const { header, prevKv } = response.value;
@@ -235,7 +235,7 @@ function responseOf(code: number, count: number, revision: number): CommandRespo
       return { kind: "txn", response: { header: undefined, succeeded: count % 2 === 1, responses } };
     }
   }
-  invariant(false, "a packed result cannot be read", { code, count });
+  invariant(false, "a packed result has an unknown code", { code, count });
 }
 
 function writeEntry(writer: SlotWriter, entry: Applied, code: number, count: number): void {

@@ -10,7 +10,7 @@
 import { read } from "node:fs";
 import type { CommitPages } from "../state/types.js";
 
-/** Descriptors. Their owner closes them only after the last connection: closing a file drops all of the process's locks on it. */
+/** File descriptors. Close them only after the last connection, since closing a file drops all of the process's locks on it. */
 export interface DatabaseFiles {
   readonly database: number;
   readonly wal: number;
@@ -46,8 +46,8 @@ export class PageReader {
   }
 
   /**
-   * Fills `target` with the bytes at `position`, which must all lie inside the database. The result is a database without a WAL, so that
-   * it can be read on read-only media. Rejects with the system's error, or if the files do not hold the commit.
+   * Fills `target` with the bytes at `position`, which must all lie inside the database. The resulting image is not in WAL mode, so that it
+   * can be opened on read-only media. Rejects with a system error, or if the files do not contain the commit.
    */
   read(target: Uint8Array, position: number): Promise<void> {
     const reading = this.#read(target, position).finally(() => this.#inFlight.delete(reading));
@@ -114,7 +114,7 @@ export class PageReader {
   }
 }
 
-/** The page number in a frame's header. Throws if the frame is from before or after a reset of the WAL. */
+/** Returns the page number in a frame's header. Throws if the frame belongs to a different generation of the WAL. */
 function pageOfFrame(frame: Buffer, expectedSalt: Buffer): number {
   if (expectedSalt.compare(frame, salt.inFrame, salt.inFrame + salt.bytes) !== 0) {
     throw new Error("a frame of the WAL has the wrong salt");
@@ -122,7 +122,7 @@ function pageOfFrame(frame: Buffer, expectedSalt: Buffer): number {
   return frame.readUInt32BE(0);
 }
 
-/** Resolves to the number of bytes read, which is less than `target` holds only at the end of the file. */
+/** Resolves to the number of bytes read, which is less than the length of `target` only at the end of the file. */
 async function readAt(descriptor: number, target: Uint8Array, position: number): Promise<number> {
   let total = 0;
   while (total < target.length) {

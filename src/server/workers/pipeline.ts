@@ -1,34 +1,34 @@
 /**
- * The order of work in the thread that writes the log and applies. While the disk syncs new entries, those that are durable already are
- * applied: an entry never before it is durable, and all work on the state in its order.
+ * Orders the work of the store thread. While new entries are being synced, entries that are already durable are applied. An entry is never
+ * applied before it is durable, and all work on the state runs in submission order.
  */
 import type { LogBatch, PipelinedLogStore } from "../raft-log/types.js";
 
-/** Called once: when all went well, or with what went wrong. */
+/** Called once, with the error if the operation failed. */
 type Done = (failure?: unknown) => void;
 
 interface Waiting {
-  /** The last entry that it needs; it waits while that is on its way to the disk. */
+  /** The last entry that this work needs. The work waits until that entry is durable. */
   readonly index: number;
   readonly work: () => void;
 }
 
 export class Pipeline {
   private readonly log: PipelinedLogStore;
-  /** Work on the state, in order. */
+  /** Queued work on the state. */
   private readonly waiting: Waiting[] = [];
   private scheduled = false;
   private syncing = false;
-  /** Who wait for the next sync: their batches were written since the last one began. */
+  /** Callbacks waiting for the next sync, because their batches were written after the last sync began. */
   private written: Done[] = [];
-  /** The outcome of what failed is unknown, so nothing after it may be done. */
+  /** The outcome of a failed operation is unknown, so no later work may run. */
   private failed = false;
 
   constructor(log: PipelinedLogStore) {
     this.log = log;
   }
 
-  /** Writes a batch and calls `done` when it is durable, perhaps at once. Throws what must end the process. */
+  /** Writes a batch and calls `done`, possibly synchronously, once it is durable. Any exception must end the process. */
   append(batch: LogBatch, done: Done): void {
     try {
       this.write(batch, done);
@@ -38,13 +38,16 @@ export class Pipeline {
     }
   }
 
-  /** Performs work on the state in its turn, after what was given before is durable up to `index`, and written what has come since. */
+  /**
+   * Queues work on the state. It runs in order, once the entries already appended are durable up to `index` and newly arrived batches have
+   * been written.
+   */
   perform(index: number, work: () => void): void {
     this.waiting.push({ index, work });
     this.schedule();
   }
 
-  /** After a failure elsewhere. */
+  /** Call after a failure elsewhere. */
   stop(): void {
     this.failed = true;
   }
@@ -59,7 +62,7 @@ export class Pipeline {
         this.sync();
         return;
       }
-      // To wait for the disk here is quicker than to ask another thread, and there is nothing to do meanwhile.
+      // There is no other work to do, and a blocking sync is faster than handing off to another thread.
       this.log.sync();
     }
     done();

@@ -1,7 +1,4 @@
-/**
- * The thread that performs long reads while the main thread does other work. It has its own connection, and returns responses that are
- * already encoded.
- */
+/** The worker thread for long reads, which keeps the main thread free. It has its own connection and returns encoded responses. */
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
@@ -12,7 +9,7 @@ import { encodeRead } from "./encoded-responses.js";
 import { opened, type Served, serve } from "./thread-link.js";
 
 export interface RangeWork {
-  /** Opens the state file, or goes over to the one that has taken its place. */
+  /** Opens the state file, or switches to its replacement. */
   readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly answer: undefined };
   readonly read: {
     readonly request: { readonly request: RangeRequest; readonly aside: PieceAside };
@@ -24,13 +21,13 @@ export interface RangeWork {
   };
 }
 
-/** Others wait meanwhile, and the answer is in memory. What is left then is read in the main thread, piece by piece. */
+/** Limits of one time slice, since other reads are waiting and the response is held in memory. The main thread reads the rest in chunks. */
 const turnMs = 20;
 const turnBytes = 4 * 1024 * 1024;
 
 let handle: StateReaderHandle | undefined;
 
-/** All at one commit, the newest one: never older than what the main thread knew of when it asked. */
+/** Reads everything at the latest commit, which is at least as new as any that the main thread had seen when it sent the request. */
 function read(state: StateReaderHandle, { request, aside }: RangeWork["read"]["request"]): RangeTurn {
   const endMs = performance.now() + turnMs;
   state.outdated("no auth");
@@ -46,7 +43,7 @@ function read(state: StateReaderHandle, { request, aside }: RangeWork["read"]["r
   const bytes = (): number => rest.reduce((sum, { length }) => sum + length, 0);
   const goesOn = (): boolean => performance.now() < endMs && bytes() < turnBytes;
   if (!isDone(request, progress) && goesOn()) readOn(request, progress, { reader, pieceBytes, goesOn });
-  // Lets go of the commit: while it is read, the write-ahead log cannot begin anew.
+  // End the read transaction, because the WAL cannot be reset while it is open.
   state.outdated("no auth");
   const { more, pairs: lastPairs } = progress.piece;
   return {
@@ -73,7 +70,7 @@ function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["requ
   }
 }
 
-/** In memory of its own, which can be handed over. */
+/** Concatenates the parts into a new, transferable buffer. */
 function joined(parts: readonly Uint8Array[], bytes: number): Uint8Array<ArrayBuffer> {
   const all = new Uint8Array(bytes);
   let at = 0;
@@ -87,7 +84,7 @@ function joined(parts: readonly Uint8Array[], bytes: number): Uint8Array<ArrayBu
 serve<RangeWork>(
   {
     open: ({ dir, file }) => {
-      // A read holds its commit until it says otherwise.
+      // With a no-op scheduler, a read transaction stays open until `outdated` is called.
       if (handle === undefined) handle = openStateReader({ dir, file, afterTurn: () => undefined });
       else handle.switchFile(file);
       handle.outdated("no auth");

@@ -1,4 +1,4 @@
-/** The thread that reads ranges, as the main thread has it. */
+/** The main thread's client for the range thread. */
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Caller } from "../state/auth-types.js";
@@ -6,7 +6,7 @@ import type { PieceAside, RangeTurn, ReadOutcome, WholeRead } from "../state/typ
 import type { RangeWork } from "./range-thread.js";
 import type { ThreadLink } from "./thread-link.js";
 
-/** So many wait for the other thread at most; the main thread reads the next one itself. */
+/** Maximum reads queued for the range thread. The main thread handles further reads itself. */
 const asideMax = 4;
 
 interface RangesAsideOptions {
@@ -14,18 +14,18 @@ interface RangesAsideOptions {
   readonly dir: string;
   /** The state file. */
   readonly file: string;
-  /** Called before each answer: it may be of a commit that the main thread has not seen. */
+  /** Called before each response, which may come from a commit that the main thread has not seen yet. */
   readonly onRead: () => void;
 }
 
-/** Ranges that another thread reads: where there are processors enough, twice as many are answered in a second. */
+/** Offloads range reads to a worker thread, which doubles their throughput if there are enough CPUs. */
 export class RangesAside {
   private readonly options: RangesAsideOptions;
-  /** The state file, which the thread opens when it first has work to do. */
+  /** The state file, which the thread opens on its first request. */
   private file: string;
   private isOpen = false;
   private underWay = 0;
-  /** Whole reads in flight, which may take long. */
+  /** Number of whole reads in flight. They may take a long time. */
   private wholeReads = 0;
   private closed = false;
 
@@ -34,7 +34,7 @@ export class RangesAside {
     this.file = options.file;
   }
 
-  /** False if it is not read there. */
+  /** Returns false if the range thread did not take the read. */
   read(request: RangeRequest, piece: PieceAside, done: (turn: RangeTurn) => void): boolean {
     if (this.closed || this.wholeReads > 0 || this.underWay >= asideMax || availableParallelism() === 1) return false;
     this.underWay += 1;
@@ -46,7 +46,7 @@ export class RangesAside {
     return true;
   }
 
-  /** Each service sends one such read at a time. */
+  /** Each service sends at most one whole read at a time. */
   readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
     if (this.closed) return done(undefined);
     this.wholeReads += 1;
@@ -57,7 +57,7 @@ export class RangesAside {
     });
   }
 
-  /** The old file is deleted already, and the thread lets go of it. */
+  /** The old file is already deleted, so the thread must close it. */
   switchFile(file: string): void {
     this.file = file;
     if (this.isOpen && !this.closed) this.open();

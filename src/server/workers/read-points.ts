@@ -1,6 +1,6 @@
 /**
- * Read points for snapshots, as the main thread uses them. The store thread holds each one's read transaction, which it begins between two
- * of its own commits; this thread reads the pages from the files, so a slow transfer occupies no thread.
+ * The main thread's side of read points, which pin a commit for a snapshot. The store thread holds each read transaction and begins it
+ * between two of its own commits. The main thread reads the pages from the files, so a slow transfer blocks no thread.
  */
 
 import type { Checkpoints } from "./checkpoints.js";
@@ -12,7 +12,7 @@ import type { StateImage } from "./types.js";
 interface ReadPoint {
   readonly id: number;
   readonly pages: PageReader;
-  /** Owns the descriptors of the file, which a defragmentation may have replaced and deleted by now. */
+  /** Owns the file's descriptors. Defragmentation may have replaced and deleted the file in the meantime. */
   readonly checkpoints: Checkpoints;
 }
 
@@ -23,7 +23,7 @@ export class ReadPoints {
   private lastId = 0;
   private stopped = false;
 
-  /** `currentCheckpoints` returns those of the file that the store thread had open at its latest response. */
+  /** `currentCheckpoints` returns the `Checkpoints` of the file that the store thread had open at its latest response. */
   constructor(store: ThreadLink<StoreWork>, currentCheckpoints: () => Checkpoints) {
     this.store = store;
     this.currentCheckpoints = currentCheckpoints;
@@ -35,7 +35,7 @@ export class ReadPoints {
     const id = this.lastId;
     this.store.ask("holdReadPoint", id, (facts) => {
       if (facts === undefined || this.stopped) return done(undefined);
-      // The store thread responds in order, so these belong to the file that it holds the read point in.
+      // The store thread responds in order, so these belong to the file that contains the read point.
       const checkpoints = this.currentCheckpoints();
       const point = { id, checkpoints, pages: new PageReader(checkpoints.borrow(), facts) };
       this.held.add(point);
@@ -60,7 +60,7 @@ export class ReadPoints {
     for (const point of this.held) this.forget(point);
   }
 
-  /** The caller of the last release also waits for the write-ahead log to be truncated, so that a queued snapshot starts on a short one. */
+  /** The last release also waits for the WAL to be truncated, so that a queued snapshot starts with a short WAL. */
   private async release(point: ReadPoint): Promise<void> {
     const { id, pages, checkpoints } = point;
     // A cancelled transfer may still be reading.
@@ -75,7 +75,7 @@ export class ReadPoints {
     return [...this.held].some((point) => point.checkpoints === checkpoints);
   }
 
-  /** The descriptors are closed with their last user. */
+  /** The descriptors are closed when their last user releases them. */
   private forget(point: ReadPoint): void {
     if (this.held.delete(point)) point.checkpoints.giveBack();
   }

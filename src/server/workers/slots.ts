@@ -1,7 +1,7 @@
-/** A buffer that is transferred between threads: first numbers in slots of 8 bytes, then byte strings. */
+/** A buffer for transfer between threads: numbers in 8-byte slots, followed by byte strings. */
 
 const slotBytes = 8;
-/** Byte strings are copied out of a larger buffer, or one event that waits for a slow watcher would keep all of it in memory. */
+/** Byte strings are copied out of buffers larger than this. Otherwise one event queued for a slow watcher would pin the whole buffer. */
 const sharedBytesMax = 64 * 1024;
 
 /** A length, or a position, in both parts of the buffer. */
@@ -39,7 +39,7 @@ export class SlotWriter {
     this.#views.numbers[this.#slot++] = value;
   }
 
-  /** Any 64 bits. */
+  /** Writes a signed or unsigned 64-bit value. */
   id(value: bigint): void {
     this.#views.ids[this.#slot++] = value;
   }
@@ -65,7 +65,7 @@ export class SlotReader {
     return new SlotReader(createViews(buffer, slots), buffer.byteLength <= sharedBytesMax);
   }
 
-  /** An independent reader at the same position. */
+  /** Returns an independent reader at the same position. */
   clone(): SlotReader {
     const clone = new SlotReader(this.#views, this.#shares);
     clone.skip({ slots: this.#slot, bytes: this.#byte });
@@ -81,7 +81,7 @@ export class SlotReader {
     return this.#views.numbers[this.#slot++] ?? 0;
   }
 
-  /** As a signed number. */
+  /** Reads a 64-bit value as signed. */
   id(): bigint {
     return this.#views.ids[this.#slot++] ?? 0n;
   }

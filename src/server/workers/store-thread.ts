@@ -1,8 +1,7 @@
 /**
- * The thread that owns a member's files: it writes the log, waits for the disk, and applies what is committed. The
- * event loop never waits for an fsync or a checkpoint, which keeps heartbeats on time. Log and state share this thread,
- * since to wake another one takes as long as a small put, and what is applied may wait for the member's own fsync, as
- * in etcd.
+ * The store thread owns a member's files: it writes and syncs the Raft log and applies committed entries. The event loop never waits for an
+ * fsync or a checkpoint, which keeps heartbeats on time. The log and the state share one thread because waking another takes as long as a
+ * small put, and because applying may wait for the member's own fsync, as in etcd.
  */
 import type { HardState, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
@@ -22,7 +21,7 @@ import { Pipeline } from "./pipeline.js";
 import { opened, type Served, serve } from "./thread-link.js";
 import { type ApplyTimes, type CompactedStep, type CompactionStep, Stopwatch, type TimedCheck } from "./types.js";
 
-/** A batch as it travels; `entries` are packed. */
+/** A log batch as sent between threads; `entries` are packed. */
 interface PackedBatch {
   readonly hardState: HardState | undefined;
   readonly truncateFrom: number | undefined;
@@ -31,17 +30,17 @@ interface PackedBatch {
   readonly install: SnapshotMeta | undefined;
 }
 
-/** What the log held when it was opened; `entries` are packed. */
+/** The contents of the log when it was opened; `entries` are packed. */
 interface PackedInitial extends Omit<InitialState, "entries"> {
   readonly entries: ArrayBuffer;
 }
 
-/** What can be handed to a thread of {@link StateOptions}. */
+/** The subset of {@link StateOptions} that can be sent to a thread. */
 export type StateThreadOptions = Omit<StateOptions, "onFailure">;
 
 interface OpenState {
   readonly options: StateThreadOptions;
-  /** The member and boot whose calls wait: only their answers are needed in full. */
+  /** The member and boot whose requests are waiting. Only their responses are needed in full. */
   readonly caller: RequestOrigin;
 }
 
@@ -74,8 +73,8 @@ let state: State | undefined;
 let caller: RequestOrigin | undefined;
 const readPoints = new Map<number, HeldReadPoint>();
 
-/** Performs work on the state in its turn, once the log is durable up to `index`. */
-function inTurn<Answer>(work: () => Served<Answer>, index = 0): Promise<Served<Answer>> {
+/** Queues work on the state, to run in order once the log is durable up to `index`. */
+function inTurn<Result>(work: () => Served<Result>, index = 0): Promise<Served<Result>> {
   return new Promise((resolve, reject) => {
     opened(pipeline).perform(index, () => {
       try {
@@ -152,7 +151,7 @@ serve<StoreWork>(
       }),
     switchFile: (file) =>
       inTurn(() => {
-        // The pointer has been moved before.
+        // The pointer has already been updated.
         opened(state).switchFile(file, () => undefined);
         return { answer: undefined };
       }),

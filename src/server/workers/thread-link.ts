@@ -1,21 +1,21 @@
-/** Worker threads, from both sides: asked in order, they answer in order, and fail once. */
+/** Both ends of the RPC channel to a worker thread. Responses arrive in request order, and only the first failure is reported. */
 import { parentPort, type Transferable, Worker } from "node:worker_threads";
 import { InvariantError, invariant } from "../../base/invariant.js";
 import { ensureWorkingDirectory } from "../runtime/process.js";
 import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/failure.js";
 
-/** What a thread can be asked: the request and the answer of each kind of work. */
+/** The request and response types of each operation that a thread supports. */
 type WorkTable<Work> = {
   readonly [Kind in keyof Work]: { readonly request: unknown; readonly answer: unknown };
 };
 
-/** To a thread. */
+/** A message to a thread. */
 interface Request<Kind extends string = string> {
   readonly kind: Kind;
   readonly request: unknown;
 }
 
-/** From a thread: one for each request, in order. Nothing follows a failure. */
+/** A message from a thread: one per request, in order. No message follows a failure. */
 type Reply = { readonly kind: "answer"; readonly answer: unknown } | Failed;
 
 interface Failed {
@@ -23,7 +23,7 @@ interface Failed {
   readonly error: PackedError;
 }
 
-/** Threads that share a latch fail as one: the first failure is told, and nothing is reported after it. */
+/** Threads that share a latch fail together. Only the first failure is reported, and no responses are delivered after it. */
 export class FailureLatch {
   private listener: ((error: unknown) => void) | undefined;
   private untold: { readonly error: unknown } | undefined;
@@ -36,7 +36,7 @@ export class FailureLatch {
     else this.listener(error);
   }
 
-  /** Tells this listener of a failure; at once, if it happened while there was no listener. */
+  /** Sets the failure listener. Calls it immediately if a failure occurred while there was no listener. */
   tell(listener: (error: unknown) => void): void {
     this.listener = listener;
     const { untold } = this;
@@ -46,7 +46,7 @@ export class FailureLatch {
 }
 
 interface LinkOptions {
-  /** For messages. */
+  /** Used in error messages. */
   readonly name: string;
   /** The compiled file that the thread runs. */
   readonly entry: URL;
@@ -65,7 +65,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   private readonly whenEnded: (() => void)[] = [];
   private whenAnswered: () => void = () => undefined;
   private closing = false;
-  /** It was told to close what it holds: only then may it end. */
+  /** Whether the thread was asked to close its resources. Exiting before that is a failure. */
   private released = false;
   private ended = false;
 
@@ -75,7 +75,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     this.entry = entry;
   }
 
-  /** Starts the thread; otherwise the first question does. */
+  /** Starts the thread. Otherwise the first request starts it. */
   start(): Worker {
     if (this.worker !== undefined) return this.worker;
     ensureWorkingDirectory();
@@ -88,22 +88,22 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     return worker;
   }
 
-  /** Asks the thread. `transfer` are buffers inside `request` that are handed over. */
+  /** Sends a request to the thread. `transfer` lists the buffers in `request` to transfer instead of copying. */
   ask<Kind extends keyof Work & string>(
     kind: Kind,
     request: Work[Kind]["request"],
     done: (answer: Work[Kind]["answer"]) => void,
     transfer: readonly Transferable[] = [],
   ): void {
-    invariant(!this.closing, "a thread is asked after it was closed", { thread: this.name, kind });
+    invariant(!this.closing, "a request was sent to a closed thread", { thread: this.name, kind });
     if (this.latch.failed) return;
     this.waiting.push(done);
     this.start().postMessage({ kind, request } satisfies Request, transfer);
   }
 
   /**
-   * Lets go of the thread once it has answered everything; calls `done` when what it holds is closed and it has ended.
-   * `answered` is called in between, unless something has failed.
+   * Shuts the thread down once it has responded to all requests. Calls `answered` after the last response, unless there was a failure, and
+   * `done` when the thread has closed its resources and exited.
    */
   close(done: () => void, answered: () => void = () => undefined): void {
     if (this.ended || this.worker === undefined) {
@@ -119,7 +119,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   }
 
   private finish(): void {
-    // A thread that has failed does not listen, and what it holds must not be closed as if all were well.
+    // A failed thread ignores messages, and its resources must not be closed normally.
     if (this.latch.failed) void this.worker?.terminate();
     else if (this.waiting.length === 0 && !this.released) this.release();
   }
@@ -142,7 +142,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     }
     const done = this.waiting.shift();
     this.guard(() => {
-      invariant(done !== undefined, "a thread answers what it was not asked", { thread: this.name });
+      invariant(done !== undefined, "a thread sent a response without a request", { thread: this.name });
       done(reply.answer);
     });
   }
@@ -158,19 +158,19 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   private end(code: number): void {
     this.ended = true;
     if (!this.released || code !== 0) {
-      this.latch.fail(new StorageFailure("other", `the ${this.name} thread has ended by itself (${code})`));
+      this.latch.fail(new StorageFailure("other", `the ${this.name} thread exited unexpectedly (code ${code})`));
     }
     for (const done of this.whenEnded.splice(0)) done();
   }
 }
 
-/** An error on its way between threads. It would lose its class, so it travels as a description. */
+/** An error serialized for sending between threads, where it would otherwise lose its class. */
 interface PackedError {
   readonly kind: "failure" | "refused" | "invariant" | "other";
   readonly message: string;
   readonly reason: string | undefined;
   readonly stack: string | undefined;
-  /** The numbers of a broken invariant, as JSON; 64-bit numbers as text. */
+  /** The details of a violated invariant as JSON, with 64-bit numbers as strings. */
   readonly details: string;
 }
 
@@ -183,7 +183,7 @@ export function packError(error: unknown): PackedError {
   return { ...packed, kind: "other" };
 }
 
-/** An error of the same class, message and stack as the one that was packed. */
+/** Recreates a packed error with the same class, message and stack. */
 export function unpackError(packed: PackedError): Error {
   const error = withClass(packed);
   error.message = packed.message;
@@ -208,9 +208,9 @@ function detailsOf({ details }: InvariantError): string {
   return JSON.stringify(details, (_key, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
 }
 
-/** An answer, and the buffers in it that are handed over. */
-export interface Served<Answer> {
-  readonly answer: Answer;
+/** A response, and the buffers in it to transfer. */
+export interface Served<Result> {
+  readonly answer: Result;
   readonly transfer?: readonly ArrayBuffer[];
 }
 
@@ -221,19 +221,19 @@ type Handlers<Work extends WorkTable<Work>> = {
 };
 
 /**
- * Runs inside a worker thread: answers the requests of its owner, in order, until it is closed or fails. A handler that returns a promise
- * lets later ones begin. `close` lets go of what the thread holds; it is not called after a failure.
+ * Runs inside a worker thread and responds to its owner's requests, in order, until it is closed or fails. If a handler returns a promise,
+ * later requests start without waiting for it. `close` releases the thread's resources, and is not called after a failure.
  */
 export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, close: () => void): void {
   const port = parentPort;
-  invariant(port !== null, "this file runs in a worker thread only");
+  invariant(port !== null, "this module must run in a worker thread");
   let failed = false;
   const post = (reply: Reply, transfer: readonly Transferable[] = []): void => port.postMessage(reply, transfer);
   const fail = (error: unknown): void => {
     if (!failed) post({ kind: "failed", error: packError(error) });
     failed = true;
   };
-  /** What was asked and is not answered yet, in order; with an answer that waits for those before it. */
+  /** Requests whose responses have not been sent yet, in order. A finished response waits here for the earlier ones. */
   const asked: { served?: Served<unknown> }[] = [];
   const answer = (one: (typeof asked)[number], served: Served<unknown>): void => {
     if (failed) return;
@@ -244,7 +244,7 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
     }
   };
   port.on("message", ({ kind, request }: Request) => {
-    // The outcome of what failed is unknown, so nothing after it may be done.
+    // The outcome of a failed operation is unknown, so no later work may run.
     if (failed) return;
     try {
       if (kind === "close") {
@@ -252,7 +252,7 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
         port.close();
         return;
       }
-      invariant(kind in handlers, "a thread was asked for what it cannot do", { kind });
+      invariant(kind in handlers, "a thread received an unknown request kind", { kind });
       const one = {};
       asked.push(one);
       const served = handlers[kind as keyof Work](request);
@@ -264,8 +264,8 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
   });
 }
 
-/** What the thread holds, which it must have been asked to open before. */
+/** Asserts that a resource was opened by an earlier request, and returns it. */
 export function opened<T>(held: T | undefined): T {
-  invariant(held !== undefined, "a thread was asked for work before it was told what to open");
+  invariant(held !== undefined, "a thread received a request before its files were opened");
   return held;
 }

@@ -1,6 +1,6 @@
 /**
- * A member's log and state behind two threads. One owns the files: it writes the log and applies. The other helps with
- * what takes long on the state file. The thread of the event loop reads the state through a connection of its own,
+ * Runs a member's log and state on worker threads. The store thread owns the files, writes the log and applies entries. The helper thread
+ * does slow work on the state file, and the range thread serves long reads. The main thread reads the state through its own connection,
  * which never waits for a writer.
  */
 import { type FileHandle, open } from "node:fs/promises";
@@ -38,25 +38,24 @@ import type {
 
 interface ThreadsOptions {
   readonly log: LogStoreOptions;
-  /** What the state is opened with, once the log has said where it is. */
+  /** Returns the options for opening the state, given the opened log, which names the state file. */
   readonly state: (initial: InitialState) => StateThreadOptions;
-  /** Told once, about the first failure of any thread after the opening. The process must end then. */
+  /** Called once, with the first failure of any thread after opening. The process must then exit. */
   readonly onFatal: (error: unknown) => void;
   readonly observer: WorkObserver | undefined;
 }
 
-/** A member's data directory, opened. Its owner closes the log first and then the state. */
+/** A member's open data directory. The owner must close the log first and then the state. */
 export interface Durable {
-  /** With threads, its entries are dropped at the first append: the core has taken them over by then. */
+  /** With threads, `initial.entries` is emptied at the first append, by which time the Raft core has taken the entries. */
   readonly initial: InitialState;
   readonly log: LogRunner;
   readonly state: StateRunner;
 }
 
 /**
- * Lets threads open a data directory: first the log, which says where the state is, then the state. Rejects with
- * StorageRefused or StorageFailure, as the stores' own openers throw them; the threads have ended then, and the
- * directory is free.
+ * Opens a data directory on the worker threads: first the log, which names the state file, then the state. Rejects with the stores' own
+ * StorageRefused or StorageFailure, after the threads have exited and the directory is unlocked.
  */
 export function openThreads(threads: SpawnedThreads, options: ThreadsOptions): Promise<Durable> {
   return new Promise((resolve, reject) => {
@@ -101,8 +100,8 @@ function openState(
 }
 
 /**
- * The threads, which hold nothing yet: their owner passes them to {@link openThreads} or closes them. The store
- * thread loads its code at once, while the owner finds out what to open.
+ * The worker threads before they have opened anything. The owner must pass them to {@link openThreads} or close them. The store thread
+ * starts loading its code immediately, while the owner determines what to open.
  */
 export class SpawnedThreads {
   readonly latch = new FailureLatch();
@@ -110,23 +109,23 @@ export class SpawnedThreads {
   readonly helper: ThreadLink<HelperWork>;
   readonly ranges: ThreadLink<RangeWork>;
 
-  /** `entries` is the directory of the compiled thread files; beside this file if undefined. */
+  /** `entries` is the directory of the compiled thread files. Defaults to this file's directory. */
   constructor(entries: URL = new URL("./", import.meta.url)) {
     const { latch } = this;
     this.store = new ThreadLink({ name: "store", entry: new URL("./store-thread.js", entries), latch });
-    // These start with their first work, so that they do not slow down the start of the store thread.
+    // These start on their first request, so that they do not slow down the store thread's startup.
     this.helper = new ThreadLink({ name: "helper", entry: new URL("./helper-thread.js", entries), latch });
     this.ranges = new ThreadLink({ name: "ranges", entry: new URL("./range-thread.js", entries), latch });
     this.store.start();
   }
 
-  /** Instead of opening: ends the threads, then calls `done`. */
+  /** Stops the threads without opening anything, then calls `done`. */
   close(done: () => void): void {
     this.ranges.close(() => this.helper.close(() => this.store.close(done)));
   }
 }
 
-/** The log in the store thread. `onFirst` is called at the first append. */
+/** Returns a runner for the log on the store thread. `onFirst` is called at the first append. */
 function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undefined, onFirst: () => void): LogRunner {
   let first = true;
   return {
@@ -143,7 +142,7 @@ function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undef
     },
     switchStateFile: (file, done) => link.ask("switchStateFile", file, () => done()),
     check: (rowsMax, done) => link.ask("checkLog", rowsMax, done),
-    // The thread closes both files, in this order, when the state is closed.
+    // The thread closes the log and then the state when the state runner is closed.
     close: (done) => done(),
   };
 }
@@ -153,14 +152,14 @@ interface ThreadedStateOptions {
   readonly helper: ThreadLink<HelperWork>;
   readonly aside: RangesAside;
   readonly reader: StateReaderHandle;
-  /** How the state was opened; both threads and the reader have its file open. */
+  /** The options with which the state was opened. Both threads and the reader have its file open. */
   readonly opened: StateThreadOptions;
   readonly observer: WorkObserver | undefined;
-  /** Told about failures in this thread. The process must end then. */
+  /** Called with failures on this thread. The process must then exit. */
   readonly onFailure: (failure: unknown) => void;
 }
 
-/** The page of the row, those beside it when it gets empty, and the one above. */
+/** Estimated pages dirtied per deleted row: its page, that page's siblings if it becomes empty, and their parent. */
 const pagesPerDeletion = 4;
 
 class ThreadedState implements StateRunner {
@@ -173,10 +172,10 @@ class ThreadedState implements StateRunner {
   private checkpoints: Checkpoints;
   private readonly readPoints: ReadPoints;
   private closing = false;
-  /** The store thread is opening another file and deletes this one. */
+  /** True while the store thread is opening another file and deleting this one. */
   private switching = false;
   private readonly postponed: (() => void)[] = [];
-  /** Copies that the helper is writing, and those that are written and not reported yet. */
+  /** Copies that the helper is writing, and finished copies whose result has not been reported yet. */
   private readonly writeBacks = new Set<WriteBack>();
   private readonly reports = new Set<Promise<void>>();
 
@@ -283,7 +282,7 @@ class ThreadedState implements StateRunner {
     this.options.helper.ask("receive", path, done);
   }
 
-  /** Reads go on all the time, in the old file until the new one is open. */
+  /** Reads continue throughout, using the old file until the new one is open. */
   open(file: string, done: () => void): void {
     const { store, reader, aside } = this.options;
     this.switching = true;
@@ -295,7 +294,7 @@ class ThreadedState implements StateRunner {
       this.checkpoints = this.checkpointsOfFile();
       reader.switchFile(file);
       aside.switchFile(file);
-      // The helper still has the deleted file open as a database: to close our descriptors first would drop its locks.
+      // The helper still has the deleted file open as a database, so closing our descriptors first would drop its locks.
       if (this.helperFile !== undefined && !this.closing) this.openHelper(() => checkpoints.letGo());
       else checkpoints.letGo();
       done();
@@ -303,13 +302,13 @@ class ThreadedState implements StateRunner {
     });
   }
 
-  /** The connection that writes is closed last: only then is the write-ahead log moved into the file as a whole. */
+  /** Closes the writing connection last, because only then is the entire WAL checkpointed. */
   close(done: () => void): void {
     const { helper, aside } = this.options;
     this.closing = true;
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
-    // The helper's answers would stop them, too, but after a failure none comes.
+    // The helper's responses would also stop these, but no response arrives after a failure.
     for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.options.onFailure);
     aside.close(() => helper.close(() => void this.closeState(readsEnded, done)));
   }
@@ -338,7 +337,7 @@ class ThreadedState implements StateRunner {
     });
   }
 
-  /** Reports on a copy once it is on the disk and closed. */
+  /** Reports the result of an export once the copy is synced and closed. */
   private async report(copy: WrittenCopy, done: (result: StateFacts | ExportFailed) => void): Promise<void> {
     try {
       done(await resultOf(copy));
@@ -347,10 +346,7 @@ class ThreadedState implements StateRunner {
     }
   }
 
-  /**
-   * Gives the helper work. While another file takes the place of this one, which the helper could no longer open, the
-   * work waits.
-   */
+  /** Submits work to the helper. During a file switch the work is postponed, because the helper could fail to open the old file. */
   private whenInPlace(work: () => void): void {
     if (this.switching) {
       this.postponed.push(work);
@@ -360,7 +356,7 @@ class ThreadedState implements StateRunner {
     work();
   }
 
-  /** The helper opens the file when it first has work to do, and follows when another one takes its place. */
+  /** The helper opens the state file on its first request, and reopens it after a switch. */
   private openHelper(opened: () => void = () => undefined): void {
     if (this.helperFile === this.file) return opened();
     this.helperFile = this.file;
@@ -372,14 +368,14 @@ function exportFailure(message: string | undefined): ExportFailed | undefined {
   return message === undefined ? undefined : new ExportFailed(message);
 }
 
-/** A copy that the helper has answered. */
+/** A copy that the helper has finished writing. */
 interface WrittenCopy {
   readonly path: string;
   readonly writeBack: WriteBack;
   readonly outcome: ExportOutcome;
 }
 
-/** Throws StorageFailure if it is unknown what is on the disk. */
+/** Throws StorageFailure if the contents of the disk are unknown. */
 async function resultOf({ path, writeBack, outcome }: WrittenCopy): Promise<StateFacts | ExportFailed> {
   try {
     await writeBack.stop();
@@ -392,13 +388,13 @@ async function resultOf({ path, writeBack, outcome }: WrittenCopy): Promise<Stat
   return outcome.kind === "exported" ? outcome.facts : new ExportFailed(outcome.message);
 }
 
-/** Time between two syncs. As short as a timer can be, so that each sync is small. */
+/** Pause between syncs. It is the shortest possible timer, so that each sync is small. */
 const syncPauseMs = 1;
 
 /**
- * Syncs a file to the disk while another thread writes it, from the moment it exists until {@link WriteBack.stop}. To
- * sync a gigabyte only at its end would make every other fsync of the machine, those of the log too, wait for a fifth
- * of a second. Without any sync the system would do the same half a minute later.
+ * Syncs a file repeatedly while another thread writes it, from its creation until {@link WriteBack.stop}. Syncing a gigabyte only at the
+ * end would stall every other fsync on the machine, including the Raft log's, for 200 ms. Without any sync, the OS would cause the same
+ * stall half a minute later.
  */
 export class WriteBack {
   private readonly running: Promise<void>;
@@ -406,14 +402,13 @@ export class WriteBack {
 
   constructor(path: string) {
     this.running = this.run(path);
-    // The failure is told to the caller of `stop`.
+    // The failure is reported to the caller of `stop`.
     this.running.catch(() => undefined);
   }
 
   /**
-   * Resolves when the file is closed. Before that it must not be opened as a database: closing a file drops all locks
-   * that a process has on it. Rejects with the system's error if a sync failed, after which it is unknown what is on
-   * disk.
+   * Resolves when the file is closed. Until then it must not be opened as a database, since closing a file drops all of the process's locks
+   * on it. Rejects with a system error if a sync failed, in which case the contents of the disk are unknown.
    */
   stop(): Promise<void> {
     this.stopping = true;
@@ -433,7 +428,7 @@ export class WriteBack {
     }
   }
 
-  /** Undefined if it was stopped before the file existed. */
+  /** Returns undefined if stopped before the file existed. */
   private async opened(path: string): Promise<FileHandle | undefined> {
     while (!this.stopping) {
       try {

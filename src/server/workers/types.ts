@@ -1,7 +1,7 @@
 /**
- * Durable work, behind callbacks, so that the replica does not notice whether it runs in this thread (inline.ts) or in
- * others (threaded.ts). Work is performed in the order it is given. The first failure is told to the owner's `onFatal`;
- * after it no `done` is called, except that of `close`.
+ * Callback interfaces for storage work, so that the replica works the same whether it runs on this thread (inline.ts) or on worker threads
+ * (threaded.ts). Work runs in submission order. The first failure is reported to the owner's `onFatal`, and after that no `done` is called
+ * except that of `close`.
  */
 import type { WireStatus } from "../../../proto/status.js";
 import type { Entry } from "../raft/types.js";
@@ -20,72 +20,65 @@ import type {
 } from "../state/types.js";
 
 export interface LogRunner {
-  /** Calls `done` once the batch is durable. Batches are performed in the order they are given. */
+  /** Calls `done` once the batch is durable. Batches are written in submission order. */
   append(batch: LogBatch, done: () => void): void;
-  /** Points at another state file; calls `done` once that is durable. */
+  /** Points the log at another state file, and calls `done` once that is durable. */
   switchStateFile(file: string, done: () => void): void;
-  /** Reads some entries again, and holds them against their checksums. */
+  /** Rereads some entries and verifies their checksums. */
   check(rowsMax: number, done: (step: TimedCheck) => void): void;
-  /**
-   * The caller closes the state next: when that is closed, everything given before is performed, and the log is closed,
-   * too.
-   */
+  /** The caller must close the state next. Once the state is closed, all earlier work has finished and the log is closed too. */
   close(done: () => void): void;
 }
 
-/**
- * Work on the state. Apart from copies, hashes and `receive`, which hold nothing up, it is performed in the order
- * given.
- */
+/** Runs work on the state in submission order. Copies, hashes and `receive` are exempt, and do not block other work. */
 export interface StateRunner {
-  /** Readable at once and without waiting, at least as fresh as the last `done` of `apply`. Stays valid over `open`. */
+  /** Reads synchronously, and sees at least everything up to the last `done` of `apply`. Stays valid across `open`. */
   readonly reader: StateReader;
   /** Name of the file that is open. */
   readonly file: string;
-  /** Calls `done` with one result an entry once the whole range is applied. */
+  /** Calls `done` with one result per entry once all entries are applied. */
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void;
-  /** Makes everything applied so far survive a power cut; calls `done` with that applied index. */
+  /** Makes everything applied so far durable, and calls `done` with the applied index. */
   makeDurable(done: (appliedIndex: number) => void): void;
-  /** Reads some rows again, and holds them against what else is stored. */
+  /** Rereads some rows and checks their consistency with the rest of the state. */
   check(rowsMax: number, done: (step: TimedCheck) => void): void;
   /** One step of physical compaction. */
   compactStep(step: CompactionStep, done: (progress: CompactionProgress) => void): void;
-  /** Called when there may be time: moves pages from the write-ahead log into the file. */
+  /** Checkpoints the WAL if that is due. Call when the member may be idle. */
   checkpoint(): void;
-  /** Frees the disk space of the write-ahead log soon, unless a long read is using it. */
+  /** Frees the WAL's disk space soon, unless a long read is using the WAL. */
   truncateWal(): void;
-  /** Bytes of the write-ahead log's file. It grows while a long read keeps it from being emptied. */
+  /** Returns the size of the WAL file. It grows while a long read prevents it from being reset. */
   walBytes(): number;
   /**
-   * Writes a compact, consistent, durable copy; its facts, or why it could not be written (nothing is left behind
-   * then).
+   * Writes a compact, consistent, durable copy. Calls `done` with its summary, or with the failure, in which case nothing is left behind.
    */
   exportTo(path: string, done: (result: StateFacts | ExportFailed) => void): void;
   /**
-   * Holds the latest commit, so that it can be read while later entries are applied. Undefined if a snapshot needs `exportTo` instead:
-   * the cluster's version needs an older schema, or this runner has no read points.
+   * Pins the latest commit, so that it can be read while later entries are applied. The result is undefined if a snapshot must use
+   * `exportTo` instead, because the cluster version needs an older schema or this runner has no read points.
    */
   holdReadPoint(done: (image: StateImage | undefined) => void): void;
   /**
-   * Applies entries to a copy in the data directory that `exportTo` has written, or says that there was no room for
-   * them. The copy stays open for more, until it is left or takes the place of the state with `open`. Holds up nothing.
+   * Applies entries to a copy that `exportTo` wrote in the data directory, or reports that the disk is full. The copy stays open until
+   * `leaveCopy`, or until `open` makes it the state. Does not block other work.
    */
   applyToCopy(step: CopyStep, done: (failure: ExportFailed | undefined) => void): void;
-  /** Makes the entries that were applied to the copy survive a power cut, or reports that there was no space. */
+  /** Makes the entries applied to the copy durable, or reports that the disk is full. */
   syncCopy(done: (failure: ExportFailed | undefined) => void): void;
-  /** Closes the copy that entries were applied to, if there is one: it can be deleted then. */
+  /** Closes the copy, if one is open, so that it can be deleted. */
   leaveCopy(done: () => void): void;
-  /** etcd's HashKV over what a reader at this revision sees (0: the newest); a large state takes seconds. */
+  /** Computes etcd's HashKV at a revision (0 means the latest). Takes seconds for a large state. */
   hashKv(revision: number, done: (outcome: HashOutcome) => void): void;
-  /** The same as it was before a compaction, at its revision; undefined if some of that is deleted. */
+  /** Computes the HashKV at a compaction's revision as it was before that compaction; undefined if some of the input has been deleted. */
   hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void;
-  /** Hash over the whole state; comparable between members of this implementation only. */
+  /** Hashes the entire state. Comparable only between litecd members. */
   hashAll(done: (hash: number) => void): void;
-  /** Reads a state file that came from elsewhere, and brings one of an older litecd up to date. */
+  /** Checks a received state file, and upgrades it if an older litecd wrote it. */
   receive(path: string, done: (reception: Reception) => void): void;
-  /** Switches to another state file of the data directory and deletes the old one. Nothing may be applied meanwhile. */
+  /** Switches to another state file in the data directory and deletes the old one. No entries may be applied in the meantime. */
   open(file: string, done: () => void): void;
-  /** Calls `done` when everything given before is performed and the files are closed. */
+  /** Calls `done` when all earlier work has finished and the files are closed. */
   close(done: () => void): void;
 }
 
@@ -96,22 +89,20 @@ export interface StateImage {
   readonly sizeBytes: number;
   /** Fills `target` with the bytes at `position`. */
   read(target: Uint8Array, position: number): Promise<void>;
-  /** Resolves when the disk space that the image held is free again. */
+  /** Resolves when the disk space pinned by the image has been freed. */
   close(): Promise<void>;
 }
 
 export interface CompactionStep {
   readonly rowsMax: number;
-  /**
-   * Nothing is deleted if the state is compacted further than this: the caller has not learned of that compaction yet.
-   */
+  /** The latest compact revision known to the caller. Nothing is deleted if the state has been compacted further. */
   readonly compactRevision: number;
 }
 
 export interface CompactionProgress {
   /** False when nothing is left to do. */
   readonly more: boolean;
-  /** How long nothing could be applied. */
+  /** How long the step blocked applying. */
   readonly durationMs: number;
 }
 
@@ -121,28 +112,28 @@ export interface TimedCheck extends CheckStep {
 
 export type StateFacts = StateFileFacts;
 
-/** What a copy is still to learn. */
+/** Entries to apply to a copy. */
 export interface CopyStep {
   readonly file: string;
   readonly entries: readonly Entry[];
-  /** How urgent it is: in a pause of applying, what can be done later is left for later. */
+  /** While applying is paused, work that can be deferred is skipped. */
   readonly pace: CopyPace;
 }
 
-/** Refused: the revision is compacted or in the future. */
+/** `refused` means that the revision is compacted or in the future. */
 export type HashOutcome =
   | { readonly kind: "hashed"; readonly result: HashResult }
   | { readonly kind: "refused"; readonly status: WireStatus };
 
-/** Told how long durable work took, in milliseconds; for metrics. */
+/** Receives timings of storage work, in ms, for metrics. */
 export interface WorkObserver {
   logAppended(durationMs: number, bytes: number): void;
   stateApplied(batch: AppliedBatch): void;
-  /** A step of a compaction is done. */
+  /** Called after each compaction step. */
   compactedStep(step: CompactedStep): void;
-  /** The scrubber has read so many bytes. */
+  /** Called with the number of bytes that the scrubber has read. */
   scrubbed(bytes: number): void;
-  /** The scrubber has been through everything. */
+  /** Called when the scrubber completes a pass. */
   scrubFinished(): void;
 }
 
@@ -153,17 +144,15 @@ export interface CompactedStep {
 
 export interface AppliedBatch {
   readonly entries: readonly Entry[];
-  /** Of the whole, the end of the transaction included. */
+  /** Duration of the whole batch, including the commit. */
   readonly durationMs: number;
   readonly times: ApplyTimes;
 }
 
-/** Times of one batch, by the position of the entry. Plain numbers, since they may travel between threads. */
+/** Timings of one batch, indexed by entry position. Plain numbers, so that they can be sent between threads. */
 export interface ApplyTimes {
   readonly durationsMs: Float64Array;
-  /**
-   * Position in `operations`, times two, and one more if the command failed; {@link noCommand} if the entry held none.
-   */
+  /** Twice the index into `operations`, plus 1 if the command failed; {@link noCommand} if the entry held no command. */
   readonly codes: Uint8Array;
   /** The kinds of commands in the batch. */
   readonly operations: readonly string[];
@@ -171,7 +160,7 @@ export interface ApplyTimes {
 
 export interface AppliedCommand {
   readonly at: number;
-  /** As proto/internal/command.proto names it. */
+  /** The name used in proto/internal/command.proto. */
   readonly operation: string;
   readonly succeeded: boolean;
   readonly durationMs: number;
@@ -179,7 +168,7 @@ export interface AppliedCommand {
 
 const noCommand = 255;
 
-/** Takes the time of each entry in the thread that applies it, for metrics. */
+/** Times each entry on the thread that applies it, for metrics. */
 export class Stopwatch implements StateProbe {
   private deletedRevisions = 0;
   private readonly startedMs: number;
@@ -214,7 +203,7 @@ export class Stopwatch implements StateProbe {
     return { durationsMs: this.durationsMs, codes: this.codes, operations: this.operations };
   }
 
-  /** What a step of a compaction came to, if that is what was timed. */
+  /** The result, if a compaction step was timed. */
   get compacted(): CompactedStep {
     return { deletedRevisions: this.deletedRevisions, durationMs: this.nowMs() - this.startedMs };
   }
@@ -225,7 +214,7 @@ export class Stopwatch implements StateProbe {
   }
 }
 
-/** The commands of a batch, one after the other. */
+/** Yields the commands of a batch in order. */
 export function* commandsIn({ durationsMs, codes, operations }: ApplyTimes): Generator<AppliedCommand> {
   for (const [at, code] of codes.entries()) {
     const operation = operations[code >> 1];
