@@ -1,8 +1,8 @@
-/** Abort signals: listening to them, linking two of them, and waiting until one aborts. */
+/** AbortSignal utilities: shared listeners, linked signals and an abortable sleep. */
 
 /**
- * Calls back once when the signal aborts, or at once if it has aborted. Returns what undoes it. The signal itself gets one listener
- * for all callbacks, because thousands of calls may share a signal.
+ * Calls `callback` once when the signal aborts, or immediately if it already has. Returns a function that unsubscribes. All callbacks share
+ * one listener on the signal, because thousands of calls may use the same signal.
  */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   if (signal.aborted) {
@@ -10,7 +10,7 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
     return () => {};
   }
   const listening = callbacks.get(signal) ?? listen(signal);
-  // A wrapper, so that the same function may listen twice.
+  // Wrap the callback so that the same function can be registered twice.
   const entry = (): void => callback();
   listening.add(entry);
   return () => {
@@ -37,7 +37,7 @@ export interface LinkedSignal {
   dispose(): void;
 }
 
-/** One signal that follows both, with the reason of the first to abort. */
+/** Returns a signal that aborts when either signal does, with the reason of the first to abort. */
 export function linkSignals(first: AbortSignal, second: AbortSignal | undefined): LinkedSignal {
   if (second === undefined) return { signal: first, dispose: () => {} };
   const linked = new AbortController();

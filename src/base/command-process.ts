@@ -1,23 +1,23 @@
 /**
- * The process that a command runs in. Mostly it is a real one, of which Node tells. In `litectl shell`, whose process lives on, each
- * command has a stand-in with signals and a stdin of its own.
+ * The virtual process of a CLI command. A command normally uses Node's real `process`. In `litectl shell`, the process outlives each
+ * command, so every command gets a virtual process with its own signals and stdin.
  */
 import type { EventEmitter } from "node:events";
 
 export interface CommandProcess {
-  /** Where the command hears of SIGINT and SIGTERM. */
+  /** Emits the command's SIGINT and SIGTERM. */
   readonly signals: EventEmitter;
-  /** What the command reads as its stdin; undefined for that of the real process. */
+  /** The command's stdin, or undefined to use the real stdin. */
   readonly input: CommandInput | undefined;
-  /** Asks the person who types the commands for a line, empty if there is none; undefined if nobody types. */
+  /** Prompts the user for a line, and resolves with "" at the end of input. Undefined if the shell is not interactive. */
   readonly ask: ((question: string) => Promise<string>) | undefined;
-  /** True once the command was ended, although some of its code may still run: it connects and prints no more. */
+  /** True once the command has been terminated. Some of its code may still be running, but it can neither connect nor print. */
   readonly isOver: boolean;
-  /** Ends the command as a signal ends a process. */
+  /** Terminates the command, as the signal would terminate a process. */
   readonly end: (signal: NodeJS.Signals) => void;
 }
 
-/** A stdin, read by line or whole. */
+/** Standard input, read by line, by chunk or all at once. */
 export interface CommandInput {
   line(): Promise<Buffer | undefined>;
   rest(): Promise<Buffer>;
@@ -26,12 +26,12 @@ export interface CommandInput {
 
 let find: () => CommandProcess | undefined = () => undefined;
 
-/** The stand-in of the command that calls; undefined if it has a real process. */
+/** Returns the virtual process of the calling command, or undefined if the command uses the real process. */
 export function standIn(): CommandProcess | undefined {
   return find();
 }
 
-/** From now on, `finder` says which stand-in a caller has. */
+/** Installs the lookup function behind `standIn`. */
 export function findStandInsBy(finder: () => CommandProcess | undefined): void {
   find = finder;
 }

@@ -1,9 +1,9 @@
-/** Many pieces of work that wait, some of them at a time. */
+/** Async map with limited concurrency. */
 
-/** So many wait at the same time. */
+/** Maximum number of calls in flight. */
 const together = 16;
 
-/** The results have the order of the items. Rejects with the first failure. */
+/** Calls `act` for each item and returns the results in item order. Rejects with the first error. */
 export async function forEach<T, R>(items: readonly T[], act: (item: T) => Promise<R>): Promise<R[]> {
   const results: R[] = [];
   let next = 0;

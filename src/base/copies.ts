@@ -1,6 +1,12 @@
-/** What all copies of this package in a process share: a program may have one by `import`, and one by a `require` that is not Node's. */
+/**
+ * State shared by all copies of this package in a process. An application may load one copy with `import` and another with a third-party
+ * `require`.
+ */
 
-/** What the first copy that asked for `name` has made. Later releases use what this one makes: its shape belongs to the name. */
+/**
+ * Returns the process-wide value for `name`, creating it on first use. Other releases may share the value, so its shape must never change
+ * for a given name.
+ */
 export function sharedByCopies<T>(name: string, make: () => T): T {
   const key = Symbol.for(`litecd.${name}`);
   const known = globalThis as { [key]?: T };

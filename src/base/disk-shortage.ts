@@ -1,20 +1,20 @@
-/** A member's disk that is low on space: as the member reports it among the errors of its status, and as tools read that back. */
+/** Formats and parses the low disk space entry in the `errors` of a member's Status response. */
 import { humanSize } from "./shown-numbers.js";
 
 export interface DiskShortage {
-  /** The member's directory on that disk. */
+  /** The member's directory on the affected disk. */
   readonly dir: string;
   readonly freeBytes: number;
-  /** Free bytes from which the member works normally again. */
+  /** Free space that the member needs to resume normal operation. */
   readonly neededBytes: number;
 }
 
-/** The entry among the errors of a status. Released tools parse it: keep the form. */
+/** Formats the entry for `errors`. Do not change the format: released tools parse it. */
 export function formatShortage({ dir, freeBytes, neededBytes }: DiskShortage): string {
   return `disk nearly full: ${freeBytes} bytes free of ${neededBytes} needed in ${dir}`;
 }
 
-/** The shortage among the errors of a status; undefined if there is none. */
+/** Parses the low disk space entry in `errors`. Returns undefined if there is none. */
 export function findShortage(errors: readonly string[]): DiskShortage | undefined {
   for (const text of errors) {
     const [, free, needed, dir] = /^disk nearly full: (\d+) bytes free of (\d+) needed in (.*)$/s.exec(text) ?? [];
@@ -23,7 +23,7 @@ export function findShortage(errors: readonly string[]): DiskShortage | undefine
   return undefined;
 }
 
-/** For people: `7.3 MB free in "/var/lib/litecd/member", 13 MB needed`. */
+/** Returns a human-readable description: `7.3 MB free in "/var/lib/litecd/member", 13 MB needed`. */
 export function describeShortage({ dir, freeBytes, neededBytes }: DiskShortage): string {
   const [free, needed] = [freeBytes, neededBytes].map((bytes) => humanSize(BigInt(Math.round(bytes))));
   return `${free} free in ${JSON.stringify(dir)}, ${needed} needed`;

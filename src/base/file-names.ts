@@ -1,19 +1,19 @@
-/** Names of files, which may be any bytes, as keys may. */
+/** Support for file names that are not valid UTF-8. */
 import { existsSync, fstatSync, openSync, statSync } from "node:fs";
 import { bytesOf } from "./go.js";
 
-/** The file descriptor. */
+/** File descriptor of stdout. */
 const standardOutput = 1;
 
-/** For Node's functions: the name, or its bytes if they are no text. */
+/** Converts a name for Node's fs functions: a string if it is valid UTF-8, otherwise its bytes. */
 export function fileName(name: string): string | Buffer {
   const bytes = Buffer.from(bytesOf(name));
   return bytes.toString() === name ? name : bytes;
 }
 
 /**
- * For what takes only text, such as SQLite: another path to the file or directory, which stays open. A name that is text, or of which
- * there is no file, is returned as it is.
+ * Returns a valid UTF-8 path to the file or directory, for APIs that only accept strings, such as SQLite. The path refers to a descriptor
+ * that stays open. Returns `name` unchanged if it is valid UTF-8 or does not exist.
  */
 export function textName(name: string): string {
   const bytes = fileName(name);
@@ -21,7 +21,7 @@ export function textName(name: string): string {
   return `/proc/self/fd/${openSync(bytes, "r")}`;
 }
 
-/** Whether a name stands for stdout: `-`, or one such as /dev/stdout. */
+/** Whether a name refers to stdout: `-`, or a path such as /dev/stdout. */
 export function isStandardOutput(name: string): boolean {
   if (name === "-") return true;
   const own = fstatSync(standardOutput, { bigint: true });
@@ -29,6 +29,6 @@ export function isStandardOutput(name: string): boolean {
     const found = statSync(fileName(name), { bigint: true });
     return found.ino === own.ino && found.dev === own.dev;
   } catch {
-    return false; // the file is yet to be made, or its opening will tell what is wrong
+    return false; // the file does not exist yet, or opening it will report the error
   }
 }

@@ -1,18 +1,18 @@
 /**
- * Values as Go programs read and write them, with Go's words for what they refuse: scripts that were written for etcdctl see
- * these texts.
+ * Go-compatible parsing and formatting of strings, integers, booleans, durations and JSON. Error messages match Go's, because scripts
+ * written for etcdctl see them.
  */
 import { isUtf8 } from "node:buffer";
 
-/** Text that a parser refuses; `message` is the text that etcdctl prints for it. */
+/** A parse error. `message` is the text that etcdctl prints for the same input. */
 export class InputError extends Error {
   override readonly name = "InputError";
 }
 
-// Text that can hold any bytes. Go strings are bytes, JavaScript strings are not: here a byte that is no UTF-8 is a lone surrogate,
-// U+DC80 to U+DCFF, so that one parser serves keys of any kind.
+// Byte text: strings that can hold arbitrary bytes, as Go strings can. A byte that is not valid UTF-8 is represented by a lone surrogate,
+// U+DC80 to U+DCFF, so that the same parsers work for text keys and binary keys.
 
-/** The text of bytes; `bytesOf` gives exactly these bytes back. */
+/** Converts bytes to byte text. `bytesOf` is the exact inverse. */
 export function byteText(bytes: Uint8Array): string {
   if (isUtf8(bytes)) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString();
   let text = "";
@@ -22,7 +22,7 @@ export function byteText(bytes: Uint8Array): string {
   return text;
 }
 
-/** The bytes of a text, whether it was typed or came from `byteText`. */
+/** Converts an ordinary string, or the result of `byteText`, to bytes. */
 export function bytesOf(text: string): Uint8Array {
   if (!/[\udc80-\udcff]/u.test(text)) return Buffer.from(text);
   return Buffer.concat(Array.from(text, characterBytes));
@@ -33,7 +33,7 @@ function characterBytes(character: string): Uint8Array {
   return code >= 0xdc80 && code <= 0xdcff ? Uint8Array.of(code - 0xdc00) : Buffer.from(character);
 }
 
-/** The characters of UTF-8 bytes; a byte that starts no valid sequence comes as a number. */
+/** Yields the characters of UTF-8 input. A byte that does not start a valid sequence is yielded as a number. */
 export function* utf8Characters(bytes: Uint8Array): Generator<string | number> {
   const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
   let at = 0;
@@ -46,7 +46,7 @@ export function* utf8Characters(bytes: Uint8Array): Generator<string | number> {
   }
 }
 
-/** How long the sequence is that a byte may start; 0 if it can start none. */
+/** Returns the length of the UTF-8 sequence that starts with `lead`, or 0 if it is not a valid lead byte. */
 function sequenceLength(lead: number): number {
   if (lead < 0x80) return 1;
   if (lead >= 0xc2 && lead < 0xe0) return 2;
@@ -58,19 +58,19 @@ function decoded(decoder: InstanceType<typeof TextDecoder>, bytes: Uint8Array): 
   try {
     return decoder.decode(bytes);
   } catch {
-    return undefined; // not UTF-8: the caller shows the byte
+    return undefined; // invalid UTF-8: the caller yields the raw byte
   }
 }
 
-// Quotation: Go's %q, and string literals as the txn language has them.
+// Quoting: Go's %q, and the string literals of the txn language.
 
-/** In double quotes, with escapes for unprintable characters and for bytes that are no UTF-8. A string is taken as byte text. */
+/** Returns the value in double quotes, escaping unprintable characters and invalid UTF-8. A string is treated as byte text. */
 export function goQuote(value: string | Uint8Array): string {
   const bytes = typeof value === "string" ? bytesOf(value) : value;
   return `"${[...utf8Characters(bytes)].map(quoted).join("")}"`;
 }
 
-/** The byte text of a literal, which is given with its quotes: "…" has escapes, `…` is raw. undefined if it is no literal. */
+/** Parses a quoted literal into byte text: "…" supports escapes and `…` is raw. Returns undefined if the literal is invalid. */
 export function unquote(literal: string): string | undefined {
   const quote = literal[0];
   if (literal.length < 2 || literal.at(-1) !== quote) return undefined;
@@ -79,14 +79,16 @@ export function unquote(literal: string): string | undefined {
   return quote === '"' ? unescaped(body) : undefined;
 }
 
-/** The literal that a text starts with, and what follows it; undefined if the text starts with none. */
+/**
+ * Parses the literal at the start of `text`, and returns its value and the remaining text. Returns undefined if there is no valid literal.
+ */
 export function leadingLiteral(text: string): { readonly value: string; readonly after: string } | undefined {
   const literal = /^(?:"(?:[^"\\]|\\.)*"|`[^`]*`)/su.exec(text)?.[0];
   const value = literal === undefined ? undefined : unquote(literal);
   return literal === undefined || value === undefined ? undefined : { value, after: text.slice(literal.length) };
 }
 
-/** What stands after a backslash, and the character that it means. */
+/** Escape letters and the character codes that they represent. */
 const escapes = [
   ["a", 0x07],
   ["b", 0x08],
@@ -102,7 +104,7 @@ const codeOfEscape: ReadonlyMap<string, number> = new Map(escapes);
 const escapeOfCode: ReadonlyMap<number, string> = new Map(escapes.map(([letter, code]) => [code, letter]));
 const printable = /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u;
 
-/** A character, or a single byte that belongs to no character, in %q form. */
+/** Formats a character, or an invalid UTF-8 byte, as %q does. */
 function quoted(character: string | number): string {
   if (typeof character === "number") return `\\x${hexOf(character, 2)}`;
   const code = character.codePointAt(0) ?? 0;
@@ -117,10 +119,10 @@ function hexOf(value: number, width: number): string {
   return value.toString(16).padStart(width, "0");
 }
 
-/** One escape after its backslash: a byte in octal or hex, a code point, or a letter. */
+/** Matches an escape sequence after the backslash: an octal or hex byte, a code point, or a letter. */
 const escapePattern = /^(?:([0-7]{3})|x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))/su;
 
-/** The body of an interpreted literal. A bare quote or a line break ends a literal, so it may not stand inside. */
+/** Decodes the body of an interpreted literal. Returns undefined for an invalid escape, an unescaped quote or a newline. */
 function unescaped(body: string): string | undefined {
   const parts: Uint8Array[] = [];
   let rest = body;
@@ -161,12 +163,12 @@ function utf8Of(code: number): Uint8Array | undefined {
 // Integers and booleans.
 
 interface IntegerSyntax {
-  /** 0 reads Go literals: 10, 0x0a, 0o12, 0b1010, 1_0. */
+  /** Base 0 accepts Go literals: 10, 0x0a, 0o12, 0b1010, 1_0. */
   readonly base: 0 | 10 | 16;
   readonly sign: "signed" | "unsigned";
 }
 
-/** A 64-bit integer. Throws InputError with Go's words for bad syntax and for a value that does not fit. */
+/** Parses a 64-bit integer. Throws InputError with Go's message if the syntax is invalid or the value is out of range. */
 export function parseInteger(text: string, syntax: IntegerSyntax): bigint {
   const { name, min, max } = limits[syntax.sign];
   const [, sign = "", magnitude = ""] = /^([+-]?)(.*)$/su.exec(text) ?? [];
@@ -185,12 +187,12 @@ const limits = {
 const digits = { 2: /^[01]+$/, 8: /^[0-7]+$/, 10: /^[0-9]+$/, 16: /^[0-9a-fA-F]+$/ } as const;
 const prefixes = { 2: "0b", 8: "0o", 10: "", 16: "0x" } as const;
 
-/** The magnitude as a literal that BigInt understands, or undefined if Go would refuse it. */
+/** Converts the magnitude to a literal that BigInt accepts. Returns undefined if Go would reject it. */
 function literalOf(magnitude: string, base: 0 | 10 | 16): string | undefined {
   if (base !== 0) return digits[base].test(magnitude) ? prefixes[base] + magnitude : undefined;
   const [, prefix = "", body = ""] = /^(0[xX]|0[oO]|0[bB]|0(?=[0-9_]))?(.*)$/su.exec(magnitude) ?? [];
   const radix = radixOf(prefix);
-  // Underscores may separate digits, and a prefix from the first digit, but never stand at an end or in pairs.
+  // An underscore may separate digits or follow the prefix, but cannot be leading, trailing or doubled.
   if (/__|_$/.test(body) || (prefix === "" && body.startsWith("_"))) return undefined;
   const plain = body.replaceAll("_", "");
   return digits[radix].test(plain) ? prefixes[radix] + plain : undefined;
@@ -209,7 +211,7 @@ function radixOf(prefix: string): 2 | 8 | 10 | 16 {
   }
 }
 
-/** Throws InputError for anything but the twelve spellings that Go knows. */
+/** Parses a boolean. Throws InputError for anything but the twelve spellings that Go accepts. */
 export function parseBoolean(text: string): boolean {
   const value = booleans.get(text);
   if (value === undefined) throw new InputError(`strconv.ParseBool: parsing ${goQuote(text)}: invalid syntax`);
@@ -223,7 +225,7 @@ const booleans: ReadonlyMap<string, boolean> = new Map([
 
 // Durations.
 
-/** "1m30s" in nanoseconds. `days` adds the unit "d", 24 hours, which Go does not have. Throws InputError. */
+/** Parses a duration such as "1m30s" into nanoseconds. `days` enables the unit "d" (24 hours), which Go lacks. Throws InputError. */
 export function parseDuration(text: string, { days = false }: { readonly days?: boolean } = {}): bigint {
   const [, sign = "", body = ""] = /^([+-]?)(.*)$/su.exec(text) ?? [];
   if (body === "0") return 0n;
@@ -261,7 +263,7 @@ function invalid(text: string): InputError {
   return new InputError(`time: invalid duration ${goQuote(text)}`);
 }
 
-/** Nanoseconds as Go prints a time.Duration: "903.1µs", "1m30s", "0s". */
+/** Formats nanoseconds as Go prints a time.Duration: "903.1µs", "1m30s", "0s". */
 export function formatDuration(nanoseconds: bigint): string {
   if (nanoseconds === 0n) return "0s";
   const sign = nanoseconds < 0n ? "-" : "";
@@ -276,21 +278,21 @@ export function formatDuration(nanoseconds: bigint): string {
   return hours === 0n ? `${sign}${minutes}m${seconds}` : `${sign}${hours}h${minutes % 60n}m${seconds}`;
 }
 
-/** `value / unit` with as many decimals as there are; `unit` is a power of ten. */
+/** Formats `value / unit` exactly, without trailing zeros. `unit` must be a power of ten. */
 function decimal(value: bigint, unit: bigint): string {
   const places = unit.toString().length - 1;
   const fraction = (value % unit).toString().padStart(places, "0").replace(/0+$/, "");
   return fraction === "" ? `${value / unit}` : `${value / unit}.${fraction}`;
 }
 
-/** From nanoseconds, for timers: a negative duration is 0. */
+/** Converts nanoseconds to milliseconds for a timer. A negative duration becomes 0. */
 export function milliseconds(nanoseconds: bigint): number {
   return Math.max(0, Number(nanoseconds) / 1_000_000);
 }
 
-// JSON as encoding/json writes it: 64-bit integers are bare, bytes are in base64.
+// JSON in the format of encoding/json: 64-bit integers are unquoted, and bytes are base64.
 
-/** A member of an object: name and JSON text; an undefined text leaves the member out, as `omitempty` does. */
+/** The name and JSON text of an object member. An undefined text omits the member, as `omitempty` does. */
 export type JsonMember = readonly [name: string, value: string | undefined];
 
 export function jsonObject(members: readonly JsonMember[]): string {
@@ -323,13 +325,13 @@ const jsonEscapes: ReadonlyMap<string, string> = new Map([
   ["\r", "\\r"],
   ["\t", "\\t"],
 ]);
-/** From here on a character is a byte that is no UTF-8, as `byteText` puts it. */
+/** Lowest code point that `byteText` uses to represent an invalid UTF-8 byte. */
 const byteMin = 0xdc80;
-// Go also escapes what is no UTF-8, what could end a script element, and the two line separators of Unicode.
+// Go also escapes invalid UTF-8, characters that could end a script element, and the two Unicode line separators.
 // oxlint-disable-next-line no-control-regex -- control characters are what is being replaced
 const special = /["\\<>&\u2028\u2029\u0000-\u001f\udc80-\udcff]/gu;
 
-/** The `omitempty` forms: undefined for the zero value. */
+/** Formatters for `omitempty` fields. They return undefined for the zero value. */
 export const optional = {
   number: (value: bigint | number): string | undefined => (BigInt(value) === 0n ? undefined : `${value}`),
   true: (value: boolean): string | undefined => (value ? "true" : undefined),

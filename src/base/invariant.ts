@@ -1,6 +1,6 @@
-/** Checks of what cannot happen. A broken one stops the member with the numbers that prove it; it is never a log line. */
+/** Invariant checks. A violation is never just logged: it stops the member and reports the offending values. */
 
-/** Thrown by {@link invariant}; nothing may catch it except the code that ends the process. */
+/** Thrown by {@link invariant}. Only the code that exits the process may catch it. */
 export class InvariantError extends Error {
   override readonly name = "InvariantError";
   readonly details: Readonly<Record<string, unknown>>;
@@ -11,7 +11,7 @@ export class InvariantError extends Error {
   }
 }
 
-/** Stops the member unless `condition` holds. `details` are the numbers that prove the failure. */
+/** Stops the member unless `condition` holds. `details` are the values to include in the error. */
 export function invariant(
   condition: boolean,
   message: string,

@@ -1,15 +1,15 @@
-/** Keys have no folders, but most have parts with a separator between them, which people read as a tree. */
+/** Splits keys at a separator so that the flat keyspace can be displayed as a tree. */
 
-/** A key, or all keys that begin with a name, which then ends with a separator. */
+/** A tree node: either a key, or a prefix that ends with the separator. */
 export interface Part {
   readonly kind: "key" | "prefix";
-  /** From the key's beginning on. */
+  /** The full key or prefix, not just its last segment. */
   readonly name: string;
 }
 
 /**
- * The part of a level that a key belongs to; the level's names begin at `from`. Separators at the beginning of a name are a part of it,
- * so that none is empty.
+ * Returns the node that contains `key` at the tree level whose segments start at offset `from`. Leading separators count as part of a
+ * segment, so no segment is empty.
  */
 export function partOf(key: string, from: number, separator: string): Part {
   let start = from;

@@ -1,12 +1,12 @@
 /**
- * Keys and intervals of keys: the one place that knows what `key` and `range_end` mean together. Keys are held as text of one
- * character a byte, so that JavaScript's own `<` compares them bytewise.
+ * Keys and key intervals. This is the only module that interprets `key` together with `range_end`. Keys are held as strings with one
+ * character per byte, so that JavaScript's `<` compares them bytewise.
  */
 
 /** A key with one character (U+0000 to U+00FF) for each byte. */
 export type KeyText = string;
 
-/** All keys from `start` on and below `end`; no upper bound when `end` is undefined. */
+/** The half-open interval [start, end). An undefined `end` means no upper bound. */
 export interface Interval {
   readonly start: KeyText;
   readonly end: KeyText | undefined;
@@ -20,7 +20,9 @@ export function keyBytes(key: KeyText): Uint8Array {
   return Buffer.from(key, "latin1");
 }
 
-/** An empty `rangeEnd` means the key alone, a single zero byte means every key from `key` on. */
+/**
+ * Converts `key` and `range_end` to an interval. An empty `rangeEnd` selects only `key`, and a single zero byte selects all keys >= `key`.
+ */
 export function intervalOf(key: Uint8Array, rangeEnd: Uint8Array): Interval {
   const start = keyText(key);
   if (rangeEnd.length === 0) return { start, end: keyAfter(start) };
@@ -28,7 +30,7 @@ export function intervalOf(key: Uint8Array, rangeEnd: Uint8Array): Interval {
   return { start, end: keyText(rangeEnd) };
 }
 
-/** The lowest key above `key`: nothing lies between them. */
+/** Returns the smallest key greater than `key`. */
 export function keyAfter(key: KeyText): KeyText {
   return `${key}\0`;
 }
@@ -37,7 +39,7 @@ export function isEmpty(interval: Interval): boolean {
   return interval.end !== undefined && interval.end <= interval.start;
 }
 
-/** Whether the interval is that of one key. */
+/** Whether the interval contains exactly one key. */
 export function isSingleKey(interval: Interval): boolean {
   return interval.end === keyAfter(interval.start);
 }
@@ -46,7 +48,7 @@ export function contains(interval: Interval, key: KeyText): boolean {
   return interval.start <= key && (interval.end === undefined || key < interval.end);
 }
 
-/** The `range_end` that makes a range of every key under `prefix`: the prefix plus one, or open if all bytes are 0xff. */
+/** Returns the `range_end` that selects all keys with `prefix`: the prefix plus one, or unbounded if all its bytes are 0xff. */
 export function prefixEnd(prefix: Uint8Array): Uint8Array {
   const last = prefix.findLastIndex((byte) => byte !== 0xff);
   const end = Uint8Array.from(prefix.subarray(0, last + 1));
@@ -55,20 +57,19 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array {
   return end;
 }
 
-/** All keys that begin with a prefix. */
+/** Returns the interval of all keys that start with `prefix`. */
 export function intervalBelow(prefix: KeyText): Interval {
   const end = keyText(prefixEnd(keyBytes(prefix)));
   return { start: prefix, end: end === "\0" ? undefined : end };
 }
 
-/** The keys that are in both. */
 export function common(one: Interval, other: Interval): Interval {
   const start = one.start > other.start ? one.start : other.start;
   const isOneShorter = one.end !== undefined && (other.end === undefined || one.end < other.end);
   return { start, end: isOneShorter ? one.end : other.end };
 }
 
-/** Index of the first of the sorted keys that is not below `start`. */
+/** Returns the index of the first key >= `start` in a sorted array. */
 export function lowerBound(keys: readonly KeyText[], start: KeyText): number {
   let [low, high] = [0, keys.length];
   while (low < high) {

@@ -1,4 +1,4 @@
-/** Looks up services and hosts by their names, and words what fails as Go's resolver does. */
+/** DNS lookups of SRV records and host addresses, with the error messages of Go's resolver. */
 import { promises as dns, type LookupAddress } from "node:dns";
 import { isIP } from "node:net";
 import { srvRecords } from "./srv-records.js";
@@ -8,11 +8,11 @@ export interface HostPort {
   readonly port: number;
 }
 
-/** Looks up names. */
+/** A DNS resolver. */
 export interface NameService {
-  /** Targets of a service such as `_etcd-server._tcp.example.com`, first choice first. Rejects with {@link LookupFailed}. */
+  /** Returns the targets of a service such as `_etcd-server._tcp.example.com`, most preferred first. Rejects with {@link LookupFailed}. */
   services(record: string): Promise<readonly HostPort[]>;
-  /** The address that a host is reached at. Rejects with {@link LookupFailed}. */
+  /** Resolves a host name to an IP address. Rejects with {@link LookupFailed}. */
   address(host: string): Promise<string>;
 }
 
@@ -20,12 +20,12 @@ export class LookupFailed extends Error {
   override readonly name = "LookupFailed";
 }
 
-/** The machine's own resolver: SRV records from its name servers, addresses also from its hosts file. */
+/** The system resolver. SRV records come from DNS, and addresses from DNS or the hosts file. */
 export const systemNames: NameService = {
   services: async (record) => {
     try {
       const records = (await srvRecords(record)).toSorted((a, b) => a.priority - b.priority || b.weight - a.weight);
-      // The root as a target says that there is no such service (RFC 2782).
+      // A target of "." means that the service is not available (RFC 2782).
       return records.filter(({ name }) => name !== "" && name !== ".").map(({ name, port }) => ({ host: name, port }));
     } catch (error) {
       throw new LookupFailed(`lookup ${record}${resolver()}: ${wordsFor(error)}`, { cause: error });
@@ -52,7 +52,7 @@ function resolver(): string {
     case 6:
       return ` on [${first}]:53`;
   }
-  return ` on ${first}`; // with a port of its own
+  return ` on ${first}`; // already includes a port
 }
 
 const wordsOfResolver: Readonly<Record<string, string>> = {

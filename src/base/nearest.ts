@@ -1,6 +1,6 @@
-/** Which known words may have been meant by one that is not known. */
+/** "Did you mean" suggestions for mistyped words. */
 
-/** Names within two edits of what was typed, and names that start with it: what etcdctl suggests for commands. */
+/** Returns the names that are within two edits of `typed` or start with it, as etcdctl does to suggest commands. */
 export function suggestions(typed: string, known: readonly string[]): readonly string[] {
   const lower = typed.toLowerCase();
   return known
@@ -8,11 +8,11 @@ export function suggestions(typed: string, known: readonly string[]): readonly s
     .toSorted();
 }
 
-/** The one word that is nearest; undefined if all are further away than a slip of the fingers. */
+/** Returns the closest known word, or undefined if none is close enough for `typed` to be a typo or a unique prefix of it. */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const lower = typed.toLowerCase();
   const near = known.map((word) => ({ word, edits: editDistance(lower, word.toLowerCase()) }));
-  // Where more than half of a short word is wrong, another word was meant.
+  // If more than half of a short word differs, it is a different word and not a typo.
   const slips = near.filter(({ word, edits }) => edits <= 2 && edits <= Math.max(lower.length, word.length) / 2);
   const [best] = slips.toSorted((left, right) => left.edits - right.edits);
   if (best !== undefined) return best.word;
@@ -20,7 +20,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   return beginnings.length === 1 ? beginnings[0] : undefined;
 }
 
-/** How many insertions, deletions and replacements turn one word into the other (Levenshtein). */
+/** Returns the Levenshtein distance: the number of insertions, deletions and substitutions between two words. */
 function editDistance(from: string, to: string): number {
   let row = Array.from({ length: to.length + 1 }, (_, index) => index);
   for (const [i, letter] of Array.from(from).entries()) {

@@ -1,18 +1,19 @@
 /**
- * Options by name, for programs without types: JavaScript takes any name without a word, and a key that was to expire stays, or a wait
- * that was to end does not. A name close to a known one is an error; any other is told once, since programs hand on whole configs.
+ * Runtime validation of option names for callers without type checking. JavaScript silently ignores a misspelled option, so a key might
+ * never expire or a wait never time out. A name close to a known option is an error. Any other unknown name only logs one warning, because
+ * applications often pass whole configuration objects.
  */
 import { refuseRangeOption } from "./key-range.js";
 import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./write-options.js";
 
-/** What a client has to say; the same as its option `log`. */
+/** The client's `log` callback. */
 type Tell = (entry: { readonly level: "warn"; readonly message: string }) => void;
 type Given = Readonly<Record<string, unknown>>;
 
-/** Under this name a client has its log, for functions that are built on its public face. */
+/** Property that exposes a client's `log` callback to functions built on the client's public API. */
 export const toldTo: unique symbol = Symbol.for("litecd.toldTo") as never;
 
-/** Names that people bring from other clients, and what is meant here. */
+/** For each option, the names that other client libraries use for it. */
 const foreign: Readonly<Record<string, readonly string[]>> = {
   endpoints: ["hosts", "host", "url", "urls", "nodes", "servers"],
   connectTimeoutMs: ["dialTimeout"],
@@ -30,18 +31,18 @@ const foreign: Readonly<Record<string, readonly string[]>> = {
   else: ["failure"],
 };
 
-/** Names to remember, of those that programs make up. */
+/** Maximum number of unknown names to remember, since applications can generate any number of them. */
 const namesMax = 1_000;
 
-/** By log, the names that it was told: one that is handed on from call to call is told once. */
+/** The names already reported to each log, so that an option passed to many calls causes only one warning. */
 const told = new WeakMap<Tell, Set<string>>();
 
-/** The names that one function knows. */
+/** The valid option names of one function. */
 export class OptionNames<T extends object> {
   private readonly call: string;
   private readonly names: ReadonlySet<string>;
   private readonly advice: Readonly<Record<string, string>>;
-  /** What is meant by names that were given; undefined if nothing is known. */
+  /** Cache from an unknown name to the option that was probably meant, or undefined if there is no match. */
   private readonly meant = new Map<string, string | undefined>();
   private readonly writeAdvice: WriteAdvice | undefined;
 
@@ -52,19 +53,19 @@ export class OptionNames<T extends object> {
     this.writeAdvice = write;
   }
 
-  /** The same names for a write, which also refuses other clients' options for an expiry or a condition. */
+  /** Returns a copy for a write, which also rejects other clients' expiry and condition options. */
   forWrite(advice: WriteAdvice): OptionNames<T> {
     return new OptionNames<T>(this.call, [...this.names], this.advice, advice);
   }
 
-  /** For a write: throws a TypeError if `options` is a bare value, or if an argument after it asks for something. */
+  /** For a write, throws a TypeError if `options` is a bare value or if an extra argument would be ignored. */
   checkArguments(options: unknown, extra: readonly unknown[] = []): void {
     if (this.writeAdvice !== undefined) refuseStrayArguments(this.call, this.writeAdvice, [options, ...extra]);
   }
 
   /**
-   * Throws a TypeError for a name that is nearly right. `client` hears of the others, if it has a log. `called` is for names that several
-   * functions share.
+   * Throws a TypeError for a name that is close to a valid one. Logs other unknown names to the log of `client`, if any. `called` overrides
+   * the function name in messages when several functions share these options.
    */
   check(options: T | undefined, client?: object, called?: string): void {
     if (options === undefined) return;
@@ -95,12 +96,12 @@ export class OptionNames<T extends object> {
     const advice = Object.hasOwn(this.advice, name) ? this.advice[name] : undefined;
     if (advice !== undefined && options[name] !== false) throw new TypeError(`${shown}: ${advice}`);
     const meant = this.meaning(name);
-    // Where the right one is there too, this one belongs to somebody else.
+    // If the correct option is also set, the unknown one is meant for other code.
     if (meant !== undefined && options[meant] === undefined) throw new TypeError(`${shown}: did you mean ${meant}?`);
     const instead = this.writeAdvice && adviceForOption(this.writeAdvice, name, { options, known: this.names });
     if (instead !== undefined) throw new TypeError(`${shown}: ${instead}`);
     const tell = client === undefined ? undefined : (Reflect.get(client, toldTo) as Tell | undefined);
-    if (tell !== undefined) tellOnce(tell, name, `${shown}, and ignores it`);
+    if (tell !== undefined) tellOnce(tell, name, `${shown}: ignoring it`);
   }
 
   private meaning(name: string): string | undefined {
@@ -112,8 +113,8 @@ export class OptionNames<T extends object> {
 }
 
 /**
- * The names of a function whose options are `T`; the compiler refuses a list that lacks one or has one too many. `advice` says what to do
- * instead of names that are no options, but would do harm if they were ignored.
+ * Declares the option names of a function whose options type is `T`. A missing or extra name is a compile error. `advice` maps unsupported
+ * names that would be dangerous to ignore to a hint on what to use instead.
  */
 export function optionNames<T extends object>() {
   return <const Names extends readonly (keyof T & string)[]>(
@@ -132,11 +133,11 @@ function tellOnce(tell: Tell, name: string, message: string): void {
   tell({ level: "warn", message });
 }
 
-/** The same but for case, a separator or the unit at the end; or a slip: a letter too few, too many, wrong, or in its neighbour's place. */
+/** Whether the names differ only in case, separators or an "ms" suffix, or by one typo: a missing, extra, wrong or transposed letter. */
 function isClose(name: string, known: string): boolean {
   const [one, other] = [plain(name), plain(known)];
   if (one === other || `${one}ms` === other) return true;
-  // Short words have other words beside them, and the first letter is seldom wrong: `port` is not `sort`, nor `lock` `clock`.
+  // Short words often resemble unrelated words, and the first letter is rarely mistyped: `port` is not `sort`, and `lock` is not `clock`.
   if (one[0] !== other[0] || Math.min(one.length, other.length) < 4) return false;
   return isOneSlip(one, other);
 }

@@ -5,7 +5,10 @@
 import { performance } from "node:perf_hooks";
 import { sharedByCopies } from "./copies.js";
 
-/** Jest and Vitest can install @sinonjs/fake-timers before the library loads. Its clock has each original under `_name`. */
+/**
+ * Returns the real function. Jest and Vitest can install @sinonjs/fake-timers before the library loads, and its clock stores each original
+ * as `_name`.
+ */
 function original<Owner extends object, Name extends keyof Owner & string>(owner: Owner, name: Name): Owner[Name] {
   const { clock } = Object(owner[name]) as { readonly clock?: Readonly<Record<string, Owner[Name]>> };
   return clock?.[`_${name}`] ?? owner[name];
@@ -25,7 +28,7 @@ const real = {
 
 const mode = sharedByCopies("realTimers", () => ({ isOn: false }));
 
-/** From now on, the library ignores fake timers. */
+/** Makes the library ignore fake timers from this point on. */
 export function useRealTimers(): void {
   mode.isOn = true;
 }

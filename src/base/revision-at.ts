@@ -1,8 +1,8 @@
-/** Asks a server for the revision at a time, and words what is uncertain about the result. For the SDK, litectl and the console. */
+/** Looks up the revision at a given time, with warnings if the result is uncertain. Used by the SDK, litectl and the console. */
 
 export interface PastTime {
   readonly time: Date;
-  /** The time was given without a fraction, so it stands for its whole second. */
+  /** Whether the time has no fractional part, and so covers the whole second. */
   readonly isWholeSecond: boolean;
 }
 
@@ -17,9 +17,9 @@ type RevisionAtCall = (request: { seconds: bigint; milliseconds?: number | undef
 }>;
 
 export interface FoundRevision {
-  /** 0n if the server does not know. */
+  /** 0n if the server has no revision for the time. */
   readonly revision: bigint;
-  /** The first time that the server knows. */
+  /** The earliest revision timestamp that the server has. */
   readonly earliest: Date | undefined;
   /** A warning that changes made before the time may be missing. */
   readonly missing: string | undefined;
@@ -27,7 +27,7 @@ export interface FoundRevision {
   readonly unordered: string | undefined;
 }
 
-/** Rejects with what the call throws. */
+/** Looks up the revision at `time`. Rejects if `call` fails. */
 export async function findRevision(
   call: RevisionAtCall,
   { time, isWholeSecond }: PastTime,
@@ -40,7 +40,7 @@ export async function findRevision(
   if (revision === 0n) return { revision, earliest, missing: undefined, unordered: undefined };
   const cause =
     backupEndMs === undefined
-      ? "a clock of the cluster was wrong after it"
+      ? "a clock in the cluster was wrong after that time"
       : `the cluster was restored from a backup whose history ends at ${format(new Date(Number(backupEndMs)))}`;
   const missing = `revision ${revision} is the last one known at ${format(time)}, but later changes may be missing: ${cause}`;
   // An older litecd records whole seconds.
@@ -50,7 +50,9 @@ export async function findRevision(
       ? `revision ${revision} is`
       : `revisions ${ordered === 0n ? "up" : ordered + 1n} to ${revision} are`;
   const closeness =
-    isWholeSecond || response.orderedRevision === undefined ? "within the same second" : "too close to it to tell";
+    isWholeSecond || response.orderedRevision === undefined
+      ? "within the same second"
+      : "too close to that time to determine the order";
   const unordered = `${included} included, but may be later than ${format(time)}: written ${closeness}`;
   return {
     revision,

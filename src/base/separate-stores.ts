@@ -1,6 +1,6 @@
 /**
- * Proves that two endpoints with the same cluster id are separate stores. Ids depend only on peer URLs and the token, so members that
- * were bootstrapped separately can share them. Only behaviour that a single store cannot show counts as proof.
+ * Detects that two endpoints with the same cluster id are separate stores. Ids depend only on peer URLs and the token, so members that were
+ * bootstrapped separately can share them. Only behaviour that is impossible for a single store counts as proof.
  */
 
 /** The state of one member, as an endpoint reported it. */
@@ -32,7 +32,7 @@ interface MemberList {
   readonly members: readonly { readonly ID: bigint; readonly name: string; readonly clientURLs: readonly string[] }[];
 }
 
-/** The calls of one endpoint. They resolve with undefined when they fail, since a failure proves nothing. */
+/** The RPCs of one endpoint. They resolve with undefined on failure, since a failure proves nothing. */
 export interface StoreCalls {
   status(): Promise<Status | undefined>;
   memberList(linearizable: boolean): Promise<MemberList | undefined>;
@@ -44,8 +44,8 @@ export interface StoreCalls {
 const rounds = 2;
 
 /**
- * Evidence that the two endpoints are separate stores; undefined if there is none. They are sampled alternately, so each sample is
- * known to be later than the one before. Different members can only be compared with `linearizable`, which needs a quorum.
+ * Returns evidence that the two endpoints are separate stores, or undefined if there is none. The endpoints are sampled alternately, so
+ * each sample is later than the previous one. Different members can only be compared with `linearizable`, which needs a quorum.
  */
 export async function proveSeparate(
   pair: readonly [StoreCalls, StoreCalls],

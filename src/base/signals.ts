@@ -1,16 +1,17 @@
-/** The signals that end a command, and what it cleans up before. */
+/** SIGINT and SIGTERM handling for commands, including cleanup before exit. */
 import type { EventEmitter } from "node:events";
 import { standIn } from "./command-process.js";
 
-/** The signals with which users and systems end a program. */
 export const endingSignals = ["SIGINT", "SIGTERM"] as const;
 
-/** Where a command hears of signals: from its process, unless it runs in a shell that lives on. */
+/** Returns the emitter of the command's signals: the process, or the command's virtual process in `litectl shell`. */
 export function signalSource(): EventEmitter {
   return standIn()?.signals ?? process;
 }
 
-/** For commands that clean up before they end: the first signal aborts the result, and only the second one kills the process. */
+/**
+ * Returns an AbortSignal that aborts on the first SIGINT or SIGTERM, so that the command can clean up. A second signal kills the process.
+ */
 export function interruption(): AbortSignal {
   const controller = new AbortController();
   const signals = signalSource();
@@ -30,12 +31,12 @@ export function aborted(signal: AbortSignal): Promise<"interrupted"> {
   });
 }
 
-/** Ends the process by the signal that {@link interruption} has caught, after the cleaning up. */
+/** Re-raises the signal that {@link interruption} caught. Call it after cleanup. */
 export function dieOf(signal: AbortSignal): void {
   dieBy(signal.reason as NodeJS.Signals);
 }
 
-/** Ends the process, or in a shell the command, by a signal, in spite of all listeners. */
+/** Kills the process with a signal, bypassing all listeners. In `litectl shell`, terminates only the command. */
 export function dieBy(name: NodeJS.Signals): void {
   const around = standIn();
   if (around !== undefined) return around.end(name);
@@ -43,7 +44,7 @@ export function dieBy(name: NodeJS.Signals): void {
   process.kill(process.pid, name);
 }
 
-/** Runs `act` right before a signal kills the process. Returns what takes that back. */
+/** Runs `act` just before a signal kills the process. Returns a function that removes the handler. */
 export function beforeDying(act: () => void): () => void {
   const signals = signalSource();
   const die = (name: NodeJS.Signals): void => {
@@ -58,7 +59,7 @@ export function beforeDying(act: () => void): () => void {
   return forget;
 }
 
-/** Ignores signals during `work`, which runs a command: Ctrl-C on a terminal reaches that command, too. */
+/** Ignores signals while `work` runs a child process, because Ctrl-C on a terminal is also delivered to the child. */
 export async function leavingSignalsAlone<T>(work: () => Promise<T>): Promise<T> {
   const signals = signalSource();
   for (const name of endingSignals) signals.on(name, ignore);

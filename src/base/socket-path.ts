@@ -1,11 +1,11 @@
-/** How long the path of a socket may be. Node cuts off the rest without an error, and the socket is at another path then. */
+/** Length check for Unix socket paths. Node silently truncates a long path, which puts the socket at the wrong location. */
 
-/** The system's own limit is one more, for the zero byte at the end. */
+/** The OS limit, minus one byte for the terminating NUL. */
 const bytesMax = process.platform === "linux" ? 107 : 103;
 
-/** What is wrong with a path that is too long; undefined for any other. Windows has pipes instead, with longer names. */
+/** Returns an error message if the path is too long, otherwise undefined. Windows uses named pipes, which allow longer names. */
 export function socketPathProblem(path: string): string | undefined {
   const bytes = Buffer.byteLength(path);
   if (bytes <= bytesMax || process.platform === "win32") return undefined;
-  return `its path has ${bytes} bytes, and a socket's path can have ${bytesMax} at most on this system`;
+  return `the socket path is ${bytes} bytes long, but the limit on this system is ${bytesMax}`;
 }

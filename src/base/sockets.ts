@@ -1,7 +1,7 @@
-/** What every part of the server asks of an accepted connection. */
+/** Remote address and TLS status of an accepted connection. */
 import type { Socket } from "node:net";
 
-/** Where a connection comes from, for logs and handlers: `address:port`, or `unix` for a socket in the file system. */
+/** Formats the remote address for logs and handlers: `address:port`, or `unix` for a Unix socket. */
 export function remoteOf({ remoteAddress, remotePort }: Socket): string {
   if (remoteAddress === undefined) return "unix";
   const address = plainAddress(remoteAddress);
@@ -13,7 +13,7 @@ export function plainAddress(address: string): string {
   return /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1] ?? address;
 }
 
-/** Whether a connection is under TLS. */
+/** Whether the connection uses TLS. */
 export function isEncrypted(socket: Socket): boolean {
   return "encrypted" in socket && socket.encrypted === true;
 }

@@ -1,9 +1,9 @@
-/** SRV records as Go's resolver finds them: a short name is tried in the search domains of the machine, too. */
+/** SRV lookup that applies the system's search domains to short names, as Go's resolver does. */
 import { promises as dns, type SrvRecord } from "node:dns";
 import { readFile } from "node:fs/promises";
 import { hostname } from "node:os";
 
-/** The records of the first candidate that has any. Rejects with Node's error for the name itself. */
+/** Returns the records of the first candidate name that has any. If none does, rejects with Node's error for the unmodified name. */
 export async function srvRecords(name: string): Promise<readonly SrvRecord[]> {
   const failures = new Map<string, unknown>();
   for (const candidate of candidates(name, await resolverConfig())) {
@@ -16,21 +16,21 @@ export async function srvRecords(name: string): Promise<readonly SrvRecord[]> {
   throw failures.get(name);
 }
 
-/** What /etc/resolv.conf adds to names. Node leaves it out when it asks for records. */
+/** The search settings of /etc/resolv.conf, which Node ignores for record queries. */
 interface ResolverConfig {
   /** Appended to names, in this order. */
   readonly searchDomains: readonly string[];
-  /** A name with this many dots is tried as it is first. */
+  /** The `ndots` option: a name with at least this many dots is first tried without a search domain. */
   readonly dotsMin: number;
 }
 
-/** Read anew each time. Without the file, the domain of this host is searched, as in Go. */
+/** Reads resolv.conf on every call. If the file is missing, the search domain is the host's own domain, as in Go. */
 async function resolverConfig(): Promise<ResolverConfig> {
   const text = await readFile("/etc/resolv.conf", "utf8").catch(() => "");
   return configIn(text, hostname());
 }
 
-/** From the text of resolv.conf, where the last `search` or `domain` counts. */
+/** Parses resolv.conf. The last `search` or `domain` line wins. */
 export function configIn(text: string, host: string): ResolverConfig {
   const [, ...ownDomain] = host.split(".");
   let searchDomains: readonly string[] = ownDomain.length === 0 ? [] : [ownDomain.join(".")];
@@ -46,7 +46,7 @@ export function configIn(text: string, host: string): ResolverConfig {
   return { searchDomains: domains, dotsMin };
 }
 
-/** The full names that a name may stand for, in the order of asking. A name that ends with a dot is full. */
+/** Returns the fully qualified names to query, in order. A name that ends with a dot is already fully qualified. */
 export function candidates(name: string, { searchDomains, dotsMin }: ResolverConfig): readonly string[] {
   if (name.endsWith(".")) return [name];
   const longer = searchDomains.map((domain) => `${name}.${domain}`);

@@ -1,25 +1,25 @@
 /**
- * Stacks of errors that lead to the line of the program that made the call. V8 follows `await` from the place where an error is made
- * back to the caller, if every function on the way awaits, and if it keeps enough lines.
+ * Makes the stack traces of SDK errors include the application's call site. V8 follows `await` from where an error is created back to the
+ * caller, provided that every function in between awaits and the stack trace limit is high enough.
  */
 
-/** How many functions of this package may lie between the program's call and the place where its error is made. */
+/** Maximum number of SDK frames between the application's call and the creation of the error. */
 const ownFramesMax = 30;
 
-/** From here on V8 keeps the lines of this package besides as many as it keeps otherwise. Returns what ends that. */
+/** Raises the stack trace limit to make room for the SDK's own frames. Returns a function that restores the limit. */
 export function longStacks(): () => void {
   const { stackTraceLimit } = Error;
-  // No plain assignment, which throws where a program has frozen `Error`.
+  // A plain assignment would throw if the application has frozen `Error`.
   Reflect.set(Error, "stackTraceLimit", stackTraceLimit + ownFramesMax);
   return () => Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
 }
 
-/** Marks the errors of the client, in every loaded copy of this package. */
+/** Identifies SDK errors across all loaded copies of this package. */
 export const errorBrand: unique symbol = Symbol.for("litecd.EtcdError");
 
 /**
- * The same error, to be thrown to a caller. If it is one of the client's, its stack becomes that of this place: it was made by a timer or
- * an event, which leads nowhere.
+ * Returns `error` for rethrowing. An SDK error gets the current stack, because one created in a timer or event handler has no frames from
+ * the caller.
  */
 export function thrownHere(error: unknown): unknown {
   if (!(error instanceof Error) || !(errorBrand in error)) return error;
@@ -29,7 +29,7 @@ export function thrownHere(error: unknown): unknown {
   return error;
 }
 
-/** As the signal's own method, for signals of this package: the stack of what is thrown leads to the caller. */
+/** Like `AbortSignal.throwIfAborted`, for the SDK's own signals, but the stack of the error includes the caller. */
 export function throwIfAborted(signal: AbortSignal): void {
   if (signal.aborted) throw thrownHere(signal.reason);
 }

@@ -1,9 +1,9 @@
-/** The system's errors in the words that Go has for them. */
+/** Go's messages for system errors. */
 
 /** Node's error for a failed system call. */
 interface SystemError extends NodeJS.ErrnoException {
   readonly syscall: string;
-  /** The second name, if the call takes two. */
+  /** The destination path, if the call takes two paths. */
   readonly dest?: string;
 }
 
@@ -11,7 +11,7 @@ export function isSystemError(error: unknown): error is SystemError {
   return error instanceof Error && "syscall" in error;
 }
 
-/** The system's text for an error, as Go prints it. */
+/** Returns Go's message for a system error, or the error's own message if the code is unknown. */
 export function systemText(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const text = "code" in error ? texts[String(error.code)] : undefined;
@@ -32,7 +32,7 @@ const texts: Readonly<Record<string, string>> = {
   EROFS: "read-only file system",
 };
 
-/** Go's words for a file that cannot be opened. */
+/** Returns Go's message for a failure to open a file. */
 export function openFailure(file: string, error: unknown): string {
   return `open ${file}: ${systemText(error)}`;
 }

@@ -1,16 +1,16 @@
 /**
- * Text in the encodings in which editors and shells save it: UTF-8, or UTF-16 of either byte order with a mark at its start, which
- * Windows calls Unicode and PowerShell writes behind `>`.
+ * Decodes text files as editors and shells save them: UTF-8, or UTF-16 in either byte order with a byte order mark (BOM). Windows calls
+ * UTF-16 "Unicode", and PowerShell uses it for `>` redirection.
  */
 
-/** The text of a whole file, without its byte order mark. Bytes that are no text become U+FFFD. */
+/** Decodes a whole file and strips the BOM. Invalid bytes become U+FFFD. */
 export function decodeText(bytes: Uint8Array): string {
   return new TextDecoder(markOf(bytes)?.encoding ?? "utf-8").decode(bytes);
 }
 
 /**
- * A stream of text as UTF-8 without a byte order mark. The result does not depend on where the chunks are cut; a chunk is passed on
- * as soon as its characters are whole. Bytes without a mark are passed on as they are, text or not.
+ * Transcodes a stream to UTF-8 and strips the BOM. The output does not depend on chunk boundaries, and complete characters are yielded
+ * immediately. Input without a BOM passes through unchanged, even if it is binary.
  */
 export async function* utf8Chunks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
   let encoding: Encoding | undefined;
@@ -38,7 +38,6 @@ export async function* utf8Chunks(chunks: AsyncIterable<Uint8Array>): AsyncGener
 
 type Encoding = "utf-8" | "utf-16le" | "utf-16be";
 
-/** A byte order mark. */
 interface Mark {
   readonly encoding: Encoding;
   readonly bytes: Buffer;
@@ -50,7 +49,9 @@ const marks: readonly Mark[] = [
   { encoding: "utf-16be", bytes: Buffer.of(0xfe, 0xff) },
 ];
 
-/** Stands for half a character of UTF-16, which UTF-8 cannot hold. No text has this byte, so a reader notices it. */
+/**
+ * Replaces an unpaired surrogate or truncated UTF-16, which UTF-8 cannot encode. This byte is never valid UTF-8, so the reader detects it.
+ */
 const noCharacter = Buffer.of(0xff);
 const halfCharacter = /\p{Surrogate}/u;
 
@@ -62,7 +63,7 @@ function mayBecomeMark(bytes: Buffer): boolean {
   return marks.some((mark) => bytes.length < mark.bytes.length && bytes.equals(mark.bytes.subarray(0, bytes.length)));
 }
 
-/** Where the last whole character ends: a large one takes two units of two bytes. */
+/** Returns the offset after the last complete UTF-16 character. A surrogate pair takes two 2-byte code units. */
 function wholeUnits(bytes: Buffer, encoding: Encoding): number {
   const end = bytes.length - (bytes.length % 2);
   const lead = end === 0 ? 0 : (bytes[encoding === "utf-16be" ? end - 2 : end - 1] ?? 0);

@@ -1,17 +1,17 @@
-/** Waiting: as long as was asked for, and no longer than Node's timers can. */
+/** Timers that never fire early, backoff after conflicts, and waiting for pending I/O events. */
 
-/** The longest delay that a timer takes; a longer one fires at once. */
+/** Maximum delay of a Node timer. With a longer delay, the timer fires immediately. */
 export const timerMsMax: number = 2 ** 31 - 1;
 
 export interface Timer {
   readonly cancel: () => void;
-  /** Lets the process end before the time is over. */
+  /** Allows the process to exit while the timer is pending. */
   readonly unref: () => Timer;
 }
 
 /**
- * Calls back when `ms` have passed, and never before. Node's own timers fire up to a millisecond or so early: they cut off fractions, and
- * count from the beginning of the event loop's turn. Longer than `timerMsMax` is for ever.
+ * Calls `callback` after at least `ms`. Node's timers can fire about 1 ms early, because they truncate fractions and count from the start
+ * of the event-loop iteration. With a delay above `timerMsMax`, the timer never fires.
  */
 export function after(ms: number, callback: () => void): Timer {
   const dueMs = performance.now() + ms;
@@ -40,12 +40,18 @@ export function after(ms: number, callback: () => void): Timer {
 
 const conflictMs = { base: 5, max: 500 };
 
-/** Before another attempt after so many conflicts: a random part of a time that doubles, so that writers that met do not meet again. */
+/**
+ * Returns the delay before the next attempt after `conflicts` conflicts: exponential backoff with full jitter, so that the same writers do
+ * not collide again.
+ */
 export function conflictPauseMs(conflicts: number): number {
   return Math.random() * Math.min(conflictMs.max, conflictMs.base * 2 ** Math.min(conflicts, 10));
 }
 
-/** Resolves when keys and signals that have come by now are heard. The first of two turns may end without looking for them. */
+/**
+ * Resolves once pending key presses and signals have been delivered. Waits for two event-loop iterations, because the first may end without
+ * polling for I/O.
+ */
 export async function eventsHeard(): Promise<void> {
   for (let turn = 0; turn < 2; turn++) await new Promise(setImmediate);
 }

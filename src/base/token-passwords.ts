@@ -1,14 +1,17 @@
-/** Lets the client log in at a particular endpoint although it was given a function for tokens, as litectl's client is. */
+/**
+ * Maps token callbacks to their credentials, so that a client configured with a callback, such as litectl's, can still log in at a specific
+ * endpoint.
+ */
 
 interface Login {
   readonly username: string;
   readonly password: string;
 }
 
-/** The name and password with which a token function logs in. */
+/** The username and password with which each token callback logs in. */
 export const tokenPasswords: WeakMap<object, Login> = new WeakMap();
 
-/** Undefined if the token does not come from a known password. */
+/** Returns the credentials behind a token callback, or undefined if they are unknown. */
 export function loginBehind(token: string | object): Login | undefined {
   return typeof token === "string" ? undefined : tokenPasswords.get(token);
 }

@@ -1,11 +1,11 @@
 /**
- * The command line and the environment byte for byte. Node decodes both as UTF-8 and puts U+FFFD for what is none, so that a key of
- * other bytes would become another key. Linux still has the bytes.
+ * Recovers the exact bytes of command-line arguments and environment variables. Node decodes both as UTF-8 and replaces invalid bytes with
+ * U+FFFD, which would change a binary key. Linux exposes the original bytes in /proc.
  */
 import { readFileSync } from "node:fs";
 import { byteText } from "./go.js";
 
-/** `words` as byte text of what was typed; unchanged where the system does not tell the bytes. */
+/** Returns the original arguments as byte text, or `words` unchanged if the OS does not expose the bytes. */
 export function exactArguments(words: readonly string[], source = "/proc/self/cmdline"): readonly string[] {
   if (!words.some((word) => word.includes(replacement))) return words;
   const typed = bytesAt(source).slice(-words.length);
@@ -13,13 +13,13 @@ export function exactArguments(words: readonly string[], source = "/proc/self/cm
   return isSame ? typed.map((bytes) => byteText(bytes)) : words;
 }
 
-/** The variables of `env` with their values as byte text; unchanged where the system does not tell the bytes. */
+/** Returns `env` with the original values as byte text, or unchanged if the OS does not expose the bytes. */
 export function exactEnvironment(env = process.env, source = "/proc/self/environ"): NodeJS.ProcessEnv {
   const changed = Object.entries(env).filter(([, value]) => value?.includes(replacement) === true);
   if (changed.length === 0) return env;
   const known = new Map(bytesAt(source).map((bytes) => [bytes.toString(), bytes]));
   const exact = changed.map(([name, value]) => {
-    const bytes = known.get(`${name}=${value}`); // undefined if the variable was set after the start
+    const bytes = known.get(`${name}=${value}`); // undefined if the variable was set after startup
     return [name, bytes === undefined ? value : byteText(bytes.subarray(bytes.indexOf("=") + 1))] as const;
   });
   return { ...env, ...Object.fromEntries(exact) };
@@ -27,7 +27,7 @@ export function exactEnvironment(env = process.env, source = "/proc/self/environ
 
 const replacement = "\ufffd";
 
-/** The entries of a file in which each ends with a zero byte. */
+/** Reads the NUL-terminated entries of a file. */
 function bytesAt(source: string): readonly Buffer[] {
   let rest = contentOf(source);
   const found: Buffer[] = [];

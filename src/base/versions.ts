@@ -1,31 +1,31 @@
-/** The versions that this server reports, and how versions are read and compared. */
+/** The versions that this server reports, and version parsing and comparison. */
 
-/** The level of etcd's API, and all that clients hear of this server's version: plain x.y.z, because clients parse it. */
+/** The etcd API version, which is the only server version that clients see. Must be plain x.y.z, because clients parse it. */
 export const serverVersion = "3.7.0";
 
 /**
- * Version of what members store and say to each other, as x.y.0: all that they agree on goes by it, and clients never hear it. The
- * first releases have 3.7. CONTRIBUTING.md says when it rises.
+ * Version of the storage format and peer protocol, as x.y.0. Members negotiate with this version, and clients never see it. The first
+ * releases use 3.7. CONTRIBUTING.md explains when to increase it.
  */
 export const memberVersion = "3.8.0";
 
-/** Version of this package; a test holds it to package.json. */
+/** Version of this package. A test checks that it matches package.json. */
 export const litecdVersion = "1.0.0";
 
 /**
- * What clients hear of a version that members have agreed on: ours is the level that this server offers, the one before is one minor
- * version below that. As x.y.0; undefined if there is none.
+ * Converts a version that the members negotiated to the version reported to clients, as x.y.0. `memberVersion` maps to `serverVersion`, and
+ * the previous member version to the previous minor version. Returns undefined if there is no version.
  */
 export function versionForClients(agreed: string | undefined): string | undefined {
   return shifted(agreed, -1);
 }
 
-/** The members' version, x.y.0, that a client means by `x.y` or a semantic version; undefined if the text is neither. */
+/** Converts a client's `x.y` or semantic version to a member version, as x.y.0. Returns undefined if the text is neither. */
 export function versionFromClient(text: string): string | undefined {
   return shifted(text, 1);
 }
 
-/** By as many minor versions as members are ahead of what clients hear; the major version is the same. */
+/** Adds or subtracts the difference between the minor parts of `memberVersion` and `serverVersion`. The major part is unchanged. */
 function shifted(version: string | undefined, way: 1 | -1): string | undefined {
   const [own, offered, given] = [memberVersion, serverVersion, version ?? ""].map((text) => parseMinor(text));
   if (own === undefined || offered === undefined || given === undefined) return undefined;
@@ -33,39 +33,39 @@ function shifted(version: string | undefined, way: 1 | -1): string | undefined {
 }
 
 /**
- * Format of the stored data as clients hear it (`Status.storageVersion`, `SnapshotResponse.version`): the oldest version that can open
- * the files and snapshots of this member. It is the cluster's version as long as some members are older than this one.
+ * Returns the storage version reported to clients (`Status.storageVersion`, `SnapshotResponse.version`): the oldest version that can open
+ * this member's files and snapshots. It equals the cluster version while some members are older than this one.
  */
 export function storageVersionIn(clusterVersion: string | undefined): string {
   const version = versionForClients(clusterVersion);
   return version === undefined || compareVersions(version, serverVersion) > 0 ? serverVersion : version;
 }
 
-/** A minor version, x.y, which is what members agree on: patch versions differ in nothing that other members could notice. */
+/** A minor version, x.y. Members negotiate only minor versions, because patch releases do not differ in ways visible to other members. */
 export interface Minor {
   readonly major: number;
   readonly minor: number;
 }
 
-/** Takes `x.y` or a semantic version, of which only major and minor count; undefined if it is neither. */
+/** Parses the major and minor parts of `x.y` or a semantic version. Returns undefined if the text is neither. */
 export function parseMinor(text: string): Minor | undefined {
   const match = /^(\d+)\.(\d+)(?:\.\d+(?:-[0-9A-Za-z.-]+)?(?:\+[0-9A-Za-z.-]+)?)?$/.exec(text);
   return match === null ? undefined : { major: Number(match[1]), minor: Number(match[2]) };
 }
 
-/** Negative if `a` is older than `b`. */
+/** Returns a negative number if `a` is older than `b`. */
 export function compareMinors(a: Minor, b: Minor): number {
   return a.major - b.major || a.minor - b.minor;
 }
 
-/** As etcd writes the version of a cluster: x.y.0. */
+/** Formats a version as x.y.0, etcd's format for the cluster version. */
 export function fullVersion({ major, minor }: Minor): string {
   return `${major}.${minor}.0`;
 }
 
 /**
- * Whether a server of one version can take part in a cluster of another, both as x.y.z. It must know all that the members have agreed
- * on, and it speaks the protocols of its own minor version and of the one before.
+ * Checks whether a server of version `ours` can run in a cluster of version `clusterVersion`, both x.y.z. The server must not be older than
+ * the cluster, and it supports only the protocols of its own minor version and the previous one.
  */
 export function fit(ours: string, clusterVersion: string): "fits" | "tooOld" | "tooNew" {
   const [own, cluster] = [parseMinor(ours), parseMinor(clusterVersion)];
@@ -74,7 +74,7 @@ export function fit(ours: string, clusterVersion: string): "fits" | "tooOld" | "
   return own.major === cluster.major && own.minor <= cluster.minor + 1 ? "fits" : "tooNew";
 }
 
-/** For versions of any number of parts. Negative if `a` is older than `b`; numbers that are missing at the end are 0. */
+/** Compares versions with any number of parts, treating missing parts as 0. Returns a negative number if `a` is older than `b`. */
 export function compareVersions(a: string, b: string): number {
   const left = a.split(".").map(Number);
   const right = b.split(".").map(Number);

@@ -1,6 +1,6 @@
-/** What recipes such as locks need from a namespace or codec view, beyond its public API. */
+/** Internals of a namespace or codec view that recipes such as locks need. */
 
-/** The property under which a view has its `ViewInternals`. Registered, so that all copies of the package agree. */
+/** Property that holds a view's `ViewInternals`. It is a registered symbol, so all copies of the package share it. */
 export const viewInternals: unique symbol = Symbol.for("litecd.viewInternals") as never;
 
 export interface ViewInternals<Leases> {
@@ -14,7 +14,7 @@ export interface ViewInternals<Leases> {
 export function internalsOf<Leases>(view: object): ViewInternals<Leases> {
   const given = Object(view) as { readonly leases?: Leases; readonly [viewInternals]?: ViewInternals<Leases> };
   const internals = given[viewInternals];
-  // The public property comes first: a program may have wrapped or mocked its client.
+  // Prefer the public property, because the application may have wrapped or mocked its client.
   const leases = given.leases ?? internals?.leases;
   if (leases === undefined) {
     throw new TypeError("the first argument must be a client from createClient(), or a namespace of one");

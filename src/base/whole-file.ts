@@ -1,6 +1,6 @@
 /**
- * Writes files that are complete whenever they have their name. A link stays a link, and what is no regular file is written into:
- * a pipe, a terminal or a disk must not be replaced by a file.
+ * Atomic file writes through a temporary file and a rename. Symlinks are preserved. Pipes, terminals and devices are written directly,
+ * because they must not be replaced by a regular file.
  */
 import { constants } from "node:fs";
 import { type FileHandle, lstat, open, readlink, rename, rm, stat } from "node:fs/promises";
@@ -8,9 +8,8 @@ import { dirname, isAbsolute } from "node:path";
 import { syncHandle } from "./disk-sync.js";
 
 /**
- * Lets `work` write a draft, which gets its name when `work` is done. If anything rejects, a file that was there is as it was, and
- * no part is left. `name` may be bytes that are no text; with `suffix` behind it, it is the name of the part. A pipe waits for its
- * reader. Rejects with the system's errors.
+ * Calls `work` to write a temporary file, `name` + `suffix`, and then renames it to `name`. On failure, an existing file is unchanged and
+ * the temporary file is removed. `name` need not be valid UTF-8. Opening a pipe waits for a reader. Rejects with the system error.
  */
 export async function writeWhole<T>(name: string | Buffer, suffix: string, work: (draft: Draft) => Promise<T>) {
   const given = Buffer.from(name as string);
@@ -34,19 +33,19 @@ export async function writeWhole<T>(name: string | Buffer, suffix: string, work:
 
 /** A file that is being written. */
 export interface Draft {
-  /** Where the bytes are until the file has its name; undefined if they go into a pipe or a device at once. */
+  /** Path of the temporary file, or undefined when writing directly to a pipe or device. */
   readonly part: Buffer | undefined;
   readonly write: (data: string | Uint8Array) => Promise<void>;
-  /** Writes out what was written so far, so that the final sync has little left to do. */
+  /** Syncs the data written so far, so that the final sync is fast. */
   readonly sync: () => Promise<void>;
 }
 
-/** The files hold keys, values and perhaps secrets. */
+/** The files contain keys, values and possibly secrets. */
 const ownerOnly = 0o600;
 
-/** Replaces a part that a killed process has left. Anything else of that name stays, and is an error. */
+/** Creates the temporary file, replacing one left by a killed process. Fails if the name is taken by anything but a regular file. */
 async function openPart(part: Buffer): Promise<FileHandle> {
-  // Usually there is none. Any other error recurs in `open`, which reports it.
+  // The file usually does not exist. Any other error recurs in `open`, which reports it.
   const found = await lstat(part).catch(() => undefined);
   if (found?.isFile() === true) await rm(part, { force: true });
   return open(part, "wx", ownerOnly);
@@ -66,33 +65,33 @@ async function writeInto<T>(name: Buffer, work: (draft: Draft) => Promise<T>): P
 }
 
 function draftOf(file: FileHandle, part: Buffer | undefined): Draft {
-  // `writeFile` of an open file writes at its position, and so appends.
+  // `FileHandle.writeFile` writes at the current position, so it appends.
   return { part, write: (data) => file.writeFile(data), sync: () => file.datasync() };
 }
 
-/** Whether the name is that of something that is neither a file nor a folder. */
+/** Whether the path exists and is neither a regular file nor a directory. */
 async function isStream(name: Buffer): Promise<boolean> {
   try {
     const found = await stat(name);
     return !found.isFile() && !found.isDirectory();
   } catch (error) {
-    // A new file, or a path that cannot be reached, which opening the part reports. A loop of links would never be resolved.
+    // The file is new, or opening the temporary file will report the error. A symlink loop must fail here, or it would be followed forever.
     if (codeOf(error) === "ELOOP") throw error;
     return false;
   }
 }
 
-/** The name that links lead to, whether it exists or not. */
+/** Follows symlinks and returns the final target, which need not exist. */
 async function behindLinks(name: Buffer): Promise<Buffer> {
   let target: Buffer;
   try {
     target = await readlink(name, { encoding: "buffer" });
   } catch (error) {
-    // Treating an unreadable link as a plain name would replace the link. For the other errors there is no link to follow.
+    // Treating an unreadable symlink as a plain file would replace the link. The other errors mean that there is no link to follow.
     if (codeOf(error) === "EIO") throw error;
     return name;
   }
-  // The path is not normalized: where `..` leads depends on links.
+  // Do not normalize the path, because the meaning of `..` depends on symlinks.
   const start = isAbsolute(target.toString("latin1")) ? [] : [folderOf(name), Buffer.from("/")];
   return behindLinks(Buffer.concat([...start, target]));
 }
@@ -101,7 +100,7 @@ function folderOf(name: Buffer): Buffer {
   return Buffer.from(dirname(name.toString("latin1")), "latin1");
 }
 
-/** A new name is durable once its folder is. Windows cannot open a folder. */
+/** Syncs a directory to make a rename durable. Skipped on Windows, which cannot open directories. */
 async function syncFolder(name: Buffer): Promise<void> {
   if (process.platform === "win32") return;
   try {
@@ -112,7 +111,7 @@ async function syncFolder(name: Buffer): Promise<void> {
   }
 }
 
-/** Errors for folders that may be written but not read, and of file systems that cannot sync a folder. */
+/** Errors to ignore: the directory is writable but not readable, or the file system cannot sync directories. */
 const unsyncedFolders: readonly unknown[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "EISDIR"];
 
 function codeOf(error: unknown): unknown {

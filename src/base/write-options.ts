@@ -1,9 +1,11 @@
 /**
- * Recognizes arguments with which other key-value clients set an expiry or a condition. Ignoring one would leave a key in the store forever
- * or overwrite it, so writes refuse them.
+ * Recognizes the arguments with which other key-value clients set an expiry or a condition. Ignoring one would leave a key in the store
+ * forever or overwrite it, so writes reject them.
  */
 
-/** What a write suggests instead of an unknown expiry or condition. Without `expiry`, such options are harmless for the write. */
+/**
+ * Hints on what to use instead of an unknown expiry or condition option. If `expiry` is absent, expiry options are harmless for the write.
+ */
 export interface WriteAdvice {
   readonly expiry?: string;
   readonly condition: string;
@@ -11,7 +13,8 @@ export interface WriteAdvice {
 
 type Options = Readonly<Record<string, unknown>>;
 
-// Names are matched from their start, in lower case and without separators: `cacheTtl` in a program's configuration is not about this key.
+// Names are lowercased, stripped of separators and matched from the start: `cacheTtl` in an application's configuration is not about this
+// key.
 const expiryName =
   /^(?:ttl|expir|timetolive|lifetime|lifespan|maxage|keepttl|ephemeral$|seconds$|valid(?:for|until)$|delete(?:after|at)|[ep]x(?:at)?$|(?:with)?lease(?:id|ttl.*)?$)/;
 const conditionName =
@@ -21,16 +24,19 @@ const ifPrefix = /^(?:[iI]f|[uU]nless)[A-Z_-]/;
 /** These set a condition when they are false. */
 const permissionName = /^(?:overwrite|upsert|replace|clobber|createifmissing)$/;
 
-/** What to use instead of an unknown option; undefined if the write may ignore it. `known` are the write's own option names. */
+/**
+ * Returns a hint on what to use instead of an unknown option, or undefined if the write can ignore it. `known` holds the write's own option
+ * names.
+ */
 export function adviceForOption(
   advice: WriteAdvice,
   name: string,
   { options, known }: { readonly options: Options; readonly known: ReadonlySet<string> },
 ): string | undefined {
-  // A key that was read may be passed back whole, for its lease.
+  // The caller may pass a key-value pair from an earlier read as options, to reuse its lease.
   if (options["createRevision"] !== undefined && (options["key"] ?? options["modRevision"]) !== undefined)
     return undefined;
-  // A program that passes the supported option as well gets what it asked for.
+  // If the supported option is also set, the caller gets the intended behaviour.
   const isSet = (own: string): boolean => known.has(own) && options[own] !== undefined && options[own] !== false;
   if (isExpiry(name, options[name])) return ["ttl", "lease"].some(isSet) ? undefined : advice.expiry;
   if (isCondition(name, options[name])) return ["ifRevision", "ifAbsent"].some(isSet) ? undefined : advice.condition;
@@ -51,7 +57,10 @@ export function refuseStrayArguments(call: string, advice: WriteAdvice, [options
   throw new TypeError(`${call} takes its options as one object, and would ignore this argument: ${hints}`);
 }
 
-/** A duration, a flag such as "EX", a date, a list of flags or a lease. Falsy values ask for nothing, as in `isTemporary && { ttl }`. */
+/**
+ * Whether the value is a duration, a flag such as "EX", a date, a list of flags or a lease. Falsy values are ignored, as in `isTemporary &&
+ * { ttl }`.
+ */
 function isBareValue(given: unknown): boolean {
   if (typeof given !== "object" || given === null) return typeof given !== "function" && Boolean(given);
   if (Array.isArray(given)) return given.length > 0;

@@ -1,11 +1,11 @@
-/** Zones of IPv6 addresses (`fe80::1%eth0`), which link-local ones need, because every network has them. */
+/** IPv6 zone identifiers (`fe80::1%eth0`). Link-local addresses need a zone, because the same address can exist on every interface. */
 
-/** The host of a URL as the system takes it: in a URL the % before a zone is written as %25. */
+/** Decodes the host of a URL for use by the OS. In a URL, the % before a zone is encoded as %25. */
 export function hostInUrl(host: string): string {
   return host.includes(":") ? host.replace(/%25(?=.)/, "%") : host;
 }
 
-/** The address alone, for certificates and headers: a zone means something only on the machine that has it. */
+/** Strips the zone, for use in certificates and headers. A zone is only meaningful on the local machine. */
 export function withoutZone(host: string): string {
   return host.includes(":") ? host.replace(/%.*$/s, "") : host;
 }

@@ -1,24 +1,24 @@
 /**
- * What Node does not tell of a certificate: how it was signed, and what it may be used for (RFC 5280). Also as much of DER as it
- * takes to read certificates and revocation lists. Pure.
+ * Parses the certificate fields that Node does not expose: the signature algorithm and usage constraints (RFC 5280). Includes a minimal DER
+ * parser for certificates and revocation lists. No I/O.
  */
 export interface CertificateFacts {
-  /** Object identifier, as hex of its DER. */
+  /** OID, as hex-encoded DER. */
   readonly signatureAlgorithm: string;
-  /** Of the extended key usage, as hex of their DER; undefined without that extension, which allows all. */
+  /** Extended key usage OIDs, as hex-encoded DER. Undefined if the extension is absent, which allows any usage. */
   readonly usages: readonly string[] | undefined;
-  /** How many intermediate authorities may stand between this one and a leaf. */
+  /** Path length constraint: the maximum number of intermediate CAs between this certificate and a leaf. */
   readonly intermediatesMax: number;
-  /** True if it has restrictions or critical extensions that these facts leave out. */
+  /** True if the certificate has name constraints or an unknown critical extension. */
   readonly hasMore: boolean;
 }
 
-/** Object identifiers below 2.5.29. */
+/** Extension OIDs under 2.5.29. */
 const extensions = { keyUsage: "551d0f", names: "551d11", constraints: "551d13", policies: "551d20", usages: "551d25" };
 const nameConstraints = "551d1e";
 const known: ReadonlySet<string> = new Set(Object.values(extensions));
 
-/** `certificate` is DER. Throws {@link DerError}. */
+/** Parses a DER certificate. Throws {@link DerError}. */
 export function factsOf(certificate: Uint8Array): CertificateFacts {
   const [body, algorithm] = contentOf(valuesIn(certificate)[0], tags.sequence);
   const found = extensionsOf(contentOf(body, tags.sequence));
@@ -37,7 +37,7 @@ interface Extension {
   readonly value: DerValue | undefined;
 }
 
-/** Extensions are the last field of the signed part, under a tag of their own. */
+/** Parses the extensions, which are the last field of the TBSCertificate and have their own tag. */
 function extensionsOf(fields: readonly DerValue[]): ReadonlyMap<string, Extension> {
   const wrapped = fields.find(({ tag }) => tag === 0xa3);
   if (wrapped === undefined) return new Map();
@@ -60,13 +60,13 @@ function pathLengthOf(constraints: DerValue): number {
   return length === undefined ? Number.POSITIVE_INFINITY : Number(integerOf(length));
 }
 
-/** Bytes that are not DER, or hold another value than expected. */
+/** The input is not valid DER, or contains an unexpected value. */
 export class DerError extends Error {
   override readonly name = "DerError";
 }
 
 export interface DerValue {
-  /** The first byte: class, form and number. */
+  /** The identifier byte: class, form and tag number. */
   readonly tag: number;
   readonly content: Uint8Array;
 }
@@ -81,7 +81,7 @@ export const tags = {
   generalizedTime: 0x18,
 } as const;
 
-/** The values that follow each other in `bytes`. Throws {@link DerError} unless they fill `bytes` exactly. */
+/** Parses a series of DER values. Throws {@link DerError} unless they fill `bytes` exactly. */
 export function valuesIn(bytes: Uint8Array): readonly DerValue[] {
   const values: DerValue[] = [];
   for (let at = 0; at < bytes.length; ) {
@@ -92,38 +92,37 @@ export function valuesIn(bytes: Uint8Array): readonly DerValue[] {
   return values;
 }
 
-/** The values in a constructed value of this tag. Throws {@link DerError}. */
+/** Parses the children of a constructed value, which must have the given tag. Throws {@link DerError}. */
 export function contentOf(value: DerValue | undefined, tag: number): readonly DerValue[] {
-  if (value?.tag !== tag) throw new DerError(`expected tag ${tag} and found ${value?.tag ?? "nothing"}`);
+  if (value?.tag !== tag) throw new DerError(`expected tag ${tag}, found ${value?.tag ?? "nothing"}`);
   return valuesIn(value.content);
 }
 
-/** An integer of any size. Throws {@link DerError}. */
+/** Parses an integer of any size. Throws {@link DerError}. */
 export function integerOf(value: DerValue | undefined): bigint {
-  if (value?.tag !== tags.integer || value.content.length === 0) throw new DerError("expected a whole number");
+  if (value?.tag !== tags.integer || value.content.length === 0) throw new DerError("expected an integer");
   const hex = Buffer.from(value.content).toString("hex");
   return BigInt.asIntN(value.content.length * 8, BigInt(`0x${hex}`));
 }
 
 function valueAt(bytes: Uint8Array, start: number): { readonly value: DerValue; readonly next: number } {
   const tag = bytes[start] ?? 0;
-  if ((tag & 0x1f) === 0x1f) throw new DerError("a tag is too long");
+  if ((tag & 0x1f) === 0x1f) throw new DerError("multi-byte tags are not supported");
   const { length, contentAt } = lengthAt(bytes, start + 1);
   const next = contentAt + length;
-  if (next > bytes.length) throw new DerError("a value is longer than what holds it");
+  if (next > bytes.length) throw new DerError("value is longer than its container");
   return { value: { tag, content: bytes.subarray(contentAt, next) }, next };
 }
 
-/** The longest length field that is read: it counts up to 4 GiB. */
+/** Maximum size of a length field. Four bytes allow lengths of up to 4 GiB. */
 const lengthBytesMax = 4;
 
 function lengthAt(bytes: Uint8Array, at: number): { readonly length: number; readonly contentAt: number } {
   const first = bytes[at];
-  if (first === undefined) throw new DerError("a value ends before its length");
+  if (first === undefined) throw new DerError("value is truncated before its length field");
   if (first < 0x80) return { length: first, contentAt: at + 1 };
   const count = first & 0x7f;
-  if (count === 0 || count > lengthBytesMax || at + count >= bytes.length)
-    throw new DerError("a length cannot be read");
+  if (count === 0 || count > lengthBytesMax || at + count >= bytes.length) throw new DerError("invalid length field");
   let length = 0;
   for (let index = 1; index <= count; index += 1) length = length * 256 + (bytes[at + index] ?? 0);
   return { length, contentAt: at + 1 + count };

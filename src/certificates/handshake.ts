@@ -1,11 +1,11 @@
 /**
- * Whether the certificate of the other side of a handshake is to be trusted. Node's own check cannot be overruled in single
- * points. So sockets are made without it, and the check is made here when the handshake has ended, before anything is sent or read.
+ * Verifies the peer's certificate after a TLS handshake. Node's built-in verification cannot be overridden selectively, so sockets are
+ * created without it and verified here, before any data is sent or read.
  */
 import { checkServerIdentity, type DetailedPeerCertificate, type TLSSocket } from "node:tls";
 import { fitness, type Purpose, type Shown } from "./purpose.js";
 
-/** A certificate that is not trusted, with OpenSSL's or Node's code. */
+/** A certificate verification failure, with the OpenSSL or Node error code. */
 export class VerificationError extends Error {
   override readonly name = "VerificationError";
   readonly code: string;
@@ -16,7 +16,7 @@ export class VerificationError extends Error {
   }
 }
 
-/** OpenSSL's texts for the most frequent codes. */
+/** OpenSSL's messages for the most common codes. */
 const textOf: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: "certificate has expired",
   CERT_NOT_YET_VALID: "certificate is not yet valid",
@@ -33,32 +33,38 @@ const textOf: Readonly<Record<string, string>> = {
   UNABLE_TO_GET_ISSUER_CERT: "unable to get issuer certificate",
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: "unable to get local issuer certificate",
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: "unable to verify the first certificate",
-  // Node's code for everything it has no code for; in practice that is a limit on names.
-  UNSPECIFIED: "certificate breaks a rule of its issuers, such as for which names they may vouch",
+  // Node's fallback for errors that have no code. In practice this is a name constraint violation.
+  UNSPECIFIED: "certificate violates a constraint of its issuers, such as a name constraint",
 };
 
-/** Options of a client's socket that leave the decision to {@link serverProblem}. */
+/** Client socket options that leave verification to {@link serverProblem}. */
 export const decidedHere = { rejectUnauthorized: false, checkServerIdentity: () => undefined } as const;
 
 export interface Expected {
-  /** Name or address that the certificate has to be for. */
+  /** Host name or IP address that the certificate must be valid for. */
   readonly host: string;
-  /** Authorities in PEM that the socket's context has, too; undefined for those that Node trusts. */
+  /** The CA certificates of the socket's TLS context, in PEM. Undefined means Node's default roots. */
   readonly ca: string | Uint8Array | undefined;
 }
 
-/** Why the server is not trusted; undefined if it is. The socket was made with {@link decidedHere}. */
+/**
+ * Verifies the server's certificate. Returns the error, or undefined if it is trusted. The socket must have been created with
+ * {@link decidedHere}.
+ */
 export function serverProblem(socket: TLSSocket, { host, ca }: Expected): Error | undefined {
   const certificate = socket.getPeerCertificate(true);
   const verdict = socket.authorized ? undefined : String(socket.authorizationError ?? "UNSPECIFIED");
   const problem = chainProblem(verdict, "server", { chain: [...linksOf(certificate)], ca });
   if (problem !== undefined) return problem;
-  // What is trusted only by Go's rules needs an alternative name, as in Go. Node would also take the common name.
+  // A chain that passes only under Go's rules must have a subject alternative name, as in Go. Node would also accept the common name.
   const isNamed = verdict === undefined || certificate.subjectaltname !== undefined;
   return isNamed ? checkServerIdentity(host, certificate) : new VerificationError("ERR_TLS_CERT_ALTNAME_INVALID");
 }
 
-/** OpenSSL's verdict on a chain, corrected where Go judges purposes otherwise. `verdict` is OpenSSL's code; undefined for none. */
+/**
+ * Returns OpenSSL's verification error for a chain, unless it is a purpose error and Go would accept the chain. `verdict` is OpenSSL's
+ * error code, or undefined on success.
+ */
 export function chainProblem(
   verdict: string | undefined,
   purpose: Purpose,
@@ -72,15 +78,15 @@ export function chainProblem(
     case "unfit":
       return new VerificationError(verdict);
     case "unknown":
-      // OpenSSL found this as well, but reports only the last of its objections.
+      // OpenSSL detected this too, but it only reports the last error.
       return new VerificationError("UNABLE_TO_GET_ISSUER_CERT_LOCALLY");
   }
 }
 
-/** The certificate and its chain of issuers, as far as they are known, in DER. */
+/** Yields the certificate and its known issuers, in DER. */
 function* linksOf(certificate: DetailedPeerCertificate): Generator<Buffer> {
   const seen = new Set<string>();
-  // Node has an empty object in place of no certificate.
+  // Node represents a missing certificate as an empty object.
   for (let at: Partial<DetailedPeerCertificate> | undefined = certificate; at?.raw !== undefined; ) {
     if (seen.has(at.fingerprint256 ?? "")) return;
     seen.add(at.fingerprint256 ?? "");

@@ -1,20 +1,20 @@
 /**
- * Judges certificate chains that OpenSSL refuses for their purpose as Go does: an extended key usage of "any" allows every
- * purpose, and the plain key usage does not matter in a handshake. Everything else is checked here once more, since OpenSSL
- * reports only the last of its objections. In case of doubt the refusal stands.
+ * Applies Go's rules to certificate chains that OpenSSL rejects with INVALID_PURPOSE. In Go, an extended key usage of "any" allows every
+ * purpose, and the handshake ignores the basic key usage. All other checks are repeated here, because OpenSSL only reports the last error.
+ * If in doubt, the chain is rejected.
  */
 import { X509Certificate } from "node:crypto";
 import * as tls from "node:tls";
 import { type CertificateFacts, factsOf } from "./certificate.js";
 
-/** What a certificate is shown for: a server's own, or a client's. */
+/** Whether a certificate authenticates a server or a client. */
 export type Purpose = "server" | "client";
 
-/** Object identifiers, as hex of their DER: 1.3.6.1.5.5.7.3.1, 1.3.6.1.5.5.7.3.2 and 2.5.29.37.0. */
+/** OIDs as hex-encoded DER: 1.3.6.1.5.5.7.3.1, 1.3.6.1.5.5.7.3.2 and 2.5.29.37.0. */
 const usageFor = { server: "2b06010505070301", client: "2b06010505070302" } as const;
 const anyUsage = "551d2500";
 
-/** ECDSA and RSA with SHA-256, SHA-384 and SHA-512, and Ed25519, as hex of their DER: those that Go takes. */
+/** OIDs of the signature algorithms that Go accepts, as hex-encoded DER: ECDSA and RSA with SHA-256, SHA-384 or SHA-512, and Ed25519. */
 const goodSignatures: ReadonlySet<string> = new Set([
   "2a8648ce3d040302",
   "2a8648ce3d040303",
@@ -25,7 +25,7 @@ const goodSignatures: ReadonlySet<string> = new Set([
   "2b6570",
 ]);
 
-/** More links than any real chain has, and few enough that a hostile one keeps no process busy. */
+/** Maximum chain length: longer than any real chain, but short enough to bound the CPU time spent on a malicious one. */
 const linksMax = 10;
 const stepsMax = 100;
 
@@ -35,15 +35,15 @@ interface Link {
 }
 
 export interface Shown {
-  /** In DER: the certificate to judge, then those that may lead to an authority, in any order. */
+  /** The leaf certificate, followed by possible intermediates in any order, in DER. */
   readonly chain: readonly Uint8Array[];
-  /** Authorities in PEM; undefined for those that Node trusts. */
+  /** Trusted CA certificates in PEM. Undefined means Node's default roots. */
   readonly ca: string | Uint8Array | undefined;
 }
 
 /**
- * Whether a certificate is good for a purpose at this time. "unknown": no trusted authority issued it. "unfit": one did, but not
- * for this purpose, or it has expired.
+ * Checks whether a certificate is valid for `purpose` at `nowMs`. Returns "unknown" if no trusted CA issued it, and "unfit" if one did but
+ * the certificate has expired or does not allow the purpose.
  */
 export function fitness(
   purpose: Purpose,
@@ -57,7 +57,7 @@ export function fitness(
   return paths.some((path) => isGood(path, purpose, nowMs)) ? "fit" : "unfit";
 }
 
-/** Every path of signatures from a certificate to a trusted authority. */
+/** Yields every signature path from a certificate to a trusted CA. */
 function* pathsFrom(
   leaf: Link,
   { anchors, others }: { readonly anchors: readonly Link[]; readonly others: readonly Link[] },
@@ -75,7 +75,7 @@ function* pathsFrom(
   }
 }
 
-/** Whether every certificate of the path is valid, and allows the purpose and the length of the path. */
+/** Whether every certificate on the path is valid, and allows the purpose and the path length. */
 function isGood(path: readonly Link[], purpose: Purpose, nowMs: number): boolean {
   return path.every(({ certificate, facts: { usages, hasMore, intermediatesMax } }, index) => {
     const allows = usages === undefined || usages.some((id) => id === anyUsage || id === usageFor[purpose]);
@@ -100,7 +100,7 @@ function isSame(one: Link, other: Link): boolean {
   return one.certificate.raw.equals(other.certificate.raw);
 }
 
-/** Leaves out blocks of "TRUSTED CERTIFICATE": they may say for which purposes they are not to be trusted. */
+/** Parses the trusted CAs. Skips "TRUSTED CERTIFICATE" blocks, because they may mark a CA as untrusted for some purposes. */
 function authoritiesIn(ca: string | Uint8Array | undefined): readonly Link[] {
   if (ca === undefined) return nodeRoots().flatMap((pem) => linkOf(() => new X509Certificate(pem)));
   const text = typeof ca === "string" ? ca : Buffer.from(ca).toString("latin1");
@@ -108,13 +108,13 @@ function authoritiesIn(ca: string | Uint8Array | undefined): readonly Link[] {
   return blocks.flatMap((pem) => linkOf(() => new X509Certificate(pem)));
 }
 
-/** The roots that Node trusts, with those that the environment adds where this version of Node tells them. */
+/** Returns Node's default roots, including those added by the environment if this version of Node exposes them. */
 function nodeRoots(): readonly string[] {
   const { getCACertificates } = tls as { getCACertificates?: (type: "default") => readonly string[] };
   return getCACertificates?.("default") ?? tls.rootCertificates;
 }
 
-/** Empty for a certificate that cannot be read, which therefore counts for nothing. */
+/** Returns the parsed certificate as a one-element array, or an empty array if it cannot be parsed. */
 function linkOf(read: () => X509Certificate): readonly Link[] {
   try {
     const certificate = read();

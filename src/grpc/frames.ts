@@ -1,7 +1,6 @@
 /**
- * gRPC over HTTP/2, for clients and among members: messages in their frames (one byte that says whether the message is
- * compressed, four bytes of length, the message), and the headers that begin and end a call. Messages are copied once
- * on their way out and not at all on their way in.
+ * gRPC framing over HTTP/2, for clients and peers: length-prefixed messages (a 1-byte compressed flag, a 4-byte length, the message), and
+ * the headers and trailers of a call. Outgoing messages are copied once, and incoming messages are not copied.
  */
 import { isUtf8 } from "node:buffer";
 import { gunzipSync } from "node:zlib";
@@ -12,17 +11,17 @@ import { Code, WireError, type WireStatus } from "../../proto/status.js";
 import type { FieldMap } from "../http2/headers.js";
 import { KeptBytes } from "../http2/kept-bytes.js";
 
-/** What stands before each message. */
+/** Size of the prefix of each message. */
 export const frameHeaderBytes = 5;
 
 export interface MessageReaderOptions {
-  /** Value of `grpc-encoding`, undefined when the caller sent none. */
+  /** Value of `grpc-encoding`, or undefined if the header is absent. */
   readonly encoding: string | undefined;
-  /** Longest message, before and after decompression. */
+  /** Maximum message size, before and after decompression. */
   readonly bytesMax: number;
 }
 
-/** Bytes go in with {@link push}, messages come out of {@link next}. A message that is too long fails at its header. */
+/** Splits a byte stream into messages: call {@link push}, then {@link next}. An oversized message fails as soon as its header arrives. */
 export class MessageReader {
   private readonly options: MessageReaderOptions;
   private readonly bytes = new KeptBytes();
@@ -36,14 +35,14 @@ export class MessageReader {
     this.bytes.add(chunk, view.length < frameHeaderBytes ? 0 : frameHeaderBytes + view.readUInt32BE(1));
   }
 
-  /** Bytes of a message that has not arrived completely. */
+  /** Number of buffered bytes that have not been returned as messages. */
   get leftBytes(): number {
     return this.bytes.length;
   }
 
   /**
-   * The next whole message, a view of what was pushed; undefined when it has not arrived yet. Throws a WireError in etcd's
-   * words.
+   * Returns the next complete message as a view of the pushed bytes, or undefined if it has not arrived. Throws a WireError with etcd's
+   * message.
    */
   next(): Uint8Array | undefined {
     const { view } = this.bytes;
@@ -60,10 +59,7 @@ export class MessageReader {
     return inflate(view.readUInt8(0), message, this.options);
   }
 
-  /**
-   * To be called when no message is taken for now: copies what is left, so that it does not keep the received buffer
-   * alive.
-   */
+  /** Copies the remaining bytes so that they do not keep the receive buffer alive. Call it when no more messages will be read for now. */
   keep(): void {
     this.bytes.keep();
   }
@@ -94,42 +90,42 @@ function inflateFailure(cause: unknown, bytesMax: number) {
   return { code: Code.INTERNAL, message: `grpc: failed to decompress the message: ${message}` };
 }
 
-/** The error for an encoding that {@link MessageReader} cannot undo; undefined when it can. */
+/** Returns the error for an encoding that {@link MessageReader} cannot decompress, or undefined if it is supported. */
 export function encodingProblem(encoding: string | undefined): WireError | undefined {
   if (encoding === undefined || encoding === "identity" || encoding === "gzip") return undefined;
   const message = `grpc: Decompressor is not installed for grpc-encoding ${JSON.stringify(encoding)}`;
   return new WireError({ code: Code.UNIMPLEMENTED, message });
 }
 
-/** What the generated code offers for each message. */
+/** The interface of a generated protobuf message type. */
 export interface Codec<Message> {
   encode(message: Message, writer: BinaryWriter): BinaryWriter;
   decode(reader: BinaryReader): Message;
 }
 
-/** For messages that are passed on unread: {@link decodeMessage} gives their bytes. */
+/** Codec for messages that are forwarded without decoding. {@link decodeMessage} returns their raw bytes. */
 export const verbatim: Codec<Uint8Array> = {
   encode: (bytes, writer) => writer.raw(bytes),
   decode: () => {
-    throw new TypeError("a reader does not show its bytes: use decodeMessage");
+    throw new TypeError("the verbatim codec cannot decode from a reader: use decodeMessage");
   },
 };
 
 const frameHeader = new Uint8Array(frameHeaderBytes);
 
-/** A message in its frame. */
+/** Encodes a message with its frame header. */
 export function encodeFrame<Message>(codec: Codec<Message>, message: Message): Uint8Array {
   const frame = encoded((writer) => codec.encode(message, writer.raw(frameHeader)));
   new DataView(frame.buffer, frame.byteOffset).setUint32(1, frame.length - frameHeader.length);
   return frame;
 }
 
-/** Copying this much costs less than writing it in parts. */
+/** Up to this size, concatenating the chunks is cheaper than writing them separately. */
 const copiedBytesMax = 4 * 1024;
-/** gRPC for Go has the same limit. */
+/** grpc-go has the same limit. */
 const messageBytesMax = 2 ** 31 - 1;
 
-/** A message that was encoded in pieces, in its frame. Throws a WireError if it is longer than a message can be. */
+/** Frames a message that was encoded in chunks. Throws a WireError if it exceeds the maximum message size. */
 export function frameOfPieces(pieces: readonly Uint8Array[]): readonly Uint8Array[] {
   const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
   if (bytes > messageBytesMax) {
@@ -141,14 +137,17 @@ export function frameOfPieces(pieces: readonly Uint8Array[]): readonly Uint8Arra
   return bytes <= copiedBytesMax ? [Buffer.concat([header, ...pieces])] : [header, ...pieces];
 }
 
-/** Fills the first {@link frameHeaderBytes} bytes of a frame that was made with room for them. `restBytes` are sent after `frame`. */
+/**
+ * Writes the header into the first {@link frameHeaderBytes} bytes of `frame`, which must be reserved for it. `restBytes` is the size of any
+ * part of the message that is sent after `frame`.
+ */
 export function writeFrameHeader(frame: Buffer, restBytes = 0): Buffer {
   frame[0] = 0;
   frame.writeUInt32BE(frame.length + restBytes - frameHeaderBytes, 1);
   return frame;
 }
 
-/** The message that `bytes` hold; its bytes fields are views of them. Throws an Error that says what is wrong. */
+/** Decodes a message, whose bytes fields are views of `bytes`. Throws an Error if the message is malformed. */
 export function decodeMessage<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   if (codec === verbatim) return bytes as Message;
   const reader = new BinaryReader(bytes);
@@ -158,13 +157,13 @@ export function decodeMessage<Message>(codec: Codec<Message>, bytes: Uint8Array)
   return message;
 }
 
-/** Why a message could not be decoded, in the words of Go's library where it has some. */
+/** Returns the message for a decoding error, matching Go's protobuf library where possible. */
 export function decodeProblem(error: unknown): string {
   if (error instanceof RangeError) return "unexpected EOF";
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Headers of the protocol itself, which are not metadata. */
+/** Protocol headers, which are not metadata. */
 const reserved: ReadonlySet<string> = new Set([
   "content-type",
   "te",
@@ -173,7 +172,7 @@ const reserved: ReadonlySet<string> = new Set([
   "grpc-accept-encoding",
 ]);
 
-/** Metadata by lower-case key, in order, from alternating names and values. */
+/** Parses alternating header names and values into metadata, by lowercase key and in order. */
 export function metadataOf(rawHeaders: readonly string[]): ReadonlyMap<string, readonly string[]> {
   const metadata = new Map<string, string[]>();
   for (let at = 0; at + 1 < rawHeaders.length; at += 2) {
@@ -186,19 +185,19 @@ export function metadataOf(rawHeaders: readonly string[]): ReadonlyMap<string, r
   return metadata;
 }
 
-/** Whether a header value, which comes as one character a byte, is valid UTF-8. */
+/** Whether a header value, given as latin1, is valid UTF-8. */
 export function isText(value: string): boolean {
   return isUtf8(Buffer.from(value, "latin1"));
 }
 
-/** Whether a content type means gRPC: `application/grpc`, alone or with a format after `+` or `;`. */
+/** Whether a content type is gRPC: `application/grpc`, optionally followed by `+` or `;` and a format. */
 export function isGrpcContentType(contentType: string): boolean {
   return /^application\/grpc(?:$|[+;])/i.test(contentType);
 }
 
 const unitMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
 
-/** Milliseconds of a `grpc-timeout`; undefined when it is malformed. */
+/** Parses a `grpc-timeout` header into ms. Returns undefined if it is malformed. */
 export function timeoutMsOf(header: string): number | undefined {
   const [, digits, unit = ""] = /^(\d{1,8})([HMSmun])$/.exec(header) ?? [];
   return digits === undefined ? undefined : Number(digits) * (unitMs[unit] ?? NaN);
@@ -206,19 +205,19 @@ export function timeoutMsOf(header: string): number | undefined {
 
 export const okStatus: WireStatus = { code: Code.OK, message: "" };
 
-/** What a response begins with: names and values by turns, like all lists of fields. */
+/** The headers of a response, as alternating names and values like all field lists. */
 export const responseFields: readonly string[] = [":status", "200", "content-type", "application/grpc"];
 
-/** Nearly every call ends with these. Header compression keeps the encoded form of an array that it has seen before. */
+/** The trailers of a successful call. A shared array lets the HPACK encoder reuse its cached encoding. */
 const okFields: readonly string[] = ["grpc-status", "0", "grpc-message", ""];
 
-/** What ends a response. Pass {@link okStatus} itself for a call that succeeded. */
+/** Returns the trailers for a status. Pass the {@link okStatus} object itself for a successful call. */
 export function statusFields(status: WireStatus): readonly string[] {
   if (status === okStatus) return okFields;
   return ["grpc-status", String(status.code), "grpc-message", percentEncode(status.message)];
 }
 
-/** The status that headers or trailers hold; undefined if they hold none. */
+/** Parses the gRPC status in headers or trailers. Returns undefined if there is none. */
 export function statusIn(headers: FieldMap): WireStatus | undefined {
   const { "grpc-status": code, "grpc-message": message = "" } = headers;
   if (code === undefined) return undefined;

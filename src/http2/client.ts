@@ -1,4 +1,4 @@
-/** The client's side of a connection: opens as many streams at a time as the server allows (RFC 9113 3.4, 5.1.2, 6.8). */
+/** The client side of an HTTP/2 connection. Opens as many concurrent streams as the server allows (RFC 9113 3.4, 5.1.2, 6.8). */
 
 import type { Duplex } from "node:stream";
 import { Connection, type ConnectionOptions, type Headers } from "./connection.js";
@@ -9,7 +9,7 @@ import { Stream } from "./stream.js";
 
 export class ClientConnection extends Connection {
   override readonly role = "client";
-  /** Requests that wait until the server allows another stream. */
+  /** Requests queued until the server allows another stream. */
   private waiting: Waiting[] = [];
   private concurrentStreamsMax = Number.POSITIVE_INFINITY;
   private nextId = 1;
@@ -20,14 +20,14 @@ export class ClientConnection extends Connection {
     this.sendSettings([[setting.enablePush, 0]]);
   }
 
-  /** Whether another request can begin. */
+  /** Whether a new request can be started. */
   get takesRequests(): boolean {
     return !this.hasEnded && !this.isLeaving && this.nextId <= int31Max;
   }
 
-  /** Begins a request with these fields. Throws if the connection takes no more requests. */
+  /** Starts a request with these header fields. Throws if the connection does not accept new requests. */
   request(fields: readonly string[]): Stream {
-    if (!this.takesRequests) throw new Error("the connection takes no more requests");
+    if (!this.takesRequests) throw new Error("the connection does not accept new requests");
     const stream = new Stream(this);
     this.waiting.push({ stream, fields });
     this.openNext();
@@ -53,7 +53,7 @@ export class ClientConnection extends Connection {
   }
 
   protected override receiveFirstHeaders({ streamId }: Headers): void {
-    if (this.isIdle(streamId)) throw protocolError("headers of a stream that was not asked for");
+    if (this.isIdle(streamId)) throw protocolError("HEADERS on a stream that the client did not open");
     this.receiveLate(streamId, "headers");
   }
 
@@ -62,7 +62,7 @@ export class ClientConnection extends Connection {
     for (const { stream } of Array.from(this.waiting)) stream.refuse(last.reason);
     for (const stream of Array.from(this.streams.values())) {
       if (stream.id <= last.lastStreamId) continue;
-      // A server that answers it all the same must not cost the others their answers.
+      // Mark the stream as reset, so that a late response to it does not fail the whole connection.
       this.past.reset(stream.id);
       stream.refuse(last.reason);
     }
@@ -72,7 +72,7 @@ export class ClientConnection extends Connection {
   protected override applySetting(each: Setting): void {
     super.applySetting(each);
     const [id, value] = each;
-    if (id === setting.enablePush && value !== 0) throw protocolError("a server cannot have pushed streams allowed");
+    if (id === setting.enablePush && value !== 0) throw protocolError("a server must not set SETTINGS_ENABLE_PUSH");
     if (id !== setting.maxConcurrentStreams) return;
     this.concurrentStreamsMax = value;
     this.openNext();

@@ -1,11 +1,10 @@
 /**
- * One HTTP/2 connection (RFC 9113) over any duplex stream: the rules for both sides, and the error codes for breaking
- * them. What only one side does is in server.ts and client.ts. Nothing here knows of gRPC.
+ * An HTTP/2 connection (RFC 9113) over any duplex stream: the protocol rules and error codes common to both roles. Role-specific logic is
+ * in server.ts and client.ts. This module is independent of gRPC.
  *
- * `node:http2` would do the same with faults that clients notice: it resets calls that fail after their request was
- * complete, which Node's clients count until they drop the connection; it ends a connection on which many calls are
- * cancelled; now and then a reset never returns while the connection ends, and blocks the process; and it halves the
- * rate of small reads.
+ * `node:http2` is not used because of problems that affect clients. It resets calls that fail after their request was complete, and Node's
+ * clients count those resets until they drop the connection. It closes a connection on which many calls are cancelled. A reset during
+ * connection shutdown occasionally never returns, which blocks the process. It also halves the throughput of small reads.
  */
 import type { Duplex } from "node:stream";
 import { IdleFrames, OutputSchedule, ReceiveWindow } from "./flow-control.js";
@@ -44,34 +43,34 @@ import {
 import type { End, Stream, StreamHost } from "./stream.js";
 
 export interface ConnectionOptions {
-  /** How much the other side may send on a stream before it is read, and on all streams together before it has arrived. */
+  /** Receive windows. The stream window is replenished when data is read, and the connection window when data arrives. */
   readonly streamWindowBytes: number;
   readonly connectionWindowBytes: number;
-  /** Longest headers of a message: names, values, and 32 bytes for each field. The other side is told. */
+  /** Maximum header list size: names, values, and 32 bytes per field. Advertised in SETTINGS. */
   readonly headerListBytesMax: number;
-  /** The other side has sent its settings, and so speaks HTTP/2. Called once. */
+  /** Called once, on the peer's first SETTINGS frame, which confirms that it uses HTTP/2. */
   readonly onGreeting?: () => void;
-  /** The other side has pinged. The answer is already on its way. */
+  /** Called on a PING from the peer. The ack is already queued. */
   readonly onPing?: () => void;
-  /** The other side takes no more requests; those that it has begun with go on. `reason` is for people. */
+  /** Called on GOAWAY: the peer accepts no new requests, but finishes those in progress. `reason` is human-readable. */
   readonly onLeave?: (reason: string) => void;
   /**
-   * Whether the other side has yet to take something of what was written. As long as that is so, a connection that has
-   * ended is not cut: whoever says it watches that it comes to an end. By default the last frames have half a minute.
+   * Whether the peer has yet to receive some of the written data. While this returns true, an ended connection is not destroyed, so the
+   * caller must enforce its own timeout. By default, the last frames have 30 seconds to be sent.
    */
   readonly hasRest?: () => boolean;
-  /** The socket is gone. `failure` says for people what went wrong, if anything did. */
+  /** Called when the socket has closed. `failure` is a human-readable error, if there was one. */
   readonly onClose: (failure: string | undefined) => void;
 }
 
-/** Headers that begin a message, or end it. */
+/** The headers or trailers of a message. */
 export interface Headers {
   readonly streamId: number;
-  /** The same array as before if the bytes are the same. */
+  /** Identical header blocks yield the same array. */
   readonly fields: readonly string[] | "too large";
   readonly end: End;
   readonly dependsOnItself: boolean;
-  /** Memory that the headers take as long as their stream is open. */
+  /** Memory used by the headers while their stream is open. */
   readonly costBytes: number;
 }
 
@@ -82,9 +81,9 @@ export abstract class Connection implements StreamHost {
   protected readonly options: ConnectionOptions;
   protected readonly streams = new Map<number, Stream>();
   protected readonly past = new PastStreams();
-  /** What the other side takes on each new stream before it says more. */
+  /** The initial send window of each new stream. */
   protected sendWindowBytes = windowBytesDefault;
-  /** One side has sent GOAWAY: the connection ends with its last stream. */
+  /** True once either side has sent GOAWAY. The connection ends with its last stream. */
   protected isLeaving = false;
   private readonly socket: FrameSocket;
   private readonly blocks = new HeaderBlocks();
@@ -93,7 +92,7 @@ export abstract class Connection implements StreamHost {
   private readonly schedule: OutputSchedule;
   private readonly window: ReceiveWindow;
   private readonly idle = new IdleFrames();
-  /** Streams with something to report to their listeners. */
+  /** Streams with pending events for their listeners. */
   private eventful: Stream[] = [];
   private isReading = false;
   private hasSettings = false;
@@ -110,7 +109,7 @@ export abstract class Connection implements StreamHost {
       onBroken: ({ code, message }) => this.sendAway(code, message),
       onWritten: () => this.schedule.run(),
       hasRest: () => options.hasRest?.() === true,
-      onLeft: () => this.end("the other side closed the connection"),
+      onLeft: () => this.end("the peer closed the connection"),
       onClose: (failure) => {
         this.failStreams(failure ?? "the connection was closed");
         options.onClose(failure);
@@ -123,46 +122,46 @@ export abstract class Connection implements StreamHost {
     });
   }
 
-  /** Frames with headers or data that this side has sent. */
+  /** Number of HEADERS and DATA frames sent. */
   get messageFramesSent(): number {
     return this.messageFrames;
   }
 
-  /** Bytes that the system has taken so far. */
+  /** Total bytes flushed to the OS. */
   get takenBytes(): number {
     return this.writer.takenBytes;
   }
 
-  /** Bytes that the system has not taken yet, because the other side does not read. */
+  /** Bytes not yet flushed to the OS, because the peer is not reading. */
   get waitingBytes(): number {
     return this.writer.waitingBytes;
   }
 
-  /** Whether the connection takes no more streams. */
+  /** Whether the connection has ended and accepts no more streams. */
   get hasEnded(): boolean {
     return this.socket.hasEnded;
   }
 
-  /** Asks the other side for a sign of life. `answered` is never called if there is none. */
+  /** Sends a PING, and calls `answered` when the ack arrives. Without an ack, the callback is never called. */
   ping(answered: () => void): void {
     this.writer.frame({ type: frameType.ping, flags: 0, streamId: 0 }, this.pings.add(answered));
   }
 
-  /** Tells the other side what it did wrong, and ends the connection. */
+  /** Sends GOAWAY with an error code and message, and ends the connection. */
   sendAway(code: number, message: string): void {
     if (this.hasEnded) return;
     this.writeGoAway(this.lastReceivedId, code, message);
     this.end(`${nameOfCode(code)}: ${message}`);
   }
 
-  /** Ends all streams now, and the connection once the other side has heard of it. */
+  /** Fails all streams immediately, sends GOAWAY, and closes the connection once it is flushed. */
   leave(reason: string): void {
     if (this.hasEnded) return;
     this.writeGoAway(this.lastReceivedId, errorCode.noError);
     this.end(reason);
   }
 
-  /** Ends the connection and all streams now. */
+  /** Destroys the connection and fails all streams immediately. */
   destroy(reason = "the connection was closed"): void {
     this.socket.destroy(reason);
     this.failStreams(reason);
@@ -197,7 +196,7 @@ export abstract class Connection implements StreamHost {
   }
 
   hasAnswered(_stream: Stream): void {
-    // For a client nothing is over: its answer is still to come.
+    // Nothing to do for a client, which is still waiting for the response.
   }
 
   isDone(stream: Stream): void {
@@ -206,19 +205,19 @@ export abstract class Connection implements StreamHost {
     this.endIfDone();
   }
 
-  /** The last stream that the other side has opened, for GOAWAY. */
+  /** The id of the last stream that the peer opened, for GOAWAY. */
   protected abstract get lastReceivedId(): number;
-  /** Whether no stream with this number has been opened yet. */
+  /** Whether the stream with this id has not been opened yet. */
   protected abstract isIdle(streamId: number): boolean;
-  /** Whether the other side may reset the stream, be it open or not. */
+  /** Whether the peer is allowed to reset this stream, open or not. */
   protected abstract mayBeReset(streamId: number): boolean;
-  /** Headers of a stream that is not open. */
+  /** Handles headers for a stream that is not open. */
   protected abstract receiveFirstHeaders(headers: Headers): void;
-  /** Headers of an open stream. Returns the error code if there is something wrong with them. */
+  /** Handles headers for an open stream. Returns an error code if they are invalid. */
   protected receiveMoreHeaders(stream: Stream, { fields, end }: Headers): number | undefined {
     return stream.receiveHeaders(fields, end);
   }
-  /** GOAWAY: the other side takes no more streams, and has done nothing for those after `lastStreamId`. */
+  /** Handles GOAWAY: the peer accepts no new streams, and has not processed those after `lastStreamId`. */
   protected abstract receiveLeave(last: GoAway): void;
 
   protected applySetting([id, value]: Setting): void {
@@ -231,7 +230,7 @@ export abstract class Connection implements StreamHost {
     }
   }
 
-  /** Sends the settings with which each side begins. */
+  /** Sends the initial SETTINGS frame. */
   protected sendSettings(settings: readonly Setting[]): void {
     const { streamWindowBytes, connectionWindowBytes, headerListBytesMax } = this.options;
     const common: readonly Setting[] = [
@@ -249,12 +248,12 @@ export abstract class Connection implements StreamHost {
     this.writer.frame({ type: frameType.goAway, flags: 0, streamId: 0 }, payload);
   }
 
-  /** Takes headers or data of a stream that is over. */
+  /** Handles headers or data for a closed stream. */
   protected receiveLate(streamId: number, what: "headers" | "data"): void {
     if (this.past.judge(streamId, what) === "reset") this.resetStream(streamId, errorCode.streamClosed);
   }
 
-  /** Frames may still come for the stream, and are ignored. */
+  /** Sends RST_STREAM. Frames that still arrive for the stream are ignored. */
   protected resetStream(streamId: number, code: number): void {
     this.past.reset(streamId);
     this.writer.number(frameType.resetStream, streamId, code);
@@ -274,10 +273,7 @@ export abstract class Connection implements StreamHost {
     this.pings.clear();
   }
 
-  /**
-   * Calls the listeners of streams, after all received frames have been processed: a listener may do anything to any
-   * stream.
-   */
+  /** Calls the stream listeners. Runs after all received frames have been processed, because a listener may modify any stream. */
   protected notifyListeners(): void {
     this.isReading = false;
     const { eventful } = this;
@@ -292,7 +288,7 @@ export abstract class Connection implements StreamHost {
 
   private receive(frame: Frame): void {
     this.isReading = true;
-    if (!this.hasSettings && !isGreeting(frame)) throw protocolError("the first frame holds no settings");
+    if (!this.hasSettings && !isGreeting(frame)) throw protocolError("the first frame must be SETTINGS");
     this.blocks.mustContinue(frame);
     switch (frame.type) {
       case frameType.data:
@@ -308,7 +304,7 @@ export abstract class Connection implements StreamHost {
       case frameType.settings:
         return this.receiveSettings(frame);
       case frameType.pushPromise:
-        throw protocolError("a pushed stream, which was not agreed on");
+        throw protocolError("unexpected PUSH_PROMISE: server push is disabled");
       case frameType.ping:
         return this.receivePing(frame);
       case frameType.goAway:
@@ -323,7 +319,7 @@ export abstract class Connection implements StreamHost {
 
   private receiveData(frame: Frame): void {
     const { streamId, payload, flags } = frame;
-    if (this.isIdle(streamId)) throw protocolError("data of a stream that is not open");
+    if (this.isIdle(streamId)) throw protocolError("DATA on an idle stream");
     this.window.receive(payload.length);
     const data = unpadded(frame);
     const end = endIn(flags);
@@ -338,7 +334,7 @@ export abstract class Connection implements StreamHost {
     if (block === undefined) return;
     this.idle.clear();
     const { streamId, flags, dependsOn } = block;
-    // Headers are decoded even if they are not wanted, or the table that both sides keep would differ.
+    // Decode even unwanted headers, to keep the HPACK table in sync with the peer.
     const fields = this.decode(block.bytes);
     const costBytes = costOf(fields, block.bytes.length);
     const headers = { streamId, fields, end: endIn(flags), dependsOnItself: dependsOn === streamId, costBytes };
@@ -361,13 +357,13 @@ export abstract class Connection implements StreamHost {
     const fault = priorityFault(frame);
     if (fault === undefined) return;
     const stream = this.streams.get(frame.streamId);
-    if (stream === undefined) throw new ConnectionError(fault, "a priority that cannot be");
+    if (stream === undefined) throw new ConnectionError(fault, "invalid PRIORITY frame");
     this.resetIfWrong(stream, fault);
   }
 
   private receiveReset(frame: Frame): void {
     const { streamId } = frame;
-    if (!this.mayBeReset(streamId)) throw protocolError("a reset of a stream that is not open");
+    if (!this.mayBeReset(streamId)) throw protocolError("RST_STREAM on an idle stream");
     const code = readReset(frame);
     this.past.resetByOther(streamId);
     this.streams.get(streamId)?.receiveReset(code);
@@ -375,8 +371,8 @@ export abstract class Connection implements StreamHost {
 
   private receiveSettings(frame: Frame): void {
     this.idle.add();
-    if (frame.streamId !== 0) throw protocolError("settings of a stream");
-    if ((frame.flags & flag.ack) !== 0) return mustHold(frame.payload, 0, "an acknowledgement of settings");
+    if (frame.streamId !== 0) throw protocolError("SETTINGS with a nonzero stream id");
+    if ((frame.flags & flag.ack) !== 0) return mustHold(frame.payload, 0, "SETTINGS ack");
     for (const each of readSettings(frame)) this.applySetting(each);
     this.writer.frame({ type: frameType.settings, flags: flag.ack, streamId: 0 }, nothing);
     if (this.hasSettings) return;
@@ -386,8 +382,8 @@ export abstract class Connection implements StreamHost {
 
   private receivePing({ streamId, flags, payload }: Frame): void {
     this.idle.add();
-    if (streamId !== 0) throw protocolError("a ping of a stream");
-    mustHold(payload, 8, "a ping");
+    if (streamId !== 0) throw protocolError("PING with a nonzero stream id");
+    mustHold(payload, 8, "PING");
     if ((flags & flag.ack) !== 0) return this.pings.answer(payload);
     this.writer.frame({ type: frameType.ping, flags: flag.ack, streamId: 0 }, payload);
     this.options.onPing?.();
@@ -401,10 +397,10 @@ export abstract class Connection implements StreamHost {
 
   private receiveWindowUpdate(frame: Frame): void {
     const { streamId } = frame;
-    if (streamId !== 0 && this.isIdle(streamId)) throw protocolError("a window of a stream that is not open");
+    if (streamId !== 0 && this.isIdle(streamId)) throw protocolError("WINDOW_UPDATE on an idle stream");
     const more = readWindowUpdate(frame);
     if (streamId === 0) {
-      if (more === 0) throw protocolError("a window is widened by nothing");
+      if (more === 0) throw protocolError("WINDOW_UPDATE with an increment of 0");
       if (!this.schedule.widen(more)) throw tooWide();
       return;
     }
@@ -414,9 +410,9 @@ export abstract class Connection implements StreamHost {
     else if (!stream.widenSendWindow(more)) this.resetIfWrong(stream, errorCode.flowControlError);
   }
 
-  /** Resets a stream if there is an error code for it. */
+  /** Resets the stream if `code` is defined. */
   private resetIfWrong(stream: Stream, code: number | undefined): void {
-    if (code !== undefined) stream.reset(code, `the other side broke the protocol: ${nameOfCode(code)}`);
+    if (code !== undefined) stream.reset(code, `the peer violated the protocol: ${nameOfCode(code)}`);
   }
 }
 
@@ -428,12 +424,12 @@ function endIn(flags: number): End {
 
 const pingBytes = 8;
 
-/** Pings of this side that wait for their answers (RFC 9113 6.7). */
+/** Sent pings that have not been acknowledged (RFC 9113 6.7). */
 export class Pings {
   private count = 0;
   private readonly waiting = new Map<number, () => void>();
 
-  /** The payload of a new ping. */
+  /** Registers a ping and returns its payload. */
   add(answered: () => void): Buffer {
     this.count += 1;
     this.waiting.set(this.count, answered);
@@ -442,7 +438,7 @@ export class Pings {
     return payload;
   }
 
-  /** An answer has come. One without a ping is ignored. */
+  /** Handles a PING ack. An unsolicited ack is ignored. */
   answer(payload: Buffer): void {
     const count = payload.readUInt16BE(0) === 0 ? payload.readUIntBE(2, 6) : 0;
     const answered = this.waiting.get(count);
@@ -450,7 +446,7 @@ export class Pings {
     answered?.();
   }
 
-  /** No answers will come any more. */
+  /** Discards all pending pings. */
   clear(): void {
     this.waiting.clear();
   }

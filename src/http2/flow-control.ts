@@ -1,22 +1,19 @@
 /**
- * Who may send how much: streams take turns frame by frame, within what the other side and the system take (RFC 9113
- * 5.2). How large the windows are is up to those who open a connection: see `streamWindowBytes` in its options.
+ * HTTP/2 flow control (RFC 9113 5.2). Streams send frames round-robin, limited by the peer's windows and the socket buffer. The creator of
+ * a connection chooses the window sizes: see `streamWindowBytes` in its options.
  */
 import type { FrameWriter } from "./frames.js";
 import { KeptBytes } from "./kept-bytes.js";
 import { ConnectionError, errorCode, framePayloadBytes, int31Max, windowBytesDefault } from "./protocol.js";
 import type { Stream } from "./stream.js";
 
-/**
- * With more than this waiting in the socket no stream sends, so that a short answer does not wait behind all of a long
- * one.
- */
+/** Streams stop sending while this much is buffered in the socket, so that a short response is not queued behind all of a long one. */
 const aheadBytesMax = 256 * 1024;
 
 /** Decides which stream sends next. */
 export class OutputSchedule {
   private readonly writer: FrameWriter;
-  /** Streams with data, in the order of their turns. */
+  /** Streams with data to send, in round-robin order. */
   private readonly ready = new Set<Stream>();
   private windowBytes = windowBytesDefault;
 
@@ -24,13 +21,13 @@ export class OutputSchedule {
     this.writer = writer;
   }
 
-  /** The stream has something to send, which leaves now if there is room. */
+  /** Schedules a stream with output, which is sent immediately if flow control allows. */
   add(stream: Stream): void {
     if (!stream.canSend || this.ready.has(stream)) return;
-    // The end of a stream takes no room in any window.
+    // END_STREAM without data does not count against any window.
     if (!stream.hasData) return void stream.sendFrame(0);
     this.ready.add(stream);
-    // If other streams are waiting, there is no room.
+    // If other streams are already waiting, the connection is blocked.
     if (this.ready.size === 1) this.run();
   }
 
@@ -38,7 +35,7 @@ export class OutputSchedule {
     this.ready.delete(stream);
   }
 
-  /** Widens the connection's window. False if it would exceed the longest that is allowed. */
+  /** Increases the connection's send window. Returns false if it exceeds the maximum. */
   widen(bytes: number): boolean {
     this.windowBytes += bytes;
     if (this.windowBytes > int31Max) return false;
@@ -46,9 +43,9 @@ export class OutputSchedule {
     return true;
   }
 
-  /** Lets streams send as long as there is room. */
+  /** Sends frames until the window or the socket buffer is exhausted. */
   run(): void {
-    // A stream that is deleted from the set and added again comes after all others.
+    // Deleting a stream from the set and adding it again moves it to the end.
     for (const stream of this.ready) {
       if (this.windowBytes === 0 || this.writer.waitingBytes >= aheadBytesMax) return;
       this.ready.delete(stream);
@@ -61,70 +58,71 @@ export class OutputSchedule {
   }
 }
 
-/** So many in so short a time, without a message in between. Honest clients send a handful, and a ping now and then. */
+/** At most `idleFramesMax` frames per `idleMsMin` without a message in between. Normal clients send a handful, and an occasional ping. */
 const idleFramesMax = 1_000;
 const idleMsMin = 10_000;
 
-/** Limits frames that bring nothing: each costs its sender little, and this side time (RFC 9113 10.5). */
+/** Rate-limits frames that carry no message data, which are cheap to send but cost CPU to process (RFC 9113 10.5). */
 export class IdleFrames {
   private count = 0;
   private sinceMs = performance.now();
 
-  /** Throws a ConnectionError when there are too many. */
+  /** Counts a frame. Throws a ConnectionError if there are too many. */
   add(): void {
     this.count += 1;
     if (this.count <= idleFramesMax) return;
     const nowMs = performance.now();
     if (nowMs - this.sinceMs < idleMsMin) {
-      throw new ConnectionError(errorCode.enhanceYourCalm, "too many frames that bring nothing");
+      throw new ConnectionError(errorCode.enhanceYourCalm, "too many control or empty frames");
     }
     this.sinceMs = nowMs;
     this.count = 0;
   }
 
-  /** A frame with a part of a message has come. */
+  /** Resets the count when a frame with message data arrives. */
   clear(): void {
     this.count = 0;
   }
 }
 
 /**
- * Data makes room for more when it has arrived, not when it is read: a stream that nobody reads must not hold up the
- * others. Only while more than this is unread on all streams together, the window stays closed.
+ * The connection window is replenished when data arrives, not when it is read, so that an unread stream cannot block the others. It stays
+ * closed only while the unread data of all streams exceeds this limit.
  */
 const unreadBytesMax = 64 * 1024 * 1024;
 
-/** What the other side may still send on a connection (RFC 9113 5.2). */
+/** The receive window of a connection (RFC 9113 5.2). */
 export class ReceiveWindow {
   private readonly fullBytes: number;
   private readonly widen: (bytes: number) => void;
   private leftBytes: number;
-  /** Received, and not yet given back to the window. */
+  /** Bytes received but not yet returned to the window. */
   private receivedBytes = 0;
   private unreadBytes = 0;
 
-  /** `widen` tells the other side that it may send so much more. */
+  /** `widen` sends a WINDOW_UPDATE with the given increment. */
   constructor(fullBytes: number, widen: (bytes: number) => void) {
     this.fullBytes = fullBytes;
     this.widen = widen;
     this.leftBytes = fullBytes;
   }
 
-  /** Counts a frame. Throws a ConnectionError if it is longer than the window. */
+  /** Counts a received frame. Throws a ConnectionError if it exceeds the window. */
   receive(bytes: number): void {
     this.leftBytes -= bytes;
-    if (this.leftBytes < 0) throw new ConnectionError(errorCode.flowControlError, "more data than the window allows");
+    if (this.leftBytes < 0)
+      throw new ConnectionError(errorCode.flowControlError, "DATA exceeds the flow-control window");
     this.receivedBytes += bytes;
     this.giveBack();
   }
 
-  /** Counts bytes that wait to be read, or as a negative number no longer do. */
+  /** Adjusts the count of unread bytes. `bytes` is negative when data is read or dropped. */
   countUnread(bytes: number): void {
     this.unreadBytes += bytes;
     if (bytes < 0) this.giveBack();
   }
 
-  /** Widens the window by half of it at a time, and not for each frame. */
+  /** Sends a WINDOW_UPDATE once half the window is used, not for each frame. */
   private giveBack(): void {
     const bytes = this.receivedBytes;
     if (bytes < this.fullBytes / 2 || this.unreadBytes > unreadBytesMax) return;
@@ -134,10 +132,7 @@ export class ReceiveWindow {
   }
 }
 
-/**
- * Data of a stream that has not been read yet: in the pieces in which it came, or in memory of its own once it has to
- * wait.
- */
+/** The unread data of a stream. It stays in the received chunks until it has to wait, and is then copied to its own buffer. */
 export class UnreadData {
   private pieces: Buffer[] = [];
   private readonly kept = new KeptBytes();
@@ -146,19 +141,19 @@ export class UnreadData {
     this.pieces.push(piece);
   }
 
-  /** The next piece, no longer than a frame. */
+  /** Returns the next chunk, which is at most one frame long. */
   next(): Buffer | undefined {
     const { length } = this.kept;
     return length === 0 ? this.pieces.shift() : this.kept.take(Math.min(length, framePayloadBytes));
   }
 
-  /** To be called when nobody reads for now. */
+  /** Copies the data out of the receive buffers. Call it when the data will not be read for now. */
   keep(): void {
     for (const piece of this.pieces.splice(0)) this.kept.add(piece);
     this.kept.keep();
   }
 
-  /** Drops everything, and returns how many bytes there were. */
+  /** Drops all data, and returns its size in bytes. */
   drop(): number {
     const keptBytes = this.kept.take(this.kept.length).length;
     return this.pieces.splice(0).reduce((sum, { length }) => sum + length, keptBytes);

@@ -1,4 +1,7 @@
-/** Frames over a duplex socket: reads no faster than the other side does, and closes so that the last frames still arrive. */
+/**
+ * Reads and writes frames on a duplex socket. Stops reading while the peer is not reading, and closes gracefully so that the last frames
+ * arrive.
+ */
 
 import type { Duplex } from "node:stream";
 import { type Frame, FrameReader, FrameWriter } from "./frames.js";
@@ -7,25 +10,25 @@ import { ConnectionError } from "./protocol.js";
 export interface FrameSocketEvents {
   /** May throw a ConnectionError. */
   onFrame(frame: Frame): void;
-  /** All frames that have arrived were processed. */
+  /** Called after all received frames have been processed. */
   onRead(): void;
-  /** The other side broke the protocol. Nothing more is read. */
+  /** Called on a protocol violation by the peer. Nothing more is read. */
   onBroken(error: ConnectionError): void;
-  /** Whether the other side has yet to take something, as far as is known. Asked before a socket that has ended is cut. */
+  /** Whether the peer is known to have data left to receive. Checked before an ended socket is destroyed. */
   hasRest(): boolean;
-  /** The system has taken what was written. */
+  /** Called when written data has been flushed to the OS. */
   onWritten(): void;
-  /** The other side has closed the connection. */
+  /** Called when the peer has closed the connection. */
   onLeft(): void;
-  /** The socket is gone. `failure` says for people what went wrong, if anything did. */
+  /** Called when the socket has closed. `failure` is a human-readable error, if there was one. */
   onClose(failure: string | undefined): void;
 }
 
-/** With more than this waiting to be sent, nothing is read: the other side asks for answers that it does not read. */
+/** Reading pauses while more than this is unsent, because the peer is sending requests without reading the responses. */
 const unsentBytesMax = 1024 * 1024;
-/** How long the last frames may take to leave. */
+/** Timeout for flushing the last frames. */
 const lastFramesMsMax = 30_000;
-/** How long the other side may then take to close the connection. */
+/** Timeout for the peer to close the connection after the flush. */
 const closeMsMax = 1_000;
 
 export class FrameSocket {
@@ -38,7 +41,7 @@ export class FrameSocket {
   private isEnded = false;
   private isHeld = false;
 
-  /** `from` is the role of the other side. */
+  /** `from` is the peer's role. */
   constructor(socket: Duplex, from: "client" | "server", events: FrameSocketEvents) {
     this.socket = socket;
     this.events = events;
@@ -58,7 +61,7 @@ export class FrameSocket {
     return this.isEnded;
   }
 
-  /** Closes the connection after what was written. What still arrives is ignored. */
+  /** Closes the connection after flushing the written data. Further input is ignored. */
   end(reason?: string): void {
     if (this.isEnded) return;
     this.isEnded = true;
@@ -69,7 +72,7 @@ export class FrameSocket {
     this.socket.resume();
   }
 
-  /** Closes the connection now. */
+  /** Closes the connection immediately. */
   destroy(reason?: string): void {
     this.failure ??= reason;
     this.isEnded = true;
@@ -103,13 +106,13 @@ export class FrameSocket {
 
   private destroyIn(ms: number): void {
     clearTimeout(this.closeTimer);
-    // A process that has nothing else to do may end before.
+    // The timer must not keep the process alive.
     if (!this.socket.destroyed) this.closeTimer = setTimeout(() => this.cut(ms), ms).unref();
   }
 
   /**
-   * Cuts the connection, unless the other side is still reading. It would lose the rest, even if the system has all of
-   * it: a closed socket answers the next window with a reset.
+   * Destroys the socket, unless the peer is still reading. The peer would lose the remaining data even if it is all in the kernel, because
+   * a closed socket responds to the next WINDOW_UPDATE with a TCP reset.
    */
   private cut(ms: number): void {
     if (this.events.hasRest()) this.destroyIn(ms);

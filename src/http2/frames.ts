@@ -1,4 +1,4 @@
-/** Frames (RFC 9113 4 and 6): cut from a stream of bytes, written to a socket, and what those hold that carry no message. */
+/** HTTP/2 frames (RFC 9113 4 and 6): the frame reader, the frame writer, and the payloads of control frames. */
 import type { Duplex } from "node:stream";
 import {
   ConnectionError,
@@ -15,23 +15,23 @@ export interface Frame {
   readonly type: number;
   readonly flags: number;
   readonly streamId: number;
-  /** A view of what arrived. */
+  /** A view of the receive buffer. */
   readonly payload: Buffer;
 }
 
 const none = Buffer.alloc(0);
 
-/** Cuts a stream of bytes into frames: bytes go in with {@link push}, frames come out of {@link next}. */
+/** Splits a byte stream into frames: call {@link push}, then {@link next}. */
 export class FrameReader {
-  /** What frames are cut from, and where the next one begins. */
+  /** The buffer being parsed, and the offset of the next frame. */
   private bytes: Buffer = none;
   private at = 0;
-  /** The beginning of an incomplete frame, in the parts in which it came. */
+  /** The received chunks of an incomplete frame. */
   private parts: Buffer[] = [];
   private partBytes = 0;
-  /** What came with the end of that frame, and after it. */
+  /** The rest of the chunk that completed that frame. */
   private later: Buffer = none;
-  /** So many bytes are needed to go on. Until then parts are not joined, so that each is copied once. */
+  /** Number of bytes needed to continue. Chunks are not joined until then, so that each is copied only once. */
   private wantedBytes: number;
   private awaitsPreface: boolean;
 
@@ -47,7 +47,7 @@ export class FrameReader {
       this.parts.push(chunk);
       return;
     }
-    // Only what completes the frame is joined: of a long message nearly everything stays where it arrived.
+    // Concatenate only the bytes that complete the frame, so that most of a long message is never copied.
     const isFirst = this.parts.length === 0;
     this.bytes = isFirst ? chunk : Buffer.concat([...this.parts, chunk.subarray(0, missingBytes)]);
     this.later = isFirst ? none : chunk.subarray(missingBytes);
@@ -56,7 +56,7 @@ export class FrameReader {
     this.partBytes = 0;
   }
 
-  /** The next whole frame; undefined when it has not arrived yet. Throws a ConnectionError for one that is too long. */
+  /** Returns the next complete frame, or undefined if it has not arrived. Throws a ConnectionError if the frame is too large. */
   next(): Frame | undefined {
     const { bytes } = this;
     if (bytes === none) return undefined;
@@ -67,7 +67,7 @@ export class FrameReader {
     if (length > framePayloadBytes) {
       throw new ConnectionError(
         errorCode.frameSizeError,
-        `a frame has ${length} bytes, more than ${framePayloadBytes}`,
+        `frame size ${length} exceeds the maximum of ${framePayloadBytes} bytes`,
       );
     }
     const begin = at + frameHeaderBytes;
@@ -83,18 +83,21 @@ export class FrameReader {
     };
   }
 
-  /** False while it is incomplete. Throws at the first wrong byte, so that clients with another protocol hear of it early. */
+  /**
+   * Consumes the client preface. Returns false while it is incomplete. Throws at the first wrong byte, so that clients of other protocols
+   * fail fast.
+   */
   private takePreface(): boolean {
     const length = Math.min(this.bytes.length, clientPreface.length);
     if (clientPreface.compare(this.bytes, 0, length, 0, length) !== 0) {
-      throw new ConnectionError(errorCode.protocolError, "the connection does not begin as HTTP/2 does");
+      throw new ConnectionError(errorCode.protocolError, "invalid HTTP/2 connection preface");
     }
     this.awaitsPreface = length < clientPreface.length;
     if (!this.awaitsPreface) this.at = length;
     return !this.awaitsPreface;
   }
 
-  /** Goes on with what came later, if there is any. */
+  /** Saves the incomplete frame, and continues with `later` if it is not empty. */
   private keepRest(wantedBytes: number): Frame | undefined {
     const { later } = this;
     const rest = this.bytes.subarray(this.at);
@@ -109,32 +112,32 @@ export class FrameReader {
   }
 }
 
-/** The payload of DATA or HEADERS without its padding (RFC 9113 6.1, 6.2). */
+/** Returns the payload of DATA or HEADERS without its padding (RFC 9113 6.1, 6.2). */
 export function unpadded({ flags, payload }: Frame): Buffer {
   if ((flags & flag.padded) === 0) return payload;
   const [padding] = payload;
-  if (padding === undefined)
-    throw new ConnectionError(errorCode.frameSizeError, "a frame is too short for its padding");
-  if (padding >= payload.length) throw new ConnectionError(errorCode.protocolError, "a frame is all padding");
+  if (padding === undefined) throw new ConnectionError(errorCode.frameSizeError, "padded frame has no pad length");
+  if (padding >= payload.length)
+    throw new ConnectionError(errorCode.protocolError, "padding exceeds the frame payload");
   return payload.subarray(1, payload.length - padding);
 }
 
-/** Called once for bytes that were written: the system has taken them, or they were dropped. */
+/** Called once per write, when the bytes have been flushed to the OS or dropped. */
 export type Sent = (outcome: "sent" | "dropped") => void;
 
-/** Shorter payloads are copied behind their header, which costs less than writing them separately. */
+/** Payloads up to this size are copied after their header, which is cheaper than a separate write. */
 const copiedBytesMax = 4_096;
 const slabBytes = 64 * 1024;
 
-/** Memory for the frames of all connections, filled from its beginning to its end and never changed after that. */
+/** Append-only buffer shared by the frames of all connections. */
 let slab = Buffer.allocUnsafeSlow(slabBytes);
 let slabAt = 0;
 
-/** Writes frames to a socket. All frames of one turn of the event loop leave together. */
+/** Writes frames to a socket, batching all frames written in the same tick. */
 export class FrameWriter {
   private readonly socket: Duplex;
   private readonly onTaken: () => void;
-  /** The pieces of this turn, and the last one, which may still grow. */
+  /** The chunks of the current batch, and the last chunk, which may still grow. */
   private pieces: Buffer[] = [];
   private piece = { slab, from: 0, to: 0 };
   private turnBytes = 0;
@@ -143,18 +146,18 @@ export class FrameWriter {
   private allTakenBytes = 0;
   private isClosed = false;
 
-  /** `onTaken` is called each time the system has taken what was written. */
+  /** `onTaken` is called each time a batch has been flushed to the OS. */
   constructor(socket: Duplex, onTaken: () => void) {
     this.socket = socket;
     this.onTaken = onTaken;
   }
 
-  /** Bytes that the system has taken so far. */
+  /** Total bytes flushed to the OS. */
   get takenBytes(): number {
     return this.allTakenBytes;
   }
 
-  /** Bytes that it has not taken yet. */
+  /** Bytes not yet flushed to the OS. */
   get waitingBytes(): number {
     return this.turnBytes + this.inFlightBytes;
   }
@@ -173,20 +176,20 @@ export class FrameWriter {
     else this.append(payload);
   }
 
-  /** Bytes that are not a frame: a client's preface. */
+  /** Writes unframed bytes: the client preface. */
   raw(bytes: Uint8Array): void {
     const at = this.reserve(bytes.length);
     slab.set(bytes, at);
   }
 
-  /** A frame whose payload is one number of 32 bits. */
+  /** Writes a frame whose payload is one 32-bit integer. */
   number(type: number, streamId: number, value: number): void {
     const payload = Buffer.allocUnsafe(4);
     payload.writeUInt32BE(value);
     this.frame({ type, flags: 0, streamId }, payload);
   }
 
-  /** A header block, in as many frames as it needs. `flags` are those of the first. */
+  /** Writes a header block in as many frames as necessary. `flags` apply to the first frame. */
   headers(streamId: number, block: Uint8Array, flags: number): void {
     let type: number = frameType.headers;
     let rest = block;
@@ -199,13 +202,13 @@ export class FrameWriter {
     }
   }
 
-  /** Calls back when the system has taken what was written up to now. */
+  /** Calls `sent` when everything written so far has been flushed to the OS. */
   whenSent(sent: Sent): void {
     if (this.isClosed) sent("dropped");
     else this.turnSent.push(sent);
   }
 
-  /** Writes nothing more. */
+  /** Flushes the current batch, and drops all later writes. */
   close(): void {
     this.flush();
     this.isClosed = true;
@@ -276,39 +279,39 @@ function tell(listeners: readonly Sent[], outcome: "sent" | "dropped"): void {
 
 const idMask = 0x7fffffff;
 
-/** PRIORITY: the error code if there is something wrong with it. Priorities are ignored, but must be valid. */
+/** Validates a PRIORITY frame, and returns an error code if it is invalid. Priorities are ignored, but must be valid. */
 export function priorityFault({ streamId, payload }: Frame): number | undefined {
-  if (streamId === 0) throw protocolError("a priority of no stream");
+  if (streamId === 0) throw protocolError("PRIORITY with stream id 0");
   if (payload.length !== 5) return errorCode.frameSizeError;
   return (payload.readUInt32BE(0) & idMask) === streamId ? errorCode.protocolError : undefined;
 }
 
-/** RST_STREAM: its error code. */
+/** Returns the error code of an RST_STREAM frame. */
 export function readReset({ payload }: Frame): number {
-  mustHold(payload, 4, "a reset");
+  mustHold(payload, 4, "RST_STREAM");
   return payload.readUInt32BE(0);
 }
 
-/** WINDOW_UPDATE: by how many bytes the window grows. */
+/** Returns the increment of a WINDOW_UPDATE frame. */
 export function readWindowUpdate({ payload }: Frame): number {
-  mustHold(payload, 4, "a change of a window");
+  mustHold(payload, 4, "WINDOW_UPDATE");
   return payload.readUInt32BE(0) & idMask;
 }
 
 export interface GoAway {
   readonly lastStreamId: number;
-  /** Why, for people. */
+  /** A human-readable reason. */
   readonly reason: string;
 }
 
 export function readGoAway({ streamId, payload }: Frame): GoAway {
-  if (streamId !== 0) throw protocolError("GOAWAY of a stream");
-  if (payload.length < 8) throw new ConnectionError(errorCode.frameSizeError, "GOAWAY has a wrong length");
+  if (streamId !== 0) throw protocolError("GOAWAY with a nonzero stream id");
+  if (payload.length < 8) throw new ConnectionError(errorCode.frameSizeError, "GOAWAY has an invalid length");
   const code = payload.readUInt32BE(4);
   const why = code === errorCode.noError ? "" : `: ${nameOfCode(code)} ${payload.toString("utf8", 8)}`;
   return {
     lastStreamId: payload.readUInt32BE(0) & idMask,
-    reason: `the other side ended the connection${why}`.trimEnd(),
+    reason: `the peer ended the connection${why}`.trimEnd(),
   };
 }
 
@@ -325,9 +328,9 @@ export function protocolError(message: string): ConnectionError {
 }
 
 export function tooWide(): ConnectionError {
-  return new ConnectionError(errorCode.flowControlError, "a window is too wide");
+  return new ConnectionError(errorCode.flowControlError, "the flow-control window exceeds the maximum size");
 }
 
 export function mustHold(payload: Buffer, bytes: number, what: string): void {
-  if (payload.length !== bytes) throw new ConnectionError(errorCode.frameSizeError, `${what} has a wrong length`);
+  if (payload.length !== bytes) throw new ConnectionError(errorCode.frameSizeError, `${what} has an invalid length`);
 }

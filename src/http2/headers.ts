@@ -1,28 +1,28 @@
-/** Headers of messages: put together from their frames, checked (RFC 9113 8.2 and 8.3), and limited in what they take. */
+/** HTTP/2 headers: assembly of header blocks from frames, validation (RFC 9113 8.2 and 8.3), and memory limits. */
 import { type Frame, unpadded } from "./frames.js";
 import { ConnectionError, errorCode, flag, frameType } from "./protocol.js";
 
-/** Fields by name. Of several with the same name it has the first. */
+/** Fields by name. For a repeated name, the first value wins. */
 export type FieldMap = Readonly<Record<string, string>>;
 
 /** The headers of a request or a response. */
 export interface Head {
   readonly headers: FieldMap;
-  /** All fields in order, names and values by turns. */
+  /** All fields in order, as alternating names and values. */
   readonly rawHeaders: readonly string[];
 }
 
-/** The characters of a name: those of a token, without capitals. */
+/** A valid field name: token characters, without uppercase letters. */
 const nameSyntax = /^[!#$%&'*+\-.^_`|~0-9a-z]+$/;
 /**
- * What no value may contain. The RFC also forbids blanks at its ends (8.2.1), but gRPC clients send them in metadata,
- * and servers in Go accept them. One character is one byte.
+ * Characters that are invalid in a value. The RFC also forbids leading and trailing whitespace (8.2.1), but gRPC clients send it in
+ * metadata and Go servers accept it. Each character is one byte.
  */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for.
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern detects control characters.
 const valueFault = /[\0\r\n]/;
-/** HTTP/2 has no status 101, which would change the protocol. */
+/** HTTP/2 does not support status 101 (Switching Protocols). */
 const statusSyntax = /^(?!101)[1-5]\d\d$/;
-/** Fields that are about a connection of HTTP/1, and do not exist in HTTP/2. */
+/** Connection-specific HTTP/1 fields, which are forbidden in HTTP/2. */
 export const connectionFields: ReadonlySet<string> = new Set([
   "connection",
   "keep-alive",
@@ -34,7 +34,7 @@ const requestPseudoFields: ReadonlySet<string> = new Set([":method", ":scheme", 
 const responsePseudoFields: ReadonlySet<string> = new Set([":status"]);
 const noPseudoFields: ReadonlySet<string> = new Set();
 
-/** The head of a request; undefined if it is malformed. */
+/** Parses request headers. Returns undefined if they are malformed. */
 export function requestHead(fields: readonly string[]): Head | undefined {
   const headers = fieldMap(fields, requestPseudoFields);
   if (headers === undefined || headers[":method"] === undefined) return undefined;
@@ -46,27 +46,27 @@ export function requestHead(fields: readonly string[]): Head | undefined {
   return isWhole ? { headers, rawHeaders: fields } : undefined;
 }
 
-/** The head of a response; undefined if it is malformed. */
+/** Parses response headers. Returns undefined if they are malformed. */
 export function responseHead(fields: readonly string[]): Head | undefined {
   const headers = fieldMap(fields, responsePseudoFields);
   const isWhole = headers !== undefined && statusSyntax.test(headers[":status"] ?? "");
   return isWhole ? { headers, rawHeaders: fields } : undefined;
 }
 
-/** The fields after a message's data; undefined if they are malformed. */
+/** Parses trailers. Returns undefined if they are malformed. */
 export function trailersOf(fields: readonly string[]): FieldMap | undefined {
   return fieldMap(fields, noPseudoFields);
 }
 
-/** The announced length of a message in bytes; undefined if there is none, NaN if it is not a number. */
+/** Parses `content-length`. Returns undefined if it is absent, and NaN if it is invalid. */
 export function contentLengthOf({ "content-length": text }: FieldMap): number | undefined {
   if (text === undefined) return undefined;
   return /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN;
 }
 
-/** Undefined if there is an invalid field, or one that does not belong here. */
+/** Returns undefined if a field is invalid or not allowed in this kind of header block. */
 function fieldMap(fields: readonly string[], pseudoFields: ReadonlySet<string>): FieldMap | undefined {
-  // The other side chooses the names, and none may have a meaning for JavaScript's objects.
+  // The peer chooses the names, so use an object without a prototype.
   const map = Object.create(null) as Record<string, string>;
   let pseudoMayCome = true;
   for (let at = 0; at + 1 < fields.length; at += 2) {
@@ -81,7 +81,7 @@ function fieldMap(fields: readonly string[], pseudoFields: ReadonlySet<string>):
       if (name === "te" && value.toLowerCase() !== "trailers") return undefined;
     }
     if (!(name in map)) map[name] = value;
-    // With two different lengths it would be unclear where the message ends.
+    // Conflicting lengths would make the end of the message ambiguous.
     else if (name === "content-length" && map[name] !== value) return undefined;
   }
   return map;
@@ -96,12 +96,12 @@ export interface HeaderBlock {
   readonly bytes: Buffer;
 }
 
-/** Longest header block on the wire, where even an empty frame counts. An honest one has a tenth of it. */
+/** Maximum wire size of a header block, where even an empty frame counts. A legitimate block is at most a tenth of this. */
 const blockBytesMax = 256 * 1024;
 const frameCostBytes = 64;
 const priorityBytes = 5;
 
-/** Puts header blocks together from HEADERS and CONTINUATION frames (RFC 9113 4.3, 6.2, 6.10). */
+/** Assembles header blocks from HEADERS and CONTINUATION frames (RFC 9113 4.3, 6.2, 6.10). */
 export class HeaderBlocks {
   private begun: Omit<HeaderBlock, "bytes"> | undefined;
   private parts: Buffer[] = [];
@@ -111,14 +111,14 @@ export class HeaderBlocks {
   mustContinue({ type, streamId }: Frame): void {
     if (this.begun === undefined) return;
     if (type === frameType.continuation && streamId === this.begun.streamId) return;
-    throw new ConnectionError(errorCode.protocolError, "something came between the frames of a header block");
+    throw new ConnectionError(errorCode.protocolError, "expected CONTINUATION of the header block");
   }
 
-  /** Takes a HEADERS frame. Returns the block if it is complete. */
+  /** Handles a HEADERS frame. Returns the block if it is complete. */
   begin(frame: Frame): HeaderBlock | undefined {
     const { streamId, flags } = frame;
     const payload = unpadded(frame);
-    if (streamId === 0) throw new ConnectionError(errorCode.protocolError, "headers of no stream");
+    if (streamId === 0) throw new ConnectionError(errorCode.protocolError, "HEADERS with stream id 0");
     const prioritized = (flags & flag.priority) !== 0;
     if (prioritized && payload.length < priorityBytes) throw withoutPriority(frame);
     const dependsOn = prioritized ? payload.readUInt32BE(0) & 0x7fffffff : undefined;
@@ -131,14 +131,15 @@ export class HeaderBlocks {
     return undefined;
   }
 
-  /** Takes a CONTINUATION frame. Returns the block if it is complete. */
+  /** Handles a CONTINUATION frame. Returns the block if it is complete. */
   continue({ flags, payload }: Frame): HeaderBlock | undefined {
     const { begun } = this;
-    if (begun === undefined) throw new ConnectionError(errorCode.protocolError, "a continuation of nothing");
+    if (begun === undefined)
+      throw new ConnectionError(errorCode.protocolError, "CONTINUATION without a preceding HEADERS frame");
     this.parts.push(payload);
     this.costBytes += payload.length + frameCostBytes;
     if (this.costBytes > blockBytesMax) {
-      throw new ConnectionError(errorCode.enhanceYourCalm, `a header block is longer than ${blockBytesMax} bytes`);
+      throw new ConnectionError(errorCode.enhanceYourCalm, `header block exceeds ${blockBytesMax} bytes`);
     }
     if ((flags & flag.endHeaders) === 0) return undefined;
     const bytes = Buffer.concat(this.parts);
@@ -148,33 +149,33 @@ export class HeaderBlocks {
   }
 }
 
-/** The error for headers whose priority does not fit into the frame, or only without its padding. */
+/** Returns the error for a HEADERS frame whose priority fields are truncated or overlap its padding. */
 function withoutPriority({ flags, payload }: Frame): ConnectionError {
   const neededBytes = (flags & flag.padded) === 0 ? priorityBytes : 1 + priorityBytes;
   const code = payload.length < neededBytes ? errorCode.frameSizeError : errorCode.protocolError;
-  return new ConnectionError(code, "headers are too short for their priority");
+  return new ConnectionError(code, "HEADERS frame is too short for its priority fields");
 }
 
-/** Memory for the headers of a connection. Honest requests take a tenth of it, even with as many streams as are allowed. */
+/** Memory limit for the headers of one connection. Legitimate requests use a tenth of it, even at the maximum number of streams. */
 const bytesMax = 64 * 1024 * 1024;
 /**
- * Characters for a byte on the wire at best, by the shortest Huffman code (RFC 7541, appendix B). Texts in a table are
- * shared.
+ * Maximum decoded bytes per wire byte, given the shortest Huffman code (RFC 7541, appendix B). Strings from an HPACK table are shared, so
+ * they do not count.
  */
 const bytesPerWireByte = 8 / 5;
-/** Memory for a name or a value besides its characters. */
+/** Memory overhead of each name or value string. */
 const textBytes = 50;
 
-/** How much memory a list of names and values takes at most, if it was so long on the wire. */
+/** Returns an upper bound on the memory used by a field list that was decoded from `wireBytes` bytes. */
 export function costOf(fields: readonly string[] | "too large", wireBytes: number): number {
   return fields === "too large" ? 0 : Math.ceil(bytesPerWireByte * wireBytes) + textBytes * fields.length;
 }
 
-/** Limits what the headers of a connection's open streams take together: each may be long, and there may be many. */
+/** Limits the total header memory of a connection's open streams, since there can be many streams with large headers. */
 export class HeaderMemory {
   private bytes = 0;
 
-  /** False if there is not enough left. */
+  /** Reserves memory. Returns false if that would exceed the limit. */
   take(bytes: number): boolean {
     if (this.bytes + bytes > bytesMax) return false;
     this.bytes += bytes;

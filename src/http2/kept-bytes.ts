@@ -1,33 +1,36 @@
 /**
- * Bytes that have to wait for more, in memory of their own. What arrives is a view of everything that was read with it:
- * the view of a single byte would keep 64 KiB alive.
+ * A growable buffer for received bytes that must wait for more input. Received data is a view of the whole socket read, so retaining a
+ * single byte without copying it would keep 64 KiB alive.
  */
 
 import { framePayloadBytes } from "./protocol.js";
 
 const none = Buffer.alloc(0);
-/** An announced length is allocated only when it is at most this multiple of what has arrived, since announcing costs the sender nothing. */
+/**
+ * A declared length is preallocated only if it is at most this multiple of the bytes received, since a sender can declare any length for
+ * free.
+ */
 const announcedFactorMax = 8;
 
 export class KeptBytes {
-  /** All bytes: a view of what came last, or of the memory. */
+  /** The contents: a view of the last input, or of `memory`. */
   private all: Buffer = none;
   private memory: Buffer | undefined;
-  /** Where the bytes end in the memory. */
+  /** The end offset of the contents in `memory`. */
   private end = 0;
 
   get length(): number {
     return this.all.length;
   }
 
-  /** All bytes, valid until more are added. */
+  /** A view of the contents, valid until the next `add`. */
   get view(): Buffer {
     return this.all;
   }
 
   /**
-   * Copies nothing if there are no bytes yet. Call {@link keep} if they are not taken at once. `announcedBytes` is the length that all
-   * bytes will reach, if it is known.
+   * Appends bytes, without copying if the buffer is empty. Call {@link keep} unless they are consumed immediately. `announcedBytes` is the
+   * expected total length, if known.
    */
   add(bytes: Buffer, announcedBytes = 0): void {
     if (this.all.length === 0) {
@@ -41,7 +44,7 @@ export class KeptBytes {
     this.all = memory.subarray(this.end - bytes.length - this.all.length, this.end);
   }
 
-  /** Takes the first bytes, which stay as they are whatever is added. */
+  /** Removes and returns the first `count` bytes. Later calls to `add` do not overwrite them. */
   take(count: number): Buffer {
     const { all } = this;
     this.all = count < all.length ? all.subarray(count) : none;
@@ -50,12 +53,12 @@ export class KeptBytes {
     return count < all.length ? all.subarray(0, count) : all;
   }
 
-  /** To be called when the rest may stay for long: copies it to memory of its own. */
+  /** Copies the contents out of the socket's buffer. Call it if they may stay buffered for a long time. */
   keep(): void {
     if (this.all.length > 0 && this.memory === undefined) this.own(0, 0);
   }
 
-  /** Memory with the bytes and room for more. */
+  /** Returns owned memory that holds the contents and has capacity for `moreBytes` more. */
   private own(moreBytes: number, announcedBytes: number): Buffer {
     const { all, memory } = this;
     if (memory !== undefined && this.end + moreBytes <= memory.length) return memory;
@@ -71,8 +74,9 @@ export class KeptBytes {
 }
 
 /**
- * Doubles, so that each byte is copied about once, but goes straight to an announced length: V8 runs a full garbage collection for
- * every few dozen megabytes of buffers. The last frame of a message may also hold the beginning of the next one.
+ * Doubles the capacity, so that each byte is copied about once, but grows directly to a declared length, because V8 runs a full garbage
+ * collection for every few dozen megabytes of buffers. Adds slack, since the last frame of a message may also contain the start of the
+ * next.
  */
 function capacityFor(neededBytes: number, announcedBytes: number): number {
   const isNear = neededBytes <= announcedBytes && announcedBytes <= announcedFactorMax * neededBytes;

@@ -1,16 +1,16 @@
-/** What must be known of closed streams, to judge frames that still come for them (RFC 9113 5.1). */
+/** Tracks closed streams, to decide how to handle frames that still arrive for them (RFC 9113 5.1). */
 import { protocolError } from "./frames.js";
 import { ConnectionError, errorCode } from "./protocol.js";
 
 /**
- * So many resets are remembered. All streams before the oldest of them count as reset, so that a client which cancels
- * many calls is judged more mildly, and never more strictly.
+ * Maximum number of resets to remember. All older streams count as reset, so a client that cancels many calls is treated more leniently,
+ * never more strictly.
  */
 const resetsMax = 1_000;
-/** So many gaps in the numbers of streams are remembered. */
+/** Maximum number of gaps in stream ids to remember. */
 const gapsMax = 16;
 
-/** Which side has reset a stream. */
+/** Which side reset a stream. */
 type ResetBy = "this side" | "the other";
 
 interface Gap {
@@ -20,16 +20,16 @@ interface Gap {
 
 export class PastStreams {
   private lastOpened = 0;
-  /** In the order in which they came. */
+  /** In order of occurrence. */
   private readonly resets = new Map<number, ResetBy>();
-  /** Streams up to this number count as reset by this side. */
+  /** Streams up to this id count as reset by this side. */
   private forgotten = 0;
-  /** Numbers that the client has skipped. Some clients do when a call is cancelled before it has begun. */
+  /** Ranges of ids that the client skipped. Some clients skip an id when a call is cancelled before it starts. */
   private readonly gaps: Gap[] = [];
-  /** Gaps after this number have not been remembered. */
+  /** Gaps after this id were not recorded. */
   private lastListed = Number.POSITIVE_INFINITY;
 
-  /** The highest number of a stream that was opened. */
+  /** The highest stream id opened so far. */
   get lastId(): number {
     return this.lastOpened;
   }
@@ -39,41 +39,41 @@ export class PastStreams {
     this.lastOpened = id;
   }
 
-  /** This side has reset the stream, perhaps after the other has. */
+  /** Records a reset by this side, which may follow a reset by the peer. */
   reset(id: number): void {
     this.remember(id, "this side");
   }
 
   /**
-   * The other side has reset the stream. If it was never opened, nobody is to be told of what follows, as if this side
-   * had reset it: an answer would be about a stream that the other side may not know.
+   * Records a reset by the peer. A stream that was never opened counts as reset by this side, so that later frames are ignored: a response
+   * would refer to a stream that may be unknown to the peer.
    */
   resetByOther(id: number): void {
     if (this.resetBy(id) === undefined) this.remember(id, id > this.lastOpened ? "this side" : "the other");
   }
 
-  /** Whether either side has reset the stream, as far as is known. */
+  /** Whether either side is known to have reset the stream. */
   wasReset(id: number): boolean {
     return this.resetBy(id) !== undefined;
   }
 
   /**
-   * What to do about headers or data of a stream that is over. They were under way when this side reset it, or the other
-   * side sends the rest of a message behind its own reset, as some clients do: neither may cost the other streams
-   * anything. Throws a ConnectionError for what comes behind a proper end, or for a stream that cannot begin any more.
+   * Decides how to handle headers or data for a closed stream. Frames may have been in flight when this side reset it, and some clients
+   * send the rest of a message after their own reset. Neither case may affect other streams. Throws a ConnectionError for frames after a
+   * normal close, or for a stream id that was skipped.
    */
   judge(id: number, what: "headers" | "data"): "overlook" | "reset" {
     const resetBy = this.resetBy(id);
     if (resetBy !== undefined) return resetBy === "this side" ? "overlook" : "reset";
-    if (what === "headers" && this.wasLeftOut(id)) throw protocolError("the numbers of streams only rise");
-    throw new ConnectionError(errorCode.streamClosed, `${what} of a stream that is closed`);
+    if (what === "headers" && this.wasLeftOut(id)) throw protocolError("stream ids must increase");
+    throw new ConnectionError(errorCode.streamClosed, `received ${what} on a closed stream`);
   }
 
   private resetBy(id: number): ResetBy | undefined {
     return id <= this.forgotten ? "this side" : this.resets.get(id);
   }
 
-  /** Whether there has never been a stream with this number, as far as is known. */
+  /** Whether this id is assumed never to have been used for a stream. */
   private wasLeftOut(id: number): boolean {
     return id > this.lastListed || this.gaps.some(({ from, to }) => id > from && id < to);
   }

@@ -1,4 +1,4 @@
-/** The numbers of RFC 9113: frames, flags, settings and error codes; and the error that ends a connection. */
+/** RFC 9113 constants (frame types, flags, settings and error codes), SETTINGS parsing, and ConnectionError. */
 import type { Frame } from "./frames.js";
 
 export const frameType = {
@@ -42,18 +42,18 @@ export const errorCode = {
   http11Required: 13,
 } as const;
 
-/** What every client begins with. */
+/** The connection preface that every client sends first. */
 export const clientPreface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 
 export const frameHeaderBytes = 9;
-/** The longest payload that may be sent unless more is agreed on. This side never agrees on more. */
+/** The default maximum frame payload. This implementation never negotiates a larger one. */
 export const framePayloadBytes = 16_384;
-/** The highest value of a flow-control window and of a stream's number. */
+/** The maximum flow-control window and stream id. */
 export const int31Max = 2 ** 31 - 1;
-/** The flow-control window that a connection and its streams begin with. */
+/** The initial flow-control window of a connection and its streams. */
 export const windowBytesDefault = 65_535;
 
-/** Thrown when the other side broke the protocol in a way that ends the connection, with this code in GOAWAY. */
+/** A protocol violation by the peer that ends the connection. `code` is sent in GOAWAY. */
 export class ConnectionError extends Error {
   override readonly name = "ConnectionError";
   readonly code: number;
@@ -64,17 +64,17 @@ export class ConnectionError extends Error {
   }
 }
 
-/** An error code by its name in the RFC. */
+/** Returns the RFC name of an error code. */
 export function nameOfCode(code: number): string {
   const [name] = Object.entries(errorCode).find(([, value]) => value === code) ?? [`code ${code}`];
   return name.replace(/[A-Z0-9]+/g, (part) => `_${part}`).toUpperCase();
 }
 
-/** A part of SETTINGS (RFC 9113 6.5): what one side asks of the other. */
+/** One parameter of a SETTINGS frame (RFC 9113 6.5). */
 export type Setting = readonly [id: number, value: number];
 
 const settingBytes = 6;
-/** Most settings in a frame. The RFC knows six. */
+/** Maximum number of settings in a frame. The RFC defines six. */
 const settingsMax = 32;
 
 export function settingsPayload(settings: readonly Setting[]): Buffer {
@@ -83,16 +83,17 @@ export function settingsPayload(settings: readonly Setting[]): Buffer {
   return payload;
 }
 
-/** Whether a side may begin with this frame, which must hold its settings. */
+/** Whether the frame is a valid first frame: SETTINGS without the ACK flag. */
 export function isGreeting({ type, flags }: Frame): boolean {
   return type === frameType.settings && (flags & flag.ack) === 0;
 }
 
-/** The settings of a frame, in their order. Throws a ConnectionError for an invalid one. */
+/** Parses the settings of a frame, in order. Throws a ConnectionError if one is invalid. */
 export function readSettings({ payload }: Frame): readonly Setting[] {
   const count = payload.length / settingBytes;
-  if (!Number.isInteger(count)) throw new ConnectionError(errorCode.frameSizeError, "settings are cut off");
-  if (count > settingsMax) throw new ConnectionError(errorCode.enhanceYourCalm, `${count} settings at a time`);
+  if (!Number.isInteger(count)) throw new ConnectionError(errorCode.frameSizeError, "SETTINGS has an invalid length");
+  if (count > settingsMax)
+    throw new ConnectionError(errorCode.enhanceYourCalm, `too many settings in one frame: ${count}`);
   return Array.from({ length: count }, (_, index) => {
     const at = settingBytes * index;
     return checked([payload.readUInt16BE(at), payload.readUInt32BE(at + 2)]);
@@ -101,10 +102,10 @@ export function readSettings({ payload }: Frame): readonly Setting[] {
 
 function checked([id, value]: Setting): Setting {
   if (id === setting.initialWindowSize && value > int31Max) {
-    throw new ConnectionError(errorCode.flowControlError, `a window of ${value} bytes`);
+    throw new ConnectionError(errorCode.flowControlError, `initial window size ${value} exceeds the maximum`);
   }
   const isPossible =
     (id !== setting.enablePush || value <= 1) && (id !== setting.maxFrameSize || (value >= 16_384 && value < 2 ** 24));
-  if (!isPossible) throw new ConnectionError(errorCode.protocolError, `setting ${id} cannot be ${value}`);
+  if (!isPossible) throw new ConnectionError(errorCode.protocolError, `invalid value ${value} for setting ${id}`);
   return [id, value];
 }

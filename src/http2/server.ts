@@ -1,4 +1,4 @@
-/** The server's side of a connection: takes requests, and closes without losing any (RFC 9113 5.1, 6.8, 8.1). */
+/** The server side of an HTTP/2 connection: accepts requests, and shuts down gracefully without losing any (RFC 9113 5.1, 6.8, 8.1). */
 
 import type { Duplex } from "node:stream";
 import { Connection, type ConnectionOptions, type Headers } from "./connection.js";
@@ -8,16 +8,16 @@ import { errorCode, int31Max, setting } from "./protocol.js";
 import { Stream } from "./stream.js";
 
 export interface ServerOptions extends ConnectionOptions {
-  /** Streams that a client may have open at a time; further ones are refused. */
+  /** Maximum concurrent streams per connection. Further streams are refused. */
   readonly concurrentStreamsMax: number;
-  /** A request has arrived. To be served, its stream needs a listener. */
+  /** Called for each request. The handler must attach a listener to the stream. */
   readonly onRequest: (stream: Stream, head: Head) => void;
 }
 
-/** How long a client may take to hear that the server closes the connection. */
+/** Maximum wait for the client to acknowledge the first GOAWAY. */
 const goAwayMsMax = 1_000;
 /**
- * How long a client that has its answer may go on with its request before the stream is reset. Most clients end it by
+ * How long a client may keep sending its request after the response is complete, before the stream is reset. Most clients end the request
  * themselves, and some count resets.
  */
 const restMsMax = 5_000;
@@ -26,13 +26,13 @@ export class ServerConnection extends Connection {
   override readonly role = "server";
   private readonly server: ServerOptions;
   private arrivals: { readonly stream: Stream; readonly head: Head }[] = [];
-  /** Streams with a complete answer whose client has not ended its request. */
+  /** Streams whose response is complete but whose request has not ended. */
   private readonly answered = new Map<Stream, NodeJS.Timeout>();
   private readonly memory = new HeaderMemory();
-  /** The head that was made of the last fields: most requests of a connection have the same. */
+  /** Cache of the last parsed headers. Most requests on a connection have the same fields. */
   private lastFields: readonly string[] | undefined;
   private lastHead: Head | undefined;
-  /** Streams with higher numbers are not served. */
+  /** Streams with higher ids are not served. */
   private lastServedId = int31Max;
   private closeTimer: NodeJS.Timeout | undefined;
 
@@ -43,8 +43,8 @@ export class ServerConnection extends Connection {
   }
 
   /**
-   * Closes the connection when all requests are answered. The client may send requests before it knows, so it is told
-   * first, and what it sends until it has answered a ping is served, too.
+   * Closes the connection once all requests are complete. The client may send requests before it sees the GOAWAY, so the server sends a
+   * PING after it, and serves every request that arrives before the ack.
    */
   close(): void {
     if (this.closeTimer !== undefined || this.hasEnded) return;
@@ -57,7 +57,10 @@ export class ServerConnection extends Connection {
     stream.discardRest();
     this.answered.set(
       stream,
-      setTimeout(() => stream.reset(errorCode.noError, "the rest of the request was not wanted"), restMsMax),
+      setTimeout(
+        () => stream.reset(errorCode.noError, "the response was complete before the request ended"),
+        restMsMax,
+      ),
     );
   }
 
@@ -76,14 +79,14 @@ export class ServerConnection extends Connection {
     return streamId % 2 === 0 || (streamId > this.past.lastId && !this.past.wasReset(streamId));
   }
 
-  /** Some clients reset streams that they have never opened, when a call is cancelled before it has begun. */
+  /** Some clients reset streams that they never opened, when a call is cancelled before it starts. */
   protected override mayBeReset(streamId: number): boolean {
     return streamId % 2 === 1;
   }
 
   protected override receiveFirstHeaders(headers: Headers): void {
     const { streamId } = headers;
-    if (streamId % 2 === 0) throw protocolError("a client's stream has an odd number");
+    if (streamId % 2 === 0) throw protocolError("client stream ids must be odd");
     if (streamId <= this.past.lastId) return this.receiveLate(streamId, "headers");
     this.past.opened(streamId);
     if (streamId > this.lastServedId) return this.past.reset(streamId);
@@ -117,7 +120,7 @@ export class ServerConnection extends Connection {
     super.failStreams(reason);
   }
 
-  /** Requests that have been cancelled by then are never reported. */
+  /** Requests that have already been cancelled are never reported. */
   protected override notifyListeners(): void {
     const { arrivals } = this;
     this.arrivals = [];

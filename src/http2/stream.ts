@@ -1,50 +1,50 @@
 /**
- * One request and its response (RFC 9113 5): data that waits to be sent, and data that waits to be read. Listeners are
- * called after all received frames have been processed, so that they may do anything to any stream.
+ * An HTTP/2 stream (RFC 9113 5): one request and its response, with send and receive buffers. Listeners are called after all received
+ * frames have been processed, so they can safely modify any stream.
  */
 import { UnreadData } from "./flow-control.js";
 import type { FrameWriter, Sent } from "./frames.js";
 import { contentLengthOf, type FieldMap, type Head, responseHead, trailersOf } from "./headers.js";
 import { errorCode, framePayloadBytes, frameType, int31Max, nameOfCode } from "./protocol.js";
 
-/** Hears what happens to a stream. */
+/** Receives the events of a stream. */
 export interface StreamListener {
-  /** The response has begun. Only called on the client's side. */
+  /** Called with the response headers. Client only. */
   onResponse?(head: Head): void;
-  /** Data has come. Not called while the stream is paused. */
+  /** Called with received data. Not called while the stream is paused. */
   onData(chunk: Buffer): void;
-  /** The other side has sent all. */
+  /** Called when the peer has ended its side of the stream. */
   onEnd(trailers: FieldMap | undefined): void;
-  /** More can be written, after a write that returned false. */
+  /** Called when writing can resume after `write` returned false. */
   onDrain(): void;
   /**
-   * The stream is over; called last. `failure` says for people why it ended early, and is undefined if both sides have
-   * sent all.
+   * Called last, when the stream is closed. `failure` is a human-readable reason if it ended early, and undefined if both sides ended
+   * normally.
    */
   onClose(failure: string | undefined): void;
 }
 
 export type End = "end of stream" | "more to come";
 
-/** What a stream needs of its connection. */
+/** The interface through which a stream uses its connection. */
 export interface StreamHost {
   readonly role: "client" | "server";
   readonly writer: FrameWriter;
-  /** How much the other side may send before it is read. */
+  /** The initial receive window of a stream. */
   readonly streamWindowBytes: number;
   writeHeaders(stream: Stream, fields: readonly string[], end: End): void;
   writeData(stream: Stream, bytes: Uint8Array, end: End): void;
-  /** The stream has something to send. */
+  /** Schedules the stream's pending output. */
   hasOutput(stream: Stream): void;
-  /** The stream has something to report to its listener. */
+  /** Schedules delivery of the stream's events to its listener. */
   hasEvents(stream: Stream): void;
-  /** Counts bytes that wait to be read, or as a negative number no longer do. */
+  /** Adjusts the count of unread bytes. `bytes` is negative when data is read or dropped. */
   countUnread(bytes: number): void;
-  /** Resets the stream. The other side may still send for a while. */
+  /** Sends RST_STREAM. The peer may keep sending for a while. */
   writeReset(stream: Stream, code: number): void;
-  /** This side has sent all, and the other has not. */
+  /** Called when this side has ended the stream but the peer has not: half-closed (local). */
   hasAnswered(stream: Stream): void;
-  /** Nothing more comes or goes. */
+  /** Called when the stream is closed in both directions. */
   isDone(stream: Stream): void;
 }
 
@@ -53,18 +53,18 @@ interface Piece {
   readonly sent: Sent | undefined;
 }
 
-/** With more than this waiting to be sent, writes return false. */
+/** `write` returns false once this much is buffered. */
 const waitingBytesMax = 16 * 1024;
-/** On a slow line the other side learns by its window that what it sends arrives: it may hear nothing else for long. */
+/** Maximum bytes read between WINDOW_UPDATE frames. On a slow link, they may be the sender's only sign of progress for a long time. */
 const arrivalBytes = 64 * 1024;
 const nothing = new Uint8Array();
 
 export class Stream {
   /** 0 until a client's stream is opened. */
   id = 0;
-  /** Memory that the connection counts for the stream's headers. */
+  /** Header memory that the connection has reserved for this stream. */
   headerBytes = 0;
-  /** When something of the stream was last sent or heard, on the clock of `performance`. Only clients ask, and keep it. */
+  /** `performance.now()` of the last activity on the stream. Only tracked on clients. */
   movedMs = 0;
   private readonly host: StreamHost;
   private listener: StreamListener | undefined;
@@ -77,7 +77,7 @@ export class Stream {
   private sending: "open" | "ending" | "ended" = "open";
   private sendWindowBytes = 0;
   private pieces: Piece[] = [];
-  /** How much of the first piece has been sent. */
+  /** Bytes of the first chunk that have been sent. */
   private firstSentBytes = 0;
   private waitingBytes = 0;
   private needsDrain = false;
@@ -86,9 +86,9 @@ export class Stream {
   private receiving: "open" | "unwanted" | "ended" = "open";
   private receiveWindowBytes: number;
   private readonly received = new UnreadData();
-  /** Bytes that were read and not yet given back to the window. */
+  /** Bytes read but not yet returned to the window. */
   private readBytes = 0;
-  /** How much data is still to come, if the other side has announced it. */
+  /** Bytes still expected, if the peer sent `content-length`. */
   private announcedBytes: number | undefined;
   private response: Head | undefined;
   private receivedTrailers: FieldMap | undefined;
@@ -102,27 +102,27 @@ export class Stream {
     this.receiveWindowBytes = host.streamWindowBytes;
   }
 
-  /** Whether nothing can be sent or received any more. */
+  /** Whether the stream can no longer send or receive. */
   get isOver(): boolean {
     return this.state !== "open";
   }
 
-  /** Whether the other side has sent all, read or not. */
+  /** Whether the peer has ended its side, even if some data is unread. */
   get hasReceivedAll(): boolean {
     return this.receiving === "ended";
   }
 
-  /** The code with which the other side has reset the stream; undefined if it has not. */
+  /** The error code of the peer's RST_STREAM, if it sent one. */
   get resetCode(): number | undefined {
     return this.resetBy;
   }
 
-  /** Whether the other side has surely not acted on the stream: it never saw it, or said so. */
+  /** Whether the peer certainly did not process the stream, because it was never sent or was refused. */
   get isUnheard(): boolean {
     return this.id === 0 || this.wasRefused;
   }
 
-  /** Whether the other side is slow to take what was written. */
+  /** Whether the send buffer is full because the peer is reading slowly. */
   get isBehind(): boolean {
     return this.needsDrain;
   }
@@ -132,7 +132,7 @@ export class Stream {
     this.notifySoon();
   }
 
-  /** Keeps back what comes. When the window is full, the other side has to wait. */
+  /** Buffers incoming data. Once the window is exhausted, the peer has to wait. */
   pause(): void {
     this.isPaused = true;
   }
@@ -143,14 +143,14 @@ export class Stream {
     this.notifySoon();
   }
 
-  /** Begins a server's response, which may also end with its headers. */
+  /** Sends a server's response headers, and optionally ends the stream with them. */
   respond(fields: readonly string[], end: End = "more to come"): void {
     if (this.isOver || this.sending !== "open") return;
     this.host.writeHeaders(this, fields, end);
     if (end === "end of stream") this.sentAll();
   }
 
-  /** Sends these bytes, of which there is at least one, and ends this side with them. */
+  /** Sends `bytes`, which must not be empty, and ends this side of the stream. */
   writeLast(bytes: Uint8Array): void {
     if (this.isOver || this.sending !== "open") return;
     this.pieces.push({ bytes, sent: undefined });
@@ -159,7 +159,7 @@ export class Stream {
     this.host.hasOutput(this);
   }
 
-  /** Sends data. False when much is waiting already: see `onDrain`. The bytes must not be changed before `sent` is called. */
+  /** Sends data. Returns false if the buffer is full: wait for `onDrain`. The bytes must not be modified until `sent` is called. */
   write(bytes: Uint8Array, sent?: Sent): boolean {
     if (this.isOver || this.sending !== "open") {
       sent?.("dropped");
@@ -177,7 +177,7 @@ export class Stream {
     return false;
   }
 
-  /** Ends this side after what was written, with `trailers` if there are any. */
+  /** Ends this side after the buffered data, with optional trailers. */
   end(trailers?: readonly string[]): void {
     if (this.isOver || this.sending !== "open") return;
     this.trailers = trailers;
@@ -185,32 +185,32 @@ export class Stream {
     this.host.hasOutput(this);
   }
 
-  /** Ends the stream now, in both directions. */
-  reset(code: number, failure = "it was cancelled"): void {
+  /** Ends the stream immediately in both directions. */
+  reset(code: number, failure = "the stream was cancelled"): void {
     if (this.isOver) return;
     this.host.writeReset(this, code);
     this.dropReceived();
     this.fail(failure);
   }
 
-  /** Drops what has come and what is still to come, so that the other side does not have to wait. */
+  /** Discards buffered and future incoming data, so that the peer is not blocked by flow control. */
   discardRest(): void {
     if (this.receiving === "open") this.receiving = "unwanted";
     this.giveBack(this.dropReceived());
   }
 
-  /** Resets the stream when this side has sent all. By default the other side may go on for a while, and end by itself. */
+  /** Resets the stream as soon as this side has ended. By default, the peer gets some time to end its side. */
   refuseRest(): void {
     this.refusesRest = true;
   }
 
-  /** For the connection, as everything that follows: gives the stream its number. */
+  /** Assigns the stream id. This method and all that follow are only for use by the connection. */
   open(id: number, sendWindowBytes: number): void {
     this.id = id;
     this.sendWindowBytes = sendWindowBytes;
   }
 
-  /** Takes the first headers, which may announce how much data follows. */
+  /** Records the `content-length` of the initial headers, if any. */
   expect({ headers }: Head): void {
     this.announcedBytes = contentLengthOf(headers);
   }
@@ -219,14 +219,14 @@ export class Stream {
     return this.pieces.length > 0;
   }
 
-  /** Whether something could leave, if the connection has room for it. */
+  /** Whether the stream has a frame to send, provided that the connection's window allows it. */
   get canSend(): boolean {
-    // A client's stream without a number is not open yet.
+    // A client stream without an id is not open yet.
     if (this.isOver || this.id === 0) return false;
     return this.hasData ? this.sendWindowBytes > 0 : this.sending === "ending";
   }
 
-  /** Sends one frame with at most so many bytes of data. Returns how many it has. */
+  /** Sends one frame with at most `bytesMax` bytes of data. Returns the number of bytes sent. */
   sendFrame(bytesMax: number): number {
     const [first] = this.pieces;
     if (first === undefined) {
@@ -251,7 +251,7 @@ export class Stream {
     return bytes;
   }
 
-  /** False if the window would exceed the longest that is allowed. */
+  /** Increases the send window. Returns false if it exceeds the maximum. */
   widenSendWindow(bytes: number): boolean {
     this.moved();
     this.sendWindowBytes += bytes;
@@ -260,7 +260,7 @@ export class Stream {
     return true;
   }
 
-  /** Takes DATA, of which `frameBytes` count for the windows. Returns the error code if there is something wrong with it. */
+  /** Handles DATA, of which `frameBytes` count toward flow control. Returns an error code if the frame is invalid. */
   receiveData(data: Buffer, frameBytes: number, end: End): number | undefined {
     if (this.receiving === "ended") return errorCode.streamClosed;
     if (this.host.role === "client" && this.response === undefined) return errorCode.protocolError;
@@ -281,7 +281,7 @@ export class Stream {
     return end === "end of stream" ? this.receiveEnd() : undefined;
   }
 
-  /** Takes all headers but those that begin a request. Returns the error code if there is something wrong with them. */
+  /** Handles response headers or trailers. Returns an error code if they are invalid. */
   receiveHeaders(fields: readonly string[] | "too large", end: End): number | undefined {
     if (this.receiving === "ended") return errorCode.streamClosed;
     if (fields === "too large") return errorCode.enhanceYourCalm;
@@ -300,23 +300,23 @@ export class Stream {
     return undefined;
   }
 
-  /** Takes RST_STREAM. After a complete response it is no failure: the server may not want the rest of the request. */
+  /** Handles RST_STREAM. NO_ERROR after a complete response is not a failure: the server does not need the rest of the request. */
   receiveReset(code: number): void {
     this.resetBy = code;
     this.wasRefused = code === errorCode.refusedStream && this.response === undefined;
     const isAnswered = this.host.role === "client" && this.receiving === "ended" && code === errorCode.noError;
-    if (!isAnswered) return this.fail(`it was reset with ${nameOfCode(code)}`);
+    if (!isAnswered) return this.fail(`the stream was reset with ${nameOfCode(code)}`);
     this.dropPieces();
     this.sentAll();
   }
 
-  /** Ends a stream that the other side will not look at. */
+  /** Fails a stream that the peer will not process. */
   refuse(reason: string): void {
     this.wasRefused = true;
     this.fail(reason);
   }
 
-  /** Ends the stream early. A client still gets the part of the response that has come; a server drops the request. */
+  /** Ends the stream early. A client still reads the part of the response that has arrived, whereas a server drops the request. */
   fail(failure: string): void {
     if (this.state !== "open") return;
     this.failure = failure;
@@ -328,7 +328,7 @@ export class Stream {
     this.done();
   }
 
-  /** Reports to the listener what has happened since the last time. */
+  /** Delivers pending events to the listener. */
   notify(): void {
     this.isNotifying = false;
     const { listener } = this;
@@ -349,7 +349,7 @@ export class Stream {
       listener.onEnd(this.receivedTrailers);
     }
     if (!this.isOver || (this.failure === undefined && !this.hasReportedEnd)) return;
-    // A listener that has paused will not read the rest.
+    // A paused listener will not read the remaining data.
     this.dropReceived();
     this.state = "closed";
     listener.onClose(this.failure);
@@ -368,7 +368,7 @@ export class Stream {
   private receiveResponse(fields: readonly string[], end: End): number | undefined {
     const head = responseHead(fields);
     if (head === undefined) return errorCode.protocolError;
-    // Informational: the response is still to come.
+    // Informational (1xx): the final response is still to come.
     if (head.headers[":status"]?.startsWith("1") === true) {
       return end === "end of stream" ? errorCode.protocolError : undefined;
     }
@@ -387,7 +387,7 @@ export class Stream {
     return chunk;
   }
 
-  /** Drops received data, and returns how many bytes there were. */
+  /** Drops the received data, and returns its size in bytes. */
   private dropReceived(): number {
     const bytes = this.received.drop();
     if (bytes > 0) this.host.countUnread(-bytes);
@@ -399,7 +399,7 @@ export class Stream {
     for (const { sent } of this.pieces.splice(0)) sent?.("dropped");
   }
 
-  /** Widens the other side's window by a good part of it at a time, and not for each frame. */
+  /** Returns bytes to the receive window. Batches WINDOW_UPDATE frames instead of sending one per DATA frame. */
   private giveBack(bytes: number): void {
     this.readBytes += bytes;
     const enoughBytes = Math.min(this.host.streamWindowBytes / 2, arrivalBytes);
@@ -418,7 +418,7 @@ export class Stream {
   private sentAll(): void {
     this.sending = "ended";
     if (this.receiving === "ended") return this.endIfDone();
-    if (this.refusesRest) this.reset(errorCode.noError, "the rest of the request was not wanted");
+    if (this.refusesRest) this.reset(errorCode.noError, "the response was complete before the request ended");
     else this.host.hasAnswered(this);
   }
 

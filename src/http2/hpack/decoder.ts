@@ -1,4 +1,4 @@
-/** Header blocks to header fields (RFC 7541): the receiving side of header compression. */
+/** HPACK decoder (RFC 7541): converts header blocks to header fields. */
 
 import { latin1, readHuffman } from "./huffman.js";
 import { DynamicTable, entryBytesOf, staticCount, staticNames, staticValues, usualTableBytes } from "./tables.js";
@@ -7,19 +7,19 @@ import { DynamicTable, entryBytesOf, staticCount, staticNames, staticValues, usu
 export class CompressionError extends Error {}
 
 export interface HeaderListLimits {
-  /** What a list may take, counted as SETTINGS_MAX_HEADER_LIST_SIZE is: names, values, and 32 for each field. */
+  /** Maximum header list size, counted as for SETTINGS_MAX_HEADER_LIST_SIZE: names, values, and 32 bytes per field. */
   readonly bytesMax: number;
 }
 
 const noBlock = Buffer.alloc(0);
-/** For blocks up to this length, memory is used again: for the copy of the last block, and for the list of its fields. */
+/** Blocks up to this size reuse preallocated memory for the copy of the last block and for the field list. */
 const usualBlockBytes = 256;
-/** Bytes of a number after its first. Greater numbers are longer than any text and any table. */
+/** Maximum continuation bytes of an integer. A larger integer would exceed any string length or table size. */
 const continuationsMax = 4;
 
 /**
- * Where the lists of short blocks are put together: a copy of the right length is cheaper than an array that grows. Its
- * texts outlive their connection, so that long ones must not get here.
+ * Scratch array for the fields of small blocks: an exact-size copy is cheaper than growing an array. Its strings outlive their connection,
+ * so large blocks must not use it.
  */
 const usualList: string[] = [];
 
@@ -28,20 +28,20 @@ export class HeaderDecoder {
   private readonly tableBytesMax: number;
   private readonly table: DynamicTable;
 
-  /** The block that is being read, and the position in it. */
+  /** The block being decoded, and the current offset. */
   private block: Buffer = noBlock;
   private at = 0;
 
-  /** The last block that did not change the table, its fields, and the state of the table at that time. */
+  /** Cache of the last block that did not change the table: its bytes, its fields, and the table's version at the time. */
   private lastBlock: Buffer = noBlock;
   private lastLength = 0;
   private lastFields: readonly string[] = [];
   private lastChanges = -1;
 
   /**
-   * `tableBytesMax` is what this side announced as SETTINGS_HEADER_TABLE_SIZE. The other side begins with 4096 in any
-   * case, and tells when it uses more or less. It would have to do so after it acknowledged a smaller table (RFC 9113
-   * 4.3.1); this is not checked, because no smaller one is ever announced.
+   * `tableBytesMax` is the SETTINGS_HEADER_TABLE_SIZE that this side advertised. The peer always starts at 4096, and signals any other
+   * size. It would have to do so after acknowledging a smaller table (RFC 9113 4.3.1). That is not checked, because a smaller size is never
+   * advertised.
    */
   constructor(limits: HeaderListLimits, tableBytesMax = usualTableBytes) {
     this.limits = limits;
@@ -50,10 +50,9 @@ export class HeaderDecoder {
   }
 
   /**
-   * The fields of a whole header block, names and values by turns, one character a byte (latin1). The same array again if the
-   * block equals the last one and the dynamic table has not changed, so that callers may keep what they made of it.
-   * "too large" when the list exceeds the limit. The table is still updated with all of its fields.
-   * Throws {@link CompressionError}.
+   * Decodes a complete header block into alternating names and values, in latin1. Returns the same array as last time if the block and the
+   * dynamic table are unchanged, so callers can cache by identity. Returns "too large" if the list exceeds the limit, but still applies all
+   * its fields to the table. Throws {@link CompressionError}.
    */
   decode(block: Buffer): readonly string[] | "too large" {
     const { changes } = this.table;
@@ -72,7 +71,7 @@ export class HeaderDecoder {
     if (block.length !== this.lastLength) return false;
     const { lastBlock } = this;
     if (block.length > usualBlockBytes) return block.equals(lastBlock);
-    // From the end, because blocks mostly differ in their last fields.
+    // Compare from the end, because blocks usually differ in their last fields.
     for (let at = block.length - 1; at >= 0; at--) if (block[at] !== lastBlock[at]) return false;
     return true;
   }
@@ -89,12 +88,13 @@ export class HeaderDecoder {
     this.lastChanges = this.table.changes;
   }
 
-  /** New sizes of the table may only come at the beginning of a block (RFC 7541 4.2 and 6.3). */
+  /** Reads dynamic table size updates, which are only allowed at the start of a block (RFC 7541 4.2 and 6.3). */
   private readTableSizes(): void {
     const { block } = this;
     for (let first = block[0]; first !== undefined && first >> 5 === 1; first = block[this.at]) {
       const bytes = this.readInteger(0x1f);
-      if (bytes > this.tableBytesMax) throw new CompressionError(`a table of ${bytes} bytes is more than was offered`);
+      if (bytes > this.tableBytesMax)
+        throw new CompressionError(`dynamic table size ${bytes} exceeds the advertised limit`);
       this.table.resize(bytes);
     }
   }
@@ -115,7 +115,7 @@ export class HeaderDecoder {
         value = (index <= staticCount ? staticValues[index] : table.valueAt(index - staticCount)) ?? "";
       } else {
         const isKept = first >= 0x40;
-        if (!isKept && first >= 0x20) throw new CompressionError("a new size of the table stands behind a field");
+        if (!isKept && first >= 0x20) throw new CompressionError("dynamic table size update after a header field");
         const index = this.readInteger(isKept ? 0x3f : 0x0f);
         name = index === 0 ? this.readText() : this.nameAt(index);
         value = this.readText();
@@ -130,42 +130,39 @@ export class HeaderDecoder {
     return bytes > bytesMax ? "too large" : list.slice(0, 2 * count);
   }
 
-  /** The name of a field of either table (RFC 7541 2.3.3). */
+  /** Looks up a field name in the static or dynamic table (RFC 7541 2.3.3). */
   private nameAt(index: number): string {
     const name = index <= staticCount ? staticNames[index] : this.table.nameAt(index - staticCount);
-    if (name === undefined) throw new CompressionError(`there is no field ${index} in the tables`);
+    if (name === undefined) throw new CompressionError(`invalid table index ${index}`);
     return name;
   }
 
-  /**
-   * A number that begins in the lower bits of a byte (RFC 7541 5.1); `mask` is their greatest value, which says that it
-   * goes on.
-   */
+  /** Reads a prefix-coded integer (RFC 7541 5.1). `mask` covers the prefix bits. If they are all set, continuation bytes follow. */
   private readInteger(mask: number): number {
     const { block } = this;
     let value = (block[this.at++] ?? 0) & mask;
     if (value < mask) return value;
     for (let shift = 0; shift < 7 * continuationsMax; shift += 7) {
       const byte = block[this.at++];
-      if (byte === undefined) throw new CompressionError("the block ends within a number");
+      if (byte === undefined) throw new CompressionError("truncated integer in header block");
       value += (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
     }
-    throw new CompressionError("a number is too long");
+    throw new CompressionError("integer overflow in header block");
   }
 
-  /** A text with its length before it (RFC 7541 5.2). */
+  /** Reads a length-prefixed string (RFC 7541 5.2). */
   private readText(): string {
     const { block } = this;
     const first = block[this.at];
-    if (first === undefined) throw new CompressionError("the block ends within a field");
+    if (first === undefined) throw new CompressionError("truncated field in header block");
     const length = this.readInteger(0x7f);
     const from = this.at;
     const to = from + length;
-    if (to > block.length) throw new CompressionError("the block ends within a text");
+    if (to > block.length) throw new CompressionError("truncated string in header block");
     this.at = to;
     const text = first >= 0x80 ? readHuffman(block, from, to) : latin1(block, from, to);
-    if (text === undefined) throw new CompressionError("a text is not in the Huffman code");
+    if (text === undefined) throw new CompressionError("invalid Huffman encoding");
     return text;
   }
 }

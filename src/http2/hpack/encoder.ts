@@ -1,9 +1,9 @@
-/** Header fields to header blocks (RFC 7541): the sending side of header compression. */
+/** HPACK encoder (RFC 7541): converts header fields to header blocks. */
 
 import { huffmanBytes, writeHuffman } from "./huffman.js";
 import { DynamicTable, entryBytesOf, staticCount, staticNames, staticValues, usualTableBytes } from "./tables.js";
 
-/** The first index of each name of the static table; the others of that name follow it. */
+/** The first static table index of each name. Entries with the same name are adjacent. */
 const staticIndexes: ReadonlyMap<string, number> = new Map(
   staticNames.map((name, index) => [name ?? "", index] as const).toReversed(),
 );
@@ -11,14 +11,11 @@ const staticIndexes: ReadonlyMap<string, number> = new Map(
 export class HeaderEncoder {
   private readonly table = new DynamicTable(usualTableBytes);
   private readonly recent = new RecentBlocks();
-  /** The size of the table that the other side was told last, and the smallest that it has asked for since. */
+  /** The table size last signalled to the peer, and the smallest size that the peer has requested since. */
   private toldBytesMax = usualTableBytes;
   private leastBytesMax = usualTableBytes;
 
-  /**
-   * Takes what the other side announced as SETTINGS_HEADER_TABLE_SIZE. The next block tells which size is used: at most
-   * 4096 bytes.
-   */
+  /** Applies the peer's SETTINGS_HEADER_TABLE_SIZE. The next block signals the size in use, which is at most 4096 bytes. */
   setTableBytesMax(bytes: number): void {
     const bytesMax = Math.min(bytes, usualTableBytes);
     this.leastBytesMax = Math.min(this.leastBytesMax, bytesMax);
@@ -26,8 +23,8 @@ export class HeaderEncoder {
   }
 
   /**
-   * The header block of names and values by turns, one character a byte (latin1). For an array that comes again it
-   * costs only a lookup, as long as the table has not changed. So neither the array nor the block may ever be changed.
+   * Encodes alternating names and values, in latin1, as a header block. While the table is unchanged, encoding the same array again is a
+   * cache lookup, so neither the array nor the block may be mutated.
    */
   encode(fields: readonly string[]): Buffer {
     const { changes } = this.table;
@@ -46,7 +43,7 @@ export class HeaderEncoder {
     return block;
   }
 
-  /** Writes both the smallest size since the last block and the current one (RFC 7541 4.2), if they have changed. */
+  /** If the table size has changed, writes the smallest size since the last block and then the current size (RFC 7541 4.2). */
   private tellTableSize(): boolean {
     const { toldBytesMax: told, leastBytesMax: least } = this;
     const { bytesMax } = this.table;
@@ -72,7 +69,7 @@ export class HeaderEncoder {
   private writeLiteral(nameIndex: number, name: string, value: string): void {
     const representation = representationOf(name, value);
     const isWorthAPlace = representation === "indexed" || (representation === "named" && nameIndex === 0);
-    // An entry that takes half of the table would push out more than it can save.
+    // An entry larger than half the table would evict more than it saves.
     if (isWorthAPlace && 2 * entryBytesOf(name, value) <= this.table.bytesMax) {
       writer.integer(0x40, 0x3f, nameIndex);
       this.table.add(name, value);
@@ -83,12 +80,12 @@ export class HeaderEncoder {
 }
 
 const usualBytes = 4096;
-/** Bytes of the greatest number: no text in a header is longer than 2^28. */
+/** Maximum encoded size of an integer. No header string is longer than 2^28. */
 const integerBytesMax = 5;
 /** Up to this length, copying in JavaScript is faster than Buffer's copy. */
 const shortCopy = 64;
 
-/** Puts a header block together: numbers and texts as in RFC 7541 5. */
+/** Writes the integers and strings of a header block (RFC 7541 5). */
 export class BlockWriter {
   private bytes = Buffer.allocUnsafeSlow(usualBytes);
   private length = 0;
@@ -98,7 +95,7 @@ export class BlockWriter {
     this.length = 0;
   }
 
-  /** Writes a number after the bits that say what it is. `mask` covers the bits that the number has in the first byte. */
+  /** Writes a prefix-coded integer. `kind` has the type bits of the first byte, and `mask` covers its prefix bits. */
   integer(kind: number, mask: number, value: number): void {
     this.makeRoom(integerBytesMax);
     if (value < mask) {
@@ -111,7 +108,7 @@ export class BlockWriter {
     this.bytes[this.length++] = rest;
   }
 
-  /** Writes a text after its length, in the Huffman code if that is shorter. */
+  /** Writes a length-prefixed string, Huffman-encoded if that is shorter. */
   text(text: string): void {
     const shortened = huffmanBytes(text);
     if (shortened < text.length) {
@@ -125,10 +122,10 @@ export class BlockWriter {
     }
   }
 
-  /** A copy of the block. `life` says whether it will be kept, or sent and forgotten. */
+  /** Returns a copy of the block. `life` is "long" if the block will be cached, and "short" if it is only sent. */
   take(life: "short" | "long"): Buffer {
     const { bytes, length } = this;
-    // Short-lived blocks share memory with others, which a block that is kept would keep alive.
+    // Short-lived blocks use Buffer's shared pool, which a cached block would keep alive.
     const block = life === "long" ? Buffer.allocUnsafeSlow(length) : Buffer.allocUnsafe(length);
     if (length > shortCopy) bytes.copy(block, 0, 0, length);
     else for (let at = 0; at < length; at++) block[at] = bytes[at] ?? 0;
@@ -145,38 +142,38 @@ export class BlockWriter {
   }
 }
 
-/** All encoders write their blocks with it, one after the other. */
+/** Shared by all encoders, since encoding is synchronous. */
 const writer = new BlockWriter();
 
 interface Recent {
   readonly fields: readonly string[];
-  /** Made when the list comes for the second time, for the state of the table at `changes`. */
+  /** Cached when the list is encoded a second time. Valid for the table version in `changes`. */
   block: Buffer | undefined;
   changes: number;
 }
 
 const nothing: Recent = { fields: [], block: undefined, changes: 0 };
 
-/** The first places are for lists that came more than once. In as many others, new lists wait for their second time. */
+/** Number of protected slots, for lists seen more than once. New lists go in an equal number of probation slots. */
 const frontPlaces = 4;
 
-/** Blocks of lists that are sent again and again: most answers have the same headers and trailers. */
+/** Cache of encoded blocks for repeated field lists. Most responses have the same headers and trailers. */
 export class RecentBlocks {
   private readonly places: Recent[] = Array.from({ length: 2 * frontPlaces }, () => nothing);
   private turn = 0;
 
-  /** Finds this very array. */
+  /** Looks up a list by identity. */
   find(fields: readonly string[]): Recent | undefined {
     for (const recent of this.places) if (recent.fields === fields) return recent;
     return undefined;
   }
 
-  /** Gives a new list the place of the one that has been waiting for the longest time. */
+  /** Adds a new list to the probation slots, replacing the oldest. */
   notice(fields: readonly string[]): void {
     this.places[frontPlaces + this.nextTurn()] = { fields, block: undefined, changes: 0 };
   }
 
-  /** Keeps the block of a list that came again, and brings it to the front, where new lists do not push it out. */
+  /** Caches the block of a repeated list, and promotes it to a protected slot, where new lists cannot evict it. */
   keep(recent: Recent, block: Buffer, changes: number): void {
     recent.block = block;
     recent.changes = changes;
@@ -194,10 +191,13 @@ export class RecentBlocks {
 }
 
 /**
- * How a field is sent, which decides about its place in the other side's table (RFC 7541 6.2 and 7.1). "indexed" fields
- * come again with the same value, and are a single number from the second time on. "plain" ones rarely do, and would
- * only push out others. "named" ones rarely do either, but are sent often: the first gets a place if no table has its
- * name, so that the next can refer to it. "never" ones are secrets, which proxies must keep out of their tables, too.
+ * How a field is encoded, which determines whether it enters the peer's dynamic table (RFC 7541 6.2 and 7.1).
+ *
+ * - "indexed": the value repeats, so the field is a single index from its second use.
+ * - "plain": the value rarely repeats, and would only evict other entries.
+ * - "named": the value rarely repeats, but the name is common. The field is added if no table has its name, so that later fields can refer
+ *   to the name.
+ * - "never": a secret, which proxies must not index either.
  */
 export type Representation = "indexed" | "named" | "plain" | "never";
 
@@ -238,7 +238,7 @@ const known: ReadonlyMap<string, Representation> = new Map([
 
 const secret = /auth|cookie|credential|key|passw|secret|session|token/;
 
-/** `/package.Service/Method`: a client calls few methods, and each often. Other paths may be anything. */
+/** Matches `/package.Service/Method`. A client calls a few methods repeatedly, whereas other paths are unpredictable. */
 const methodPath = /^\/[\w.]*\.\w+\/\w+$/;
 
 export function representationOf(name: string, value: string): Representation {

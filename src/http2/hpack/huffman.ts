@@ -1,8 +1,8 @@
-/** Texts of header fields in the Huffman code of RFC 7541 (5.2 and Appendix B). One character is one byte. */
+/** HPACK Huffman coding of header strings (RFC 7541 5.2 and Appendix B). Each character is one byte. */
 
 /**
- * The number of bits in the code of each byte, and last of EOS. The codes follow from their lengths: of two codes the
- * longer is the greater, and of two with the same length that of the greater symbol.
+ * The code length in bits for each byte, followed by that of EOS. The code is canonical, so the lengths determine it: codes are assigned in
+ * order of length, and then of symbol.
  */
 export const codeBits: readonly number[] = [
   13,
@@ -269,14 +269,14 @@ const codeLengths = Uint8Array.from(codeBits);
 const codes = codesByLength();
 
 /**
- * How the decoder goes on by the next 8 bits, from a state whose number is the upper part of the index: to a symbol, with how
- * many of the bits it took in the upper byte, or to the next state if the code is longer.
+ * The decoding table, indexed by the state (upper bits) and the next 8 input bits. An entry is either a symbol, with the number of bits
+ * consumed in its upper byte, or `toState` plus the next state if the code is longer.
  */
 const toState = 0x1000;
 const stepBits = 8;
 const steps = stepsOfCodes();
 
-/** Codes by symbol, computed from their lengths. */
+/** Computes each symbol's code from the code lengths. */
 function codesByLength(): Uint32Array {
   const found = new Uint32Array(codeBits.length);
   const longest = Math.max(...codeBits);
@@ -291,7 +291,7 @@ function codesByLength(): Uint32Array {
 function stepsOfCodes(): Uint16Array {
   const noSteps = Array.from({ length: 1 << stepBits }, () => 0);
   const found = [...noSteps];
-  // EOS has no place in a string: where it would be, the step stays 0.
+  // EOS is invalid in a string, so its table entries stay 0.
   for (const [symbol, code] of codes.subarray(0, endOfString).entries()) {
     let left = codeLengths[symbol] ?? 0;
     let state = 0;
@@ -303,21 +303,21 @@ function stepsOfCodes(): Uint16Array {
       }
       state = ((found[at] ?? 0) & ~toState) << stepBits;
     }
-    // A shorter code stands at all places that begin with it.
+    // A short code fills every entry that has it as a prefix.
     const first = state + ((code << (stepBits - left)) & 0xff);
     found.fill((left << 8) | symbol, first, first + (1 << (stepBits - left)));
   }
   return Uint16Array.from(found);
 }
 
-/** How many bytes a text takes in this code. */
+/** Returns the Huffman-encoded size of a string, in bytes. */
 export function huffmanBytes(text: string): number {
   let bits = 0;
   for (let at = 0; at < text.length; at++) bits += codeLengths[text.charCodeAt(at) & 0xff] ?? 0;
   return (bits + 7) >> 3;
 }
 
-/** Writes a text at `at`, where there must be room for it, and returns where it ends. */
+/** Encodes a string into `out` at offset `at`, and returns the end offset. `out` must be large enough. */
 export function writeHuffman(text: string, out: Uint8Array, at: number): number {
   let end = at;
   let bits = 0;
@@ -327,7 +327,7 @@ export function writeHuffman(text: string, out: Uint8Array, at: number): number 
     let code = codes[symbol] ?? 0;
     let length = codeLengths[symbol] ?? 0;
     if (length > 16) {
-      // With up to 7 bits that wait, the longest codes would not fit into 32: their upper part goes first.
+      // With up to 7 pending bits, the longest codes would overflow 32 bits, so write their upper part first.
       bits = (bits << (length - 16)) | (code >>> 16);
       for (bitCount += length - 16; bitCount >= 8; ) out[end++] = bits >>> (bitCount -= 8);
       code &= 0xffff;
@@ -336,7 +336,7 @@ export function writeHuffman(text: string, out: Uint8Array, at: number): number 
     bits = (bits << length) | code;
     for (bitCount += length; bitCount >= 8; ) out[end++] = bits >>> (bitCount -= 8);
   }
-  // The beginning of EOS, which is all ones, fills the last byte.
+  // Pad the last byte with the prefix of EOS, which is all ones.
   if (bitCount > 0) out[end++] = (bits << (8 - bitCount)) | (0xff >> bitCount);
   return end;
 }
@@ -344,10 +344,10 @@ export function writeHuffman(text: string, out: Uint8Array, at: number): number 
 /** The shortest codes have 5 bits. */
 const charactersMax = (bytes: number): number => Math.floor((bytes * 8) / 5);
 const usualRoom = Buffer.allocUnsafeSlow(charactersMax(1024));
-/** Up to this length, building a text in JavaScript is faster than Buffer's conversion. */
+/** Up to this length, building a string in JavaScript is faster than Buffer's conversion. */
 const shortText = 8;
 
-/** The text between two positions; undefined if it contains EOS or has invalid padding (RFC 7541 5.2). */
+/** Decodes the bytes in [from, to). Returns undefined if they contain EOS or have invalid padding (RFC 7541 5.2). */
 export function readHuffman(block: Uint8Array, from: number, to: number): string | undefined {
   const room = charactersMax(to - from) <= usualRoom.length ? usualRoom : Buffer.allocUnsafe(charactersMax(to - from));
   let length = 0;
@@ -382,7 +382,7 @@ export function readHuffman(block: Uint8Array, from: number, to: number): string
   return latin1(room, 0, length);
 }
 
-/** The bytes between two positions as text, one character each. */
+/** Decodes the bytes in [from, to) as latin1. */
 export function latin1(bytes: Buffer, from: number, to: number): string {
   if (to - from > shortText) return bytes.toString("latin1", from, to);
   let text = "";

@@ -1,40 +1,40 @@
 /**
- * The tables of header compression (RFC 7541 2.3 and 4): fields that can be named by a number. Each side has a dynamic
- * one for each direction.
+ * The HPACK static and dynamic tables (RFC 7541 2.3 and 4), which map indexes to header fields. Each side has one dynamic table per
+ * direction.
  */
 
-/** The size of a table until the other side asks for another (RFC 9113 6.5.2). */
+/** The initial size of a dynamic table (RFC 9113 6.5.2). */
 export const usualTableBytes = 4096;
 
-/** What an entry counts besides its name and value. */
+/** Overhead of an entry, in addition to its name and value. */
 const entryOverheadBytes = 32;
 
-/** How much of a table a field takes (RFC 7541 4.1). */
+/** Returns the size of a table entry (RFC 7541 4.1). */
 export function entryBytesOf(name: string, value: string): number {
   return name.length + value.length + entryOverheadBytes;
 }
 
-/** The fields that were last sent on a connection. */
+/** The most recently indexed fields in one direction of a connection. */
 export class DynamicTable {
-  /** Counts insertions, evictions and new sizes. As long as it is the same, a block has the same meaning. */
+  /** Version counter, incremented by insertions, evictions and resizes. While it is unchanged, a block decodes to the same fields. */
   changes = 0;
   /** Number of entries. */
   count = 0;
   bytesMax = usualTableBytes;
   private bytes = 0;
-  /** A ring, which grows until the slots are used for a second time. One character is one byte. */
+  /** A ring buffer, which grows until it wraps around. Each character is one byte. */
   private readonly names: string[] = [];
   private readonly values: string[] = [];
   private readonly slotMask: number;
   private next = 0;
 
-  /** `bytesLimit` is the largest size that the table will ever get. */
+  /** `bytesLimit` is the largest size that the table can be given. */
   constructor(bytesLimit: number) {
     const countMax = Math.floor(Math.max(bytesLimit, usualTableBytes) / entryOverheadBytes);
     this.slotMask = (1 << Math.ceil(Math.log2(countMax))) - 1;
   }
 
-  /** The name of an entry, of which 1 is the newest; undefined if there is no such entry. */
+  /** Returns the name of an entry, where index 1 is the newest, or undefined if there is no such entry. */
   nameAt(index: number): string | undefined {
     return index > 0 && index <= this.count ? this.names[(this.next - index) & this.slotMask] : undefined;
   }
@@ -44,8 +44,8 @@ export class DynamicTable {
   }
 
   /**
-   * The index of a field; if only its name is there, that index as a negative number; otherwise 0. The search begins
-   * with the oldest entry, because the fields that are sent most often were mostly added first.
+   * Returns the index of a matching field, the negated index of a field with the same name, or 0. Searches from the oldest entry, because
+   * the most frequent fields are usually added first.
    */
   find(name: string, value: string): number {
     let named = 0;
@@ -58,7 +58,7 @@ export class DynamicTable {
     return named;
   }
 
-  /** Makes room and adds the field in front; one that is larger than the table leaves it empty (RFC 7541 4.4). */
+  /** Adds a field, evicting old entries as needed. A field larger than the table empties it (RFC 7541 4.4). */
   add(name: string, value: string): void {
     const bytes = entryBytesOf(name, value);
     this.changes += 1;
@@ -82,7 +82,7 @@ export class DynamicTable {
     while (this.bytes > bytesMax) {
       const oldest = (this.next - this.count) & this.slotMask;
       this.bytes -= entryBytesOf(this.names[oldest] ?? "", this.values[oldest] ?? "");
-      // The slot may not be used again for long, and must not keep the texts alive.
+      // The slot may not be reused for a long time, so release its strings.
       this.names[oldest] = "";
       this.values[oldest] = "";
       this.count -= 1;
@@ -155,9 +155,9 @@ const fields: readonly (readonly [name: string, value: string])[] = [
   ["www-authenticate", ""],
 ];
 
-/** The last index of the static table. The dynamic table begins after it. */
+/** The last index of the static table. Dynamic table indexes start after it. */
 export const staticCount = fields.length;
 
-/** By index. There is no field 0: indexes begin with 1. */
+/** Names and values by index. Indexes start at 1. */
 export const staticNames: readonly (string | undefined)[] = [undefined, ...fields.map(([name]) => name)];
 export const staticValues: readonly (string | undefined)[] = [undefined, ...fields.map(([, value]) => value)];
