@@ -1,25 +1,25 @@
 /**
- * Double barriers: all parties wait until so many are there, work, and wait until all are done. `name/waiters/` has one
- * key for each. `name/ready` holds one number: parties whose key was created up to that revision have been let in. The
- * number only grows, so it is never out of date: after an outage, a crash or a compaction it is read again, and the
- * create revisions tell the parties of the next round from those of the last.
+ * Double barrier: parties wait until enough have arrived, do their work, and wait until all have finished. Each party has a key under
+ * `name/waiters/`. `name/ready` holds a revision, and parties whose key was created at or before it are admitted. That revision only
+ * increases, so it can simply be read again after an outage, a crash or a compaction. Create revisions separate the parties of one round
+ * from those of the next.
  */
-// oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stacks.js";
 import { cmp, formatId, isHistoryGone, type KeyRange, type KeyValue, type Kv, op, type RangeResult } from "../index.js";
 import { allUnder, Bounds, checkPatience, keyUnder, type Patience, textOf, textView } from "./bounds.js";
 import { acquire, Claim } from "./claim.js";
 import type { LockOptions, Name } from "./types.js";
 
-/** A party that has been let in. Disposing leaves without waiting for the others. */
+/** A party that has entered the barrier. Disposing it leaves the barrier without waiting for the others. */
 export interface Entered extends AsyncDisposable {
-  /** Aborts with a LockLostError when the others cannot count on this process any more: they go on without it. */
+  /** Aborts with a LockLostError when this party loses its place in the barrier. The other parties continue without it. */
   readonly signal: AbortSignal;
-  /** Resolves when everybody who was let in has left, or is gone. */
+  /** Leaves the barrier, and resolves when every admitted party has left or lost its place. */
   leave(options?: Patience): Promise<void>;
 }
 
-/** Waits until `parties` are there, in groups of that size in the order of their coming. */
+/** Waits until `parties` parties have arrived. Parties are admitted in groups of that size, in arrival order. */
 export async function barrier(
   client: Kv<unknown>,
   name: Name,
@@ -27,7 +27,7 @@ export async function barrier(
   options: LockOptions = {},
 ): Promise<Entered> {
   if (!Number.isSafeInteger(parties) || parties < 1)
-    throw new RangeError(`a barrier is for one or more, not ${parties}`);
+    throw new RangeError(`a barrier's party count must be a positive integer, got ${parties}`);
   const waiters = keyUnder(name, "waiters");
   const unique = crypto.randomUUID();
   const settings: BarrierSettings = { client: textView(client), name, parties };
@@ -58,8 +58,8 @@ interface BarrierSettings {
 }
 
 /**
- * Waits until the number under `ready` has reached the claim's revision, and returns it. Each party that sees a full
- * group tries to raise the number.
+ * Waits until the revision in `ready` reaches the claim's revision, and returns it. Any party that sees a full group tries to advance
+ * `ready`.
  */
 async function admission(settings: BarrierSettings, claim: Claim, bounds: Bounds): Promise<bigint> {
   for (;;) {
@@ -87,7 +87,8 @@ async function look({ client, name }: BarrierSettings, claim: Claim, bounds: Bou
 }
 
 /**
- * Raises the number if it is as it was seen and the group's last party is still there. If not, another look follows.
+ * Advances `ready` if it is unchanged and the group's last party is still present. Otherwise does nothing, and the caller reads the state
+ * again.
  */
 async function admit(
   { client, name }: BarrierSettings,
@@ -106,7 +107,7 @@ async function admit(
   await bounds.persist((call) => client.txn(transaction, call));
 }
 
-/** Waits until something changes in the range, or may have changed before a compaction. */
+/** Waits until a key in the range changes, or until a compaction makes it impossible to rule out a change. */
 async function change(client: Kv, range: KeyRange, from: bigint, bounds: Bounds): Promise<void> {
   const watch = client.watch(range, { from, signal: bounds.signal });
   try {

@@ -1,6 +1,6 @@
 /**
- * What bounds a wait: the caller's signal and time, and the loss of the lease or key it waits with. All calls made on
- * the way share one signal, and fail with its reason. Also the keys that belong to a name.
+ * Limits a wait by the caller's signal and timeout, and by the loss of the waiter's lease or key. All calls made during the wait share one
+ * signal and fail with its reason. Also contains option checks and the key layout of the recipes.
  */
 import { onAbort, sleep } from "../../base/abort.js";
 import { optionNames } from "../../base/option-names.js";
@@ -9,17 +9,17 @@ import { timerMsMax } from "../../base/timers.js";
 import { EtcdError, isEtcdError, type Key, type KeyRange, type Kv, keyBytes, utf8 } from "../index.js";
 import type { LockOptions, Name } from "./types.js";
 
-/** Between attempts at a call that may yet succeed. Each pause is a random part of it. */
+/** Maximum delay between retries. Each delay is a random fraction of this value. */
 const pauseMsMax = 250;
 
 const statusCancelled = 1;
 const statusDeadline = 4;
 
-/** How long to wait. */
+/** Options that limit a wait. */
 export interface Patience {
-  /** Gives up: the call rejects with code "Aborted". */
+  /** Cancels the wait. The call rejects with code "Aborted". */
   readonly signal?: AbortSignal | undefined;
-  /** Time for the whole wait; for ever if absent. Then rejects with code "TimedOut". */
+  /** Timeout for the whole wait, in ms, after which the call rejects with code "TimedOut". Default: no timeout. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -30,7 +30,7 @@ const knownOfLocks = optionNames<LockOptions>()("the call", [...patience, "lease
 });
 const knownOfWaits = optionNames<Patience>()("the call", patience);
 
-/** Of all that is held. Throws a TypeError for a name that is nearly right, as the next one does. */
+/** Validates the options of a recipe that holds a lease. Throws a TypeError for a misspelled option. */
 export function checkLockOptions(options: LockOptions, client: Kv<unknown>): void {
   knownOfLocks.checkArguments(options);
   knownOfLocks.check(options, client);
@@ -41,7 +41,7 @@ export function checkLockArguments(options: unknown): void {
   knownOfLocks.checkArguments(options);
 }
 
-/** Of waits without a lease. */
+/** Validates the options of a wait that has no lease. Throws a TypeError for a misspelled option. */
 export function checkPatience(options: Patience, client: Kv): void {
   knownOfWaits.check(options, client);
 }
@@ -54,7 +54,7 @@ export class Bounds {
   private readonly undo: (() => void)[] = [];
   private timer: NodeJS.Timeout | undefined;
 
-  /** `what` begins the message of the error. The caller disposes. */
+  /** `what` is the prefix of error messages. The caller must call `dispose`. */
   constructor(what: string, options: Patience) {
     this.what = what;
     this.options = options;
@@ -69,12 +69,12 @@ export class Bounds {
     return this.controller.signal;
   }
 
-  /** Ends the wait with this signal too, with the signal's own reason unless another one is given. */
+  /** Also ends the wait when `signal` aborts, by default with that signal's reason. */
   until(signal: AbortSignal, reason: () => unknown = () => signal.reason): void {
     this.undo.push(onAbort(signal, () => this.controller.abort(reason())));
   }
 
-  /** One call. It has the client's default time unless the wait has a limit. */
+  /** Makes one call. Its timeout is the remaining time of the wait, or the client's default if the wait has no timeout. */
   async call<T>(make: (options: { signal: AbortSignal; timeoutMs?: number }) => Promise<T>): Promise<T> {
     throwIfAborted(this.signal);
     const own = this.options.timeoutMs === undefined ? {} : { timeoutMs: this.remainingMs() };
@@ -86,7 +86,7 @@ export class Bounds {
     }
   }
 
-  /** A call that does no harm when made twice. Repeated until it is answered, refused, or the wait is over. */
+  /** Makes an idempotent call, and retries until it succeeds, fails with a non-retryable error, or the wait ends. */
   async persist<T>(make: (options: { signal: AbortSignal; timeoutMs: number }) => Promise<T>): Promise<T> {
     for (;;) {
       try {
@@ -98,7 +98,7 @@ export class Bounds {
     }
   }
 
-  /** Returns early when the wait is over. */
+  /** Sleeps for `ms`, or until the wait ends. */
   sleep(ms: number): Promise<void> {
     return sleep(ms, this.signal);
   }
@@ -120,16 +120,16 @@ export class Bounds {
 
   private givenUp(cause: unknown): EtcdError {
     const facts = { code: "Aborted", grpcStatus: statusCancelled, outcome: "not-applied", cause } as const;
-    return new EtcdError(`${this.what}: given up`, facts);
+    return new EtcdError(`${this.what}: aborted by the caller`, facts);
   }
 
   private timedOut(): EtcdError {
     const facts = { code: "TimedOut", grpcStatus: statusDeadline, outcome: "not-applied", retryable: true } as const;
-    return new EtcdError(`${this.what}: not within ${this.options.timeoutMs} ms`, facts);
+    return new EtcdError(`${this.what}: timed out after ${this.options.timeoutMs} ms`, facts);
   }
 }
 
-/** `name/part`: as in Go's concurrency package, all keys that belong to a name are under it and a slash. */
+/** Returns `name/part`. As in Go's concurrency package, all keys of a recipe have the prefix `name/`. */
 export function keyUnder(name: Name, part: string): Key {
   if (typeof name === "string") return `${name}/${part}`;
   const [head, tail] = [keyBytes(name), utf8.encode(`/${part}`)];
@@ -139,12 +139,15 @@ export function keyUnder(name: Name, part: string): Key {
   return key;
 }
 
-/** Everything that belongs to a name. */
+/** Returns the range of all keys under `name/`. */
 export function allUnder(name: Name): KeyRange {
   return { prefix: keyUnder(name, "") };
 }
 
-/** Recipes store text, whatever codec a view has. A client is returned unchanged, since the program may have wrapped it. */
+/**
+ * Returns a UTF-8 view, because recipes store text regardless of a view's codec. A client is returned unchanged, since the application may
+ * have wrapped it.
+ */
 export function textView(client: Kv<unknown>): Kv {
   return "leases" in client ? (client as Kv<unknown> as Kv) : client.as(utf8);
 }
@@ -153,7 +156,7 @@ export function textOf(key: Key): string {
   return typeof key === "string" ? key : utf8.decode(keyBytes(key));
 }
 
-/** A text for use in maps, equal for keys with equal bytes only. */
+/** Returns a string for use as a map key. Two keys have the same string only if their bytes are equal. */
 export function identityOf(key: Key): string {
   return keyBytes(key).join();
 }

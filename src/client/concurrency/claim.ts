@@ -1,6 +1,6 @@
 /**
- * The way to a lock, a permit or a leadership: a key under a lease, first a place in line and then what is
- * held. The key is watched, so that its holder learns when another client deletes it.
+ * A claim on a lock, a semaphore permit or leadership: a key attached to a lease. The key first marks a position in the wait queue, and
+ * then ownership. It is watched, so that the holder is notified if another client deletes it.
  */
 import { onAbort } from "../../base/abort.js";
 import {
@@ -31,29 +31,32 @@ import {
 } from "./session.js";
 import type { Held, LockOptions } from "./types.js";
 
-// oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
-/** What is to be held, and how. */
+/** Describes what to acquire, and how. */
 export interface Wanted<C extends Claim> {
-  /** Begins the message of an error. */
+  /** Prefix of error messages. */
   readonly what: string;
   readonly value: string;
-  /** "lease": one key a lease, as in Go's locks, so that holders that share a lease take turns. "claim": one each. */
+  /** "lease": one key per lease, as in Go's locks, so holders that share a lease must run one at a time. "claim": one key per claim. */
   readonly keyed: "lease" | "claim";
   /**
-   * "requeue": a waiter whose own lease is lost in an outage joins the line again with a new lease. "wait": the same, and the first lease
-   * is also requested until the cluster responds. "reject": neither.
+   * Behaviour in an outage. "requeue": a waiter that loses its own lease rejoins the queue with a new lease. "wait": like "requeue", and
+   * the first lease grant is also retried until the cluster responds. "reject": fail in both cases.
    */
   readonly onOutage: "wait" | "requeue" | "reject";
   keyFor(lease: Lease): Key;
   make(parts: ClaimParts): C;
-  /** From when the key is there until it is held. Rejects with the reason of the bounds, which end with the claim. */
+  /**
+   * Called once the key exists. Resolves when the claim is held. Rejects with the abort reason of `bounds`, which also aborts if the claim
+   * is lost.
+   */
   wait(claim: C, bounds: Bounds): Promise<void>;
-  /** Called when the key was there before, with another value. */
+  /** Called if the key already existed with a different value. */
   readonly resume?: (claim: C) => Promise<void>;
 }
 
-/** Resolves when it is held. After a failure nothing is left in line, or the error says so. */
+/** Resolves when the claim is held. On failure, removes the key from the queue, or reports in the error that it could not. */
 export async function acquire<C extends Claim>(client: Kv, wanted: Wanted<C>, options: LockOptions): Promise<C> {
   checkLockOptions(options, client);
   const bounds = new Bounds(wanted.what, options);
@@ -74,7 +77,7 @@ export async function acquire<C extends Claim>(client: Kv, wanted: Wanted<C>, op
   }
 }
 
-/** Waits in line for as long as one session lasts. */
+/** Waits in the queue until the claim is held or the session ends. */
 async function acquireUnder<C extends Claim>(
   client: Kv,
   session: Session,
@@ -98,7 +101,7 @@ async function acquireUnder<C extends Claim>(
   }
 }
 
-/** Does the work that leads to holding the claim; if that fails, the claim is withdrawn. */
+/** Runs `work`, which acquires the claim, and withdraws the claim if it fails. */
 export async function withdrawOnFailure<T>(claim: Claim, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
@@ -115,15 +118,15 @@ async function newClaim<C extends Claim>(client: Kv, session: Session, wanted: W
   return wanted.make({ client, session, key, endTurn });
 }
 
-/** Throws if the claim cannot be withdrawn: the caller must know that the key stays until its lease ends. */
+/** Withdraws the claim. Throws if that fails, because the caller must know that the key remains until its lease expires. */
 async function withdraw(claim: Claim, why: unknown): Promise<void> {
   try {
     await claim.withdraw();
   } catch (error) {
     const { message, code, grpcStatus } = isEtcdError(why) ? why : otherError;
-    const text = `${message}; its key stays until its lease runs out: ${String(error)}`;
+    const text = `${message}; failed to delete its key, which remains until the lease expires: ${String(error)}`;
     const told = new EtcdError(text, { code, grpcStatus, outcome: "unknown", cause: why });
-    // Errors with this code may have further properties, such as the id of a lease.
+    // Copy the properties that are specific to the error code, such as a lease id.
     const further = isEtcdError(why) ? Object.entries(why).filter(([name]) => !(name in told)) : [];
     throw Object.assign(told, Object.fromEntries(further));
   }
@@ -131,20 +134,20 @@ async function withdraw(claim: Claim, why: unknown): Promise<void> {
 
 const otherError = { message: "not acquired", code: "Other", grpcStatus: 0 } as const;
 
-/** Time to delete the key after the caller has given up waiting. */
+/** Timeout for deleting the key after the caller has stopped waiting. */
 const withdrawMs = 3_000;
 
 export interface ClaimParts {
   readonly client: Kv;
   readonly session: Session;
   readonly key: Key;
-  /** Ends the turn among holders that share the lease, if turns were taken. */
+  /** Releases the in-process mutex among holders that share the lease, if one was taken. */
   readonly endTurn?: EndTurn | undefined;
 }
 
 export class Claim implements Held {
   readonly keyBytes: Bytes;
-  /** 0n until the key is there. */
+  /** 0n until the key exists. */
   fencingToken = 0n;
   protected readonly parts: ClaimParts;
   private readonly controller = new AbortController();
@@ -152,7 +155,7 @@ export class Claim implements Held {
   private watching: Promise<void> = Promise.resolve();
   private unlink: () => void = () => {};
   private releasing: Promise<void> | undefined;
-  /** The key is there and belongs to another lease. */
+  /** True if the key exists but is attached to another lease. */
   private foreign = false;
 
   constructor(parts: ClaimParts) {
@@ -168,7 +171,7 @@ export class Claim implements Held {
     return this.parts.session.lease;
   }
 
-  /** Looks at the lease, which knows of its end before any timer fires, as after a suspension of the process. */
+  /** Checks the lease first, because it detects expiry before any timer fires, for example after the process was suspended. */
   get signal(): AbortSignal {
     const { signal } = this.lease;
     if (signal.aborted && this.fencingToken !== 0n) this.lose("lease", signal.reason);
@@ -180,8 +183,8 @@ export class Claim implements Held {
   }
 
   /**
-   * Puts the key if the conditions hold, unless it is there already under this lease, left by a lost answer or a failed
-   * release. Returns the value that is there, undefined if a condition failed.
+   * Creates the key if the conditions hold. Adopts the key if it already exists under this lease, as after a lost response or a failed
+   * release. Returns the key's value, or undefined if a condition failed.
    */
   async enter(value: string, bounds: Bounds, conditions: readonly Compare[] = []): Promise<string | undefined> {
     const { client, key } = this.parts;
@@ -196,7 +199,10 @@ export class Claim implements Held {
     if (there === undefined) return undefined;
     if (there.lease === this.lease.id) return this.entered(there.createRevision, result.header.revision, there.value);
     this.foreign = true;
-    throw new ConflictError(`${this.key} is there, and not under lease ${formatId(this.lease.id)}`, undefined);
+    throw new ConflictError(
+      `${this.key} already exists and is not attached to lease ${formatId(this.lease.id)}`,
+      undefined,
+    );
   }
 
   lose(reason: LockLostReason, cause?: unknown): void {
@@ -215,13 +221,13 @@ export class Claim implements Held {
     await this.release();
   }
 
-  /** For JSON.stringify, as in logs. */
+  /** Returns a summary for JSON.stringify, for example in logs. */
   toJSON(): object {
     const { key, fencingToken, lease } = this;
     return { key, fencingToken: String(fencingToken), lease: String(lease.id), held: !this.signal.aborted };
   }
 
-  /** Gives up before it is held. Leaves nothing behind, even if it is unknown whether the key was put. */
+  /** Abandons a claim that is not yet held. Cleans up even if it is unknown whether the key was created. */
   async withdraw(): Promise<void> {
     this.lose("released");
     const { client, key, session } = this.parts;
@@ -231,12 +237,12 @@ export class Claim implements Held {
         await client.delete(key, { ...options, retry: "idempotent" });
       }
     } finally {
-      // If the key could not be deleted, the next turn takes it over.
+      // If the delete failed, the next holder with this lease adopts the key.
       await this.end(options);
     }
   }
 
-  /** If the key was gone already, the claim ends as "deleted" and not as "released". */
+  /** If the key was already gone, the claim ends with reason "deleted" instead of "released". */
   private async releaseOnce(options: CallOptions): Promise<void> {
     let failure: { readonly error: unknown } | undefined;
     try {
@@ -246,11 +252,11 @@ export class Claim implements Held {
     }
     this.lose("released");
     await this.end(options);
-    // The end of an own session has deleted the key in any case.
+    // If the claim owns its session, revoking the lease has deleted the key anyway.
     if (failure !== undefined && this.parts.session.ownership === "shared") throw failure.error;
   }
 
-  /** The key was created at `createRevision` and was there at `revision`. */
+  /** Records that the key was created at `createRevision` and still existed at `revision`, and starts watching it. */
   private entered(createRevision: bigint, revision: bigint, value: string): string {
     this.fencingToken = createRevision;
     this.unlink = onAbort(this.lease.signal, () => this.lose("lease", this.lease.signal.reason));
@@ -270,7 +276,7 @@ export class Claim implements Held {
     }
   }
 
-  /** Ends an own session too, and with it every write under it that may still be on its way. */
+  /** Stops the watch. If the claim owns its session, also revokes the lease, which voids any write still in flight under it. */
   private async end(options: CallOptions): Promise<void> {
     const { session, endTurn } = this.parts;
     this.watchStop.abort();
@@ -292,7 +298,10 @@ export class Claim implements Held {
     }
   }
 
-  /** The revision to go on watching from after a compaction; undefined when the key is gone or the watch has ended. */
+  /**
+   * Watches for deletion of the key. Returns the revision to resume from after a compaction, or undefined if the key is gone or the watch
+   * has ended.
+   */
   private async watchFrom(from: bigint): Promise<bigint | undefined> {
     const { client, key } = this.parts;
     const { signal } = this.watchStop;
@@ -316,7 +325,7 @@ export class Claim implements Held {
   }
 }
 
-/** Revokes the lease unless it is gone already. One that cannot be revoked is at least not renewed any more. */
+/** Revokes the lease unless it has already ended. Renewal stops even if the revoke fails. */
 async function endLease(lease: Lease, options: CallOptions): Promise<void> {
   if (lease.signal.aborted) return;
   lease.release();
@@ -328,23 +337,27 @@ async function endLease(lease: Lease, options: CallOptions): Promise<void> {
 }
 
 /**
- * "lease": its lease was lost, see `cause`. "deleted": somebody deleted its key. "released": by this process.
- * "unwatched": the server refused to tell whether the key is there, see `cause`.
+ * Why a lock was lost:
+ *
+ * - "lease": its lease was lost. See `cause`.
+ * - "deleted": its key was deleted.
+ * - "released": this process released it.
+ * - "unwatched": the server rejected the watch on its key, so its state is unknown. See `cause`.
  */
 export type LockLostReason = "lease" | "deleted" | "released" | "unwatched";
 
-/** A lock, a permit or a leadership is not held any more, or a place in its line is gone. */
+/** A lock, a semaphore permit, leadership or a position in the wait queue was lost. */
 export class LockLostError extends EtcdError {
   override readonly name = "LockLostError";
-  /** The key that stood for it, as UTF-8 text. */
+  /** The holder's key, as UTF-8 text. */
   readonly key: string;
-  /** The token that the holder had. */
+  /** The holder's fencing token. */
   readonly fencingToken: bigint;
-  /** How it was lost. */
+  /** Why the lock was lost. */
   readonly reason: LockLostReason;
 
   constructor(held: Pick<LockLostError, "key" | "fencingToken">, reason: LockLostReason, cause?: unknown) {
-    super(`${held.key} is not held any more: ${texts[reason]}`, {
+    super(`${held.key} is no longer held: ${texts[reason]}`, {
       code: "LockLost",
       grpcStatus: 0,
       outcome: "not-applied",
@@ -358,14 +371,14 @@ export class LockLostError extends EtcdError {
 
 declare module "../errors.js" {
   interface EtcdErrorClasses {
-    /** A lock, a permit or a leadership that is lost. */
+    /** A lock, a semaphore permit or leadership was lost. */
     readonly LockLost: LockLostError;
   }
 }
 
 const texts: Readonly<Record<LockLostReason, string>> = {
-  lease: "its lease is lost",
+  lease: "its lease was lost",
   deleted: "its key was deleted",
   released: "it was released",
-  unwatched: "the server refuses to tell whether it is",
+  unwatched: "the server rejected the watch on its key",
 };

@@ -1,8 +1,8 @@
 /**
- * Elections, with the keys of Go's Election: `name/<lease id in hex>`, whose value is what the candidate proclaims.
- * etcdctl's elect and the server's Election service stand in the same line.
+ * Leader election with the key layout of Go's Election: `name/<lease id in hex>`, whose value is the candidate's proclaimed value. `etcdctl
+ * elect` and the server's Election service take part in the same election.
  */
-// oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stacks.js";
 import {
   type CallOptions,
@@ -21,7 +21,8 @@ import { waitInLine } from "./line.js";
 import type { Leadership, LockOptions, Name } from "./types.js";
 
 /**
- * Waits to be the leader, through outages of any length unless `lease` is given and lost. Others see `value` as soon as the candidate leads.
+ * Waits until this candidate is the leader. Waits through outages of any length, unless `lease` is given and that lease is lost. Observers
+ * see `value` as soon as the candidate is elected.
  */
 export function campaign(
   client: Kv<unknown>,
@@ -46,7 +47,7 @@ export function campaign(
   );
 }
 
-/** The leader now: the oldest candidate. */
+/** Returns the current leader, which is the oldest candidate, or undefined if there is none. */
 export function leader(
   client: Kv<unknown>,
   election: Name,
@@ -56,13 +57,11 @@ export function leader(
 }
 
 class LeadershipClaim extends Claim implements Leadership {
-  /** Of the key, after the last change that is known here. */
+  /** The key's mod revision after the last change known to this process. */
   private modRevision: bigint | undefined;
   private last: Promise<void> = Promise.resolve();
 
-  /**
-   * Makes one change after the other, each on top of the last, so that a late attempt cannot bring back an old value.
-   */
+  /** Serializes updates and makes each conditional on the previous one, so that a delayed attempt cannot restore an old value. */
   proclaim(value: string, options: CallOptions = {}): Promise<void> {
     const done = this.last.then(() => this.proclaimOnce(value, options));
     this.last = done.catch(() => undefined);
@@ -91,14 +90,14 @@ class LeadershipClaim extends Claim implements Leadership {
 }
 
 /**
- * The leader as it is, then every change: another leader, another value, or undefined where nobody leads. None is left
- * out and none comes twice, except where the store was compacted while no server could be reached.
+ * Yields the current leader, and then every change: a new leader, a new value, or undefined if there is no leader. No change is skipped or
+ * repeated, unless the store was compacted while no server was reachable.
  */
 export async function* observeLeader(
   client: Kv<unknown>,
   election: Name,
   options: {
-    /** Ends the loop, which rejects with code "Aborted". */
+    /** Stops the iteration, which then rejects with code "Aborted". */
     readonly signal?: AbortSignal | undefined;
   } = {},
 ): AsyncGenerator<KeyValue<string> | undefined> {
@@ -125,12 +124,12 @@ export async function* observeLeader(
   }
 }
 
-/** A revision alone does not do: in a store that was restored from a backup, it may stand for another change. */
+/** Comparing revisions is not enough: after a restore from a backup, the same revision may be a different change. */
 function isSame(one: KeyValue<string> | undefined, other: KeyValue<string> | undefined): boolean {
   return one?.modRevision === other?.modRevision && one?.key === other?.key && one?.value === other?.value;
 }
 
-/** Follows the candidates through a batch: who leads after each revision in it. */
+/** Applies a batch to `candidates`, and yields the leader after each revision. */
 function* leadersIn(
   candidates: Map<string, KeyValue<string>>,
   { events }: WatchBatch<string>,

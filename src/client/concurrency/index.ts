@@ -1,5 +1,5 @@
 /**
- * Coordination between processes, on the public face of the SDK alone: `litecd/concurrency`.
+ * Locks, semaphores, elections, barriers and STM, built on the SDK's public API: `litecd/concurrency`.
  *
  * @module litecd/concurrency
  */

@@ -1,22 +1,21 @@
 /**
- * Waiting in a line of keys, in the order of their create revisions. A key with fewer older keys ahead of it than there
- * are permits holds what the line is for: a lock has one permit, a semaphore more. Keys ahead may leave in any order,
- * so all of them count.
+ * A wait queue of keys, ordered by create revision. A waiter becomes a holder once there are fewer older keys than permits. A lock has one
+ * permit, and a semaphore can have more. Older keys may be deleted in any order, so all of them are counted.
  */
-// oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stacks.js";
 import { isHistoryGone, type Key, type KeyRange, type Kv, op, type RangeResult } from "../index.js";
 import { type Bounds, identityOf } from "./bounds.js";
 import type { Claim } from "./claim.js";
 
 export interface Line {
-  /** The keys that count if they are older. */
+  /** The range in which older keys block the waiter. */
   readonly ahead: KeyRange;
-  /** How many may hold it at once. */
+  /** Maximum number of concurrent holders. */
   readonly permits: number;
 }
 
-/** Resolves when the claim holds. Rejects with the reason of the bounds, which must end with the claim. */
+/** Resolves when the claim is held. Rejects with the abort reason of `bounds`, which must abort if the claim is lost. */
 export async function waitInLine(client: Kv, claim: Claim, line: Line, bounds: Bounds): Promise<void> {
   for (;;) {
     const { older, revision } = await look(client, claim, line, bounds);
@@ -26,7 +25,7 @@ export async function waitInLine(client: Kv, claim: Claim, line: Line, bounds: B
   }
 }
 
-/** Reads at one revision whether the claim's own key is there, and which keys are ahead of it. */
+/** Checks that the claim's key exists and reads the older keys, both at the same revision. */
 async function look(
   client: Kv,
   claim: Claim,
@@ -38,7 +37,7 @@ async function look(
     keysOnly: true,
     createRevision: { max: claim.fencingToken - 1n },
     sort: { by: "create", order: "desc" },
-    // With one permit, only the next key ahead is waited for; when it is gone, another look finds the one before it.
+    // With one permit, wait only for the immediate predecessor. Once it is deleted, the next read finds the one before it.
     ...(permits === 1 ? { limit: 1 } : {}),
   });
   const result = await bounds.persist((options) =>
@@ -49,7 +48,7 @@ async function look(
   return { older: older.kvs.map(({ keyBytes }) => keyBytes), revision: result.header.revision };
 }
 
-/** Waits until so many keys are gone that the claim may hold. A gap in the history of the store ends the wait too. */
+/** Waits until enough older keys are deleted that the claim may be held. Also returns if the watched history is no longer available. */
 async function departures(
   client: Kv,
   wait: { readonly older: readonly Key[]; readonly permits: number; readonly from: bigint; readonly ahead: KeyRange },

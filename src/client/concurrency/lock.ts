@@ -1,7 +1,7 @@
 /**
- * Locks, locks for readers and writers, and semaphores. A plain lock has the keys of Go's Mutex, `name/<lease id in
- * hex>`, so that etcdctl's lock and the server's Lock service stand in the same line. Whatever is held is held as long
- * as its lease lives, which no clock can promise; see `guard()`.
+ * Mutexes, read-write locks and semaphores. A plain lock has the key layout of Go's Mutex, `name/<lease id in hex>`, so it shares its queue
+ * with `etcdctl lock` and the server's Lock service. A lock lasts only as long as its lease, which the local clock cannot guarantee: see
+ * `guard()`.
  */
 import { onAbort } from "../../base/abort.js";
 import { thrownHere } from "../../base/stacks.js";
@@ -13,23 +13,22 @@ import { type Line, waitInLine } from "./line.js";
 import { type EndTurn, openSession, tryTurn } from "./session.js";
 import type { Held, LockOptions, Name, WithLockOptions } from "./types.js";
 
-// oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
-/** Waits until the lock is held: in the order of asking, across processes and languages. */
+/** Waits until the lock is acquired. Waiters are served in FIFO order, across processes and client languages. */
 export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
   const kv = textView(client);
   return acquire(kv, lockWanted(kv, name), options);
 }
 
-/** The lock if nobody holds it or waits for it; undefined otherwise, without having stood in line. */
+/** Acquires the lock if it has no holder and no waiters. Otherwise returns undefined without joining the queue. */
 export async function tryLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held | undefined> {
   const kv = textView(client);
   const wanted = lockWanted(kv, name);
   checkLockOptions(options, client);
   const bounds = new Bounds(wanted.what, options);
   try {
-    // A read is cheaper than a session in vain. It is left out for a shared session, whose own key may be there
-    // already.
+    // Read first, which is cheaper than granting a lease for nothing. Skip the read for a shared session, whose own key may already exist.
     if (options.lease === undefined && (await isTaken(kv, name, bounds))) return undefined;
     const session = await openSession(kv, options, bounds);
     bounds.until(session.lease.signal);
@@ -70,7 +69,7 @@ async function isTaken(client: Kv, name: Name, bounds: Bounds): Promise<boolean>
   return kvs.length > 0;
 }
 
-/** A key that was there before may stand behind others. */
+/** Whether the claim's key is the oldest. A key that already existed may be queued behind others. */
 async function isFirst(client: Kv, claim: Claim, name: Name, bounds: Bounds): Promise<boolean> {
   const oldest = op.get(allUnder(name), { limit: 1, keysOnly: true, sort: { by: "create" } });
   const result = await bounds.persist((call) => client.txn({ then: [oldest] }, { ...call, retry: "idempotent" }));
@@ -78,11 +77,11 @@ async function isFirst(client: Kv, claim: Claim, name: Name, bounds: Bounds): Pr
 }
 
 /**
- * Does the work while the lock is held, and releases it. The work gets the lock: its signal, for whatever it calls, and
- * its guard, for its transactions. If the lock was lost while the work ran, rejects with a LockLostError, whatever the
- * work came to; its failure is then the cause.
+ * Acquires the lock, runs `work`, and releases the lock. `work` receives the held lock, whose `signal` it can pass to its calls and whose
+ * `guard()` it can use in transactions. If the lock was lost while `work` ran, rejects with a LockLostError regardless of the result. An
+ * error from `work` then becomes the `cause`.
  *
- * The second argument is one signal for all that should end the work: the loss of the lock, `workTimeoutMs`, and the caller's signal.
+ * The second argument of `work` is a signal that aborts when the lock is lost, `workTimeoutMs` expires, or the caller's signal aborts.
  */
 export async function withLock<T>(
   client: Kv<unknown>,
@@ -94,14 +93,14 @@ export async function withLock<T>(
   const { workTimeoutMs, ...waiting } = options;
   const held = await lock(client, name, waiting);
   const { signal } = options;
-  const bounds = new Bounds(`the work under lock ${textOf(name)}`, { signal, timeoutMs: workTimeoutMs });
+  const bounds = new Bounds(`work under lock ${textOf(name)}`, { signal, timeoutMs: workTimeoutMs });
   bounds.until(held.signal);
   const working = (async () => await work(held, bounds.signal))();
   const outcome = await settled(() => notOverdue(working, bounds.signal, held.lease.ttl * 1000));
   bounds.dispose();
   const early = lossOf(held);
   const released = await settled(() => held.release());
-  // A release may be the first to notice that the key is gone.
+  // The release may be the first to detect that the key is gone.
   const loss = early ?? lossOf(held);
   if (loss !== undefined) throw new LockLostError(held, loss.reason, "error" in outcome ? outcome.error : loss.cause);
   if ("error" in outcome) throw outcome.error === bounds.signal.reason ? thrownHere(outcome.error) : outcome.error;
@@ -109,7 +108,7 @@ export async function withLock<T>(
   return outcome.value;
 }
 
-/** As the work, but rejects if it goes on for `graceMs` after its time was over. */
+/** Settles like `work`, but rejects if `work` is still running `graceMs` after its timeout. */
 function notOverdue<T>(work: Promise<T>, signal: AbortSignal, graceMs: number): Promise<T> {
   return new Promise((resolve, reject) => {
     let timer: Timer | undefined;
@@ -133,39 +132,39 @@ async function settled<T>(work: () => Promise<T>): Promise<{ readonly value: T }
   }
 }
 
-/** Why the lock was lost; undefined if it was not, or if the work released it. */
+/** Returns the error if the lock was lost, or undefined if it is still held or was released by the work itself. */
 function lossOf({ signal }: Held): LockLostError | undefined {
   const reason: unknown = signal.reason;
   return reason instanceof LockLostError && reason.reason !== "released" ? reason : undefined;
 }
 
-/** Waits until no writer is before. */
+/** Acquires a shared lock. Waits until no writer is ahead in the queue. */
 export function readLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
   const place = { part: "read/", ahead: allUnder(keyUnder(name, "write")), permits: 1 };
   return acquireWithOwnKey(client, { what: `read lock ${textOf(name)}`, name, ...place }, options);
 }
 
-/** Waits until nobody is before. */
+/** Acquires an exclusive lock. Waits until no reader or writer is ahead in the queue. */
 export function writeLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
   const place = { part: "write/", ahead: allUnder(name), permits: 1 };
   return acquireWithOwnKey(client, { what: `write lock ${textOf(name)}`, name, ...place }, options);
 }
 
 /**
- * Waits for one of `permits` permits. Each caller names the number: one that names a smaller number waits until fewer
- * are out. Not in one line with `lock`, though a semaphore of one under the name of a lock excludes it.
+ * Acquires one of `permits` permits. The count is not stored: a caller that passes a smaller count waits until there are fewer holders than
+ * that. This is a separate recipe from `lock`, but a one-permit semaphore and a lock with the same name exclude each other.
  */
 export function semaphore(client: Kv<unknown>, name: Name, permits: number, options: LockOptions = {}): Promise<Held> {
   if (!Number.isSafeInteger(permits) || permits < 1) {
-    return Promise.reject(new RangeError(`a semaphore has one permit or more, not ${permits}`));
+    return Promise.reject(new RangeError(`a semaphore's permit count must be a positive integer, got ${permits}`));
   }
   const place = { part: "", ahead: allUnder(name), permits };
   return acquireWithOwnKey(client, { what: `semaphore ${textOf(name)}`, name, ...place }, options);
 }
 
 /**
- * Stands in line with a key that no other holder has, even under the same lease: `name/<part><lease id in hex>-<uuid>`.
- * The parts of readers and writers are those of Go's RWMutex recipe.
+ * Joins the queue with a key that is unique even among holders of the same lease: `name/<part><lease id in hex>-<uuid>`. For readers and
+ * writers, `part` matches Go's RWMutex recipe.
  */
 function acquireWithOwnKey(
   view: Kv<unknown>,

@@ -1,4 +1,4 @@
-/** Sessions: the leases that locks, permits and leaderships are held under, and the turns of holders that share one. */
+/** Sessions, the leases under which locks, permits and leadership are held, and the in-process mutex for holders that share a lease. */
 import { onAbort } from "../../base/abort.js";
 import { sharedByCopies } from "../../base/copies.js";
 import { optionNames, toldTo } from "../../base/option-names.js";
@@ -9,27 +9,27 @@ import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases, type
 import { type Bounds, identityOf } from "./bounds.js";
 import type { LockOptions } from "./types.js";
 
-/** Seconds: how long others wait for a process that died, as etcdctl's lock has it. */
+/** Default session TTL in seconds, the same as for `etcdctl lock`. Other waiters are blocked this long if a holder dies. */
 const ttlDefault = 10;
 
-/** What `session` takes. */
+/** Options of `session`. */
 export interface SessionOptions {
-  /** Seconds after which the lease ends if this process dies; 10 if absent. */
+  /** TTL in seconds, after which the lease expires if this process dies. Default: 10. */
   readonly ttl?: number | undefined;
-  /** A lease that exists, to be kept alive from now on. */
+  /** An existing lease to keep alive, instead of granting a new one. */
   readonly leaseId?: bigint | undefined;
-  /** Gives up: the call rejects with code "Aborted". */
+  /** Cancels the call, which then rejects with code "Aborted". */
   readonly signal?: AbortSignal | undefined;
-  /** Time for the call; the client's `timeoutMs` if absent. */
+  /** Timeout of the call, in ms. Default: the client's `timeoutMs`. */
   readonly timeoutMs?: number | undefined;
 }
 
 const known = optionNames<SessionOptions>()("session()", ["ttl", "leaseId", "signal", "timeoutMs"]).forWrite({
   expiry: "for an expiry, pass { ttl } in seconds",
-  condition: "a session takes no condition",
+  condition: "sessions do not support conditions",
 });
 
-/** A lease to hold several things under. Disposing it gives all of them up at once. */
+/** Creates a lease under which several locks, permits or leaderships can be held. Disposing it releases all of them. */
 export async function session(client: Kv<unknown>, options: SessionOptions = {}): Promise<Lease> {
   known.checkArguments(options);
   known.check(options);
@@ -38,7 +38,7 @@ export async function session(client: Kv<unknown>, options: SessionOptions = {})
   return leaseId === undefined ? await leases.grant(ttl, call) : await leases.attach(leaseId, call);
 }
 
-/** The session that something is held under. "own": made for it, and ended with it. "shared": the caller's. */
+/** The session of a claim. "own": created for the claim, and ended with it. "shared": supplied by the caller. */
 export interface Session {
   readonly lease: Lease;
   readonly ownership: "own" | "shared";
@@ -54,7 +54,7 @@ export async function openSession(client: Kv, options: LockOptions, bounds: Boun
   return { lease: await bounds.call((call) => leases.grant(ttl, call)), ownership: "own" };
 }
 
-/** Like `openSession`, but waits for the end of an outage. */
+/** Like `openSession`, but retries until an outage ends. */
 export async function awaitSession(client: Kv, options: LockOptions, bounds: Bounds): Promise<Session> {
   const log = Reflect.get(client, toldTo) as ((entry: LogEntry) => void) | undefined;
   for (let attempts = 1; ; attempts++) {
@@ -85,17 +85,16 @@ export async function revokeLostSession(client: Kv, { lease }: Session, bounds: 
   }
 }
 
-/** Ends a turn; the next holder's turn begins. */
+/** Releases the in-process mutex and wakes the next waiter. */
 export type EndTurn = () => void;
 
 /**
- * Holders that share a lease share the key of a lock, so the store cannot tell them apart: within the process they take
- * turns, in the order in which they came. For each lease and key, those that wait; an entry exists while a turn is
- * taken.
+ * In-process FIFO mutexes, by lease and key. Holders that share a lease also share the lock's key, so the store cannot distinguish them and
+ * they must be serialized here. An entry exists while the mutex is held, and lists its waiters.
  */
 const turns = sharedByCopies("turns", () => new WeakMap<Lease, Map<string, (() => void)[]>>());
 
-/** The turn if no other holder in this process has it under this lease. */
+/** Takes the in-process mutex for this lease and key, or returns undefined if it is already held. */
 export function tryTurn(client: Kv, lease: Lease, key: Key): EndTurn | undefined {
   const waiting = turns.get(lease) ?? new Map<string, (() => void)[]>();
   turns.set(lease, waiting);
@@ -105,14 +104,15 @@ export function tryTurn(client: Kv, lease: Lease, key: Key): EndTurn | undefined
   return ender(waiting, id);
 }
 
-/** Waits for the turn. Rejects with the reason of the bounds. */
+/** Waits for the in-process mutex. Rejects with the abort reason of `bounds`. */
 export async function turn(client: Kv, lease: Lease, key: Key, bounds: Bounds): Promise<EndTurn> {
   const free = tryTurn(client, lease, key);
   if (free !== undefined) return free;
   const id = fullIdentity(client, key);
   const waiting = turns.get(lease);
   const queue = waiting?.get(id);
-  if (waiting === undefined || queue === undefined) throw new Error("a turn is taken, and nobody has it");
+  if (waiting === undefined || queue === undefined)
+    throw new Error("the in-process mutex is held but has no wait queue");
   const came = await new Promise<boolean>((resolve) => {
     const begin = (): void => {
       undo();

@@ -1,8 +1,8 @@
 /**
- * Software transactional memory: a function that reads and writes, run again until its transaction meets no conflict.
- * The function may only read, compute, and write through what it is given, because it may run several times.
+ * Software transactional memory (STM): runs a function that reads and writes keys, and retries it until its transaction commits without a
+ * conflict. The function may run several times, so it must have no side effects other than through the transaction.
  */
-// oxlint-disable unicorn/no-thenable -- etcd's word for a branch of a transaction; an array is no thenable
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
 import { rangeObjectInterval, refuseRangeOptions } from "../../base/key-range.js";
 import { contains, type Interval, intervalOf, keyText } from "../../base/keys.js";
@@ -34,17 +34,17 @@ import { Bounds, identityOf, type Patience, textOf } from "./bounds.js";
 const attemptsMaxDefault = 100;
 const condition = "for a condition, read the key in the transaction and decide whether to write it";
 const knownOfStm = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]).forWrite({
-  expiry: "for an expiry, grant a lease, with keepAlive: false, and pass it to the transaction's put()",
+  expiry: "for an expiry, grant a lease with keepAlive: false and pass it to the transaction's put()",
   condition,
 });
 const knownOfPut = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
-  ttl: "grant a lease, with keepAlive: false, and pass it as lease",
-}).forWrite({ expiry: "for an expiry, grant a lease, with keepAlive: false, and pass it as lease", condition });
+  ttl: "grant a lease with keepAlive: false and pass it as { lease }",
+}).forWrite({ expiry: "for an expiry, grant a lease with keepAlive: false and pass it as { lease }", condition });
 const knownOfDelete = optionNames<object>()("the transaction's delete()", []).forWrite({ condition });
 
 /**
- * Runs the function until its transaction commits, and resolves with what it returned then. What it throws ends the
- * call, and nothing is written. A commit whose outcome is unknown is not repeated: the error says so (`outcome`).
+ * Runs `run` until its transaction commits, and resolves with the result of that run. If `run` throws, the call rejects and nothing is
+ * written. A commit with an unknown outcome is not retried: check the error's `outcome`.
  */
 export async function stm<T>(
   store: Pick<Kv<unknown>, "as">,
@@ -72,59 +72,58 @@ export async function stm<T>(
 }
 
 /**
- * What a transaction is kept from, as in Go's STM.
- * - "serializable-snapshot": all of the below, and nobody has written since its first read what it writes unread.
- * - "serializable": it reads one revision throughout, and what it read, ranges too, is unchanged when it commits.
- * - "repeatable-reads": the keys it read are unchanged when it commits. They may come from different revisions, and keys
- *   may have been added to ranges.
- * - "read-committed": nothing; what others write between its reads and its commit is overwritten.
+ * The isolation level of a transaction, as in Go's STM.
+ *
+ * - "serializable-snapshot": like "serializable", and keys that it writes without reading them are unchanged since its first read.
+ * - "serializable": all reads are at one revision, and the keys and ranges that it read are unchanged at commit.
+ * - "repeatable-reads": the keys that it read are unchanged at commit. Reads may be at different revisions, and ranges may gain keys.
+ * - "read-committed": no conflict detection. Concurrent writes between its reads and its commit are overwritten.
  */
 export type Isolation = "serializable-snapshot" | "serializable" | "repeatable-reads" | "read-committed";
 
-/** What `stm` takes. */
+/** Options of `stm`. */
 export interface StmOptions extends Patience {
-  /** What the transaction is kept from; "serializable-snapshot" if absent. */
+  /** The isolation level. Default: "serializable-snapshot". */
   readonly isolation?: Isolation | undefined;
-  /** How often the function is run before the call rejects with code "Conflict"; 100 if absent. */
+  /** Maximum number of runs before the call rejects with code "Conflict". Default: 100. */
   readonly maxAttempts?: number | undefined;
 }
 
-/** A key that `list` found. */
+/** An entry returned by `list`. */
 export interface StmEntry<V> {
   /** The key as UTF-8 text. */
   readonly key: string;
-  /** The key as it is stored. */
+  /** The key as raw bytes. */
   readonly keyBytes: Bytes;
-  /** What the codec makes of the value. */
+  /** The decoded value. */
   readonly value: V;
 }
 
 /**
- * What `put` takes in such a transaction.
+ * Options of `put` in an STM transaction.
  *
  * @internal
  */
 interface StmPutOptions {
-  /** The key's lease; none if absent. */
+  /** The lease to attach to the key. Default: none. */
   readonly lease?: Lease | bigint | undefined;
 }
 
-/** What the function sees: the store, with its own writes in it. Of use only while the function runs. */
+/** The transaction passed to the function. Reads see the transaction's own writes. Valid only while the function runs. */
 export interface StmTransaction<V = string> {
-  /** 1 for the first run. */
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
   /**
-   * The value of a key; undefined if it is not there. `isolation` decides whether it may have changed when the
-   * transaction commits.
+   * Returns the value of a key, or undefined if it does not exist. `isolation` determines whether a concurrent change causes a conflict.
    */
   get(key: Key): Promise<V | undefined>;
-  /** All keys of a range, in their order. Each key found is guarded by itself, and servers take some hundred guards at most. */
+  /** Returns all keys in a range, in key order. Each key adds a compare to the commit, and servers limit their number (`--max-txn-ops`). */
   list(range: KeyRange): Promise<StmEntry<V>[]>;
-  /** Writes a key when the transaction commits; reads that follow in it see the value. */
+  /** Writes a key at commit. Later reads in this transaction see the value. */
   put(key: Key, value: V, options?: StmPutOptions): void;
-  /** Deletes a key when the transaction commits. */
+  /** Deletes a key at commit. */
   delete(key: Key): void;
-  /** The same transaction, other values. */
+  /** Returns a view of the same transaction with a different codec. */
   as<U>(codec: Codec<U>): StmTransaction<U>;
 }
 
@@ -145,11 +144,11 @@ async function runOnce<T>(attempt: Attempt, run: (transaction: StmTransaction) =
 }
 
 function conflicts(attempts: number): ConflictError {
-  const text = `the transaction met others in each of ${attempts} attempts`;
+  const text = `the transaction had a conflict in each of ${attempts} attempts`;
   return new ConflictError(text, undefined, { attempts, retryable: true });
 }
 
-/** What the function sees of an attempt, through a codec. */
+/** The StmTransaction for one attempt and one codec. */
 class View<V> implements StmTransaction<V> {
   private readonly current: Attempt;
   private readonly codec: Codec<V>;
@@ -165,7 +164,7 @@ class View<V> implements StmTransaction<V> {
 
   async get(key: Key, stray?: object): Promise<V | undefined> {
     refuseRangeOptions("the transaction's get()", key, stray);
-    // A key must be text or a Uint8Array to be told from a range.
+    // Convert the key to a string or Uint8Array, so that it is not mistaken for a range.
     const found = await this.current.get(typeof key === "string" ? key : keyBytes(key));
     return found === undefined ? undefined : this.valueOf(key, found);
   }
@@ -214,7 +213,7 @@ interface Write {
   readonly lease: Lease | bigint | undefined;
 }
 
-/** `modRevision` is 0n for what the transaction itself has written. */
+/** `modRevision` is 0n for the transaction's own writes. */
 interface Stored {
   readonly value: Bytes;
   readonly modRevision: bigint;
@@ -224,10 +223,10 @@ interface Entry extends Stored {
   readonly keyBytes: Bytes;
 }
 
-/** One run of the function: what it read, what it wants to write, and the commit. */
+/** One run of the function: its read set, its buffered writes, and the commit. */
 class Attempt {
   readonly number: number;
-  /** A read needed compacted history: another attempt is needed, whatever the function returns. */
+  /** True if a read hit compacted history. The function must then run again, whatever it returns. */
   stale = false;
   private readonly kv: Kv<Bytes>;
   private readonly isolation: Isolation;
@@ -235,7 +234,7 @@ class Attempt {
   private readonly keys = new Map<string, { readonly key: Key; readonly found: Found }>();
   private readonly ranges = new Map<string, KeyRange>();
   private readonly writes = new Map<string, Write>();
-  /** The revision that all reads are made at, once the first one has told it. */
+  /** The revision of all reads. Set by the first read. */
   private snapshot: bigint | undefined;
   private first: Promise<RangeResult<Bytes>> | undefined;
   private over = false;
@@ -258,7 +257,7 @@ class Attempt {
     const known = this.keys.get(id);
     if (known !== undefined) return known.found;
     const [found] = await this.read(key);
-    // If another read of the key was quicker, its answer counts for both.
+    // If a concurrent read of the same key finished first, use its result for both.
     const seen = this.keys.get(id) ?? { key, found };
     this.keys.set(id, seen);
     return seen.found;
@@ -289,15 +288,15 @@ class Attempt {
     this.writes.set(identityOf(write.key), write);
   }
 
-  /** Ends reads and writes. */
+  /** Disallows further reads and writes. */
   close(): void {
     this.over = true;
   }
 
-  /** False after a conflict. */
+  /** Returns false on a conflict. */
   async commit(): Promise<boolean> {
     const reads = this.keys.size + this.ranges.size;
-    // What was read at one revision, or in a single read, needs no guard if nothing is written.
+    // A read-only transaction needs no compares if it read at one revision or made a single read.
     if (this.writes.size === 0 && (this.pinned || reads < 2)) return true;
     const guards = this.guards();
     if (this.writes.size === 0 && guards.length === 0) return true;
@@ -310,7 +309,7 @@ class Attempt {
   }
 
   private checkOpen(): void {
-    if (this.over) throw new TypeError("a transaction is of use only while its function runs");
+    if (this.over) throw new TypeError("an STM transaction can only be used while its function is running");
   }
 
   private guards(): Compare[] {
@@ -328,14 +327,12 @@ class Attempt {
     }
   }
 
-  /**
-   * Guards against new keys in a range. The keys that were in it are guarded one by one, against changes and deletes.
-   */
+  /** Returns compares that detect new keys in the ranges read. Per-key compares cover changes and deletes of the existing keys. */
   private newcomers(next: bigint): Compare[] {
     return [...this.ranges.values()].map((range) => cmp.modRevision(range).less(next));
   }
 
-  /** Guards for keys that are written and were not read. Without any read there is nothing they could conflict with. */
+  /** Returns compares for keys that are written but were not read. A transaction without reads has no snapshot to conflict with. */
   private unread(next: bigint): Compare[] {
     if (this.snapshot === undefined) return [];
     const blind = [...this.writes].filter(([id]) => !this.keys.has(id));
@@ -379,7 +376,7 @@ function rangeInterval(range: KeyRange): Interval {
   return rangeObjectInterval(range, keyBytes);
 }
 
-/** Equal for ranges that contain the same keys. */
+/** Returns a string that is equal for ranges that select the same keys. */
 function rangeIdentity(range: KeyRange): string {
   const { start, end } = rangeInterval(range);
   return JSON.stringify([start, end]);

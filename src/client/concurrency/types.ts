@@ -1,53 +1,53 @@
-/** The words of coordination: what is held, under which lease, and for how long a caller waits. */
+/** Public types of locks, semaphores and elections. */
 import type { Bytes, CallOptions, Compare, Key, Lease } from "../index.js";
 
-/** What everything here takes that waits for others. */
+/** Options of the functions that acquire a lock, a permit, leadership or a place in a barrier. */
 export interface LockOptions {
-  /** The session to hold it under, which then stays the caller's; without one, a session is made and ended with it. */
+  /** The session to use, which remains owned by the caller. By default, a session is created and is ended on release. */
   readonly lease?: Lease | undefined;
-  /** Seconds after which others go on if this process dies. Only without `lease`; 10 if absent. */
+  /** Session TTL in seconds, after which other waiters proceed if this process dies. Ignored if `lease` is set. Default: 10. */
   readonly ttl?: number | undefined;
-  /** Gives up: the call rejects with code "Aborted", and nothing is left in line. */
+  /** Cancels the wait. The call leaves the queue and rejects with code "Aborted". */
   readonly signal?: AbortSignal | undefined;
-  /** Time for the whole wait; for ever if absent. Then rejects with code "TimedOut", and nothing is left in line. */
+  /** Timeout for the whole wait, in ms. The call then leaves the queue and rejects with code "TimedOut". Default: no timeout. */
   readonly timeoutMs?: number | undefined;
 }
 
-/** What `withLock` takes: `timeoutMs` is for the wait alone, and `signal` for the work, too. */
+/** Options of `withLock`. `timeoutMs` applies only to acquiring the lock, and `signal` also applies to the work. */
 export interface WithLockOptions extends LockOptions {
   /**
-   * Milliseconds for the work; no limit if absent. Then its signal aborts. If it has not ended another `ttl` later, the lock is released
-   * all the same, and the call rejects with code "TimedOut".
+   * Timeout for the work, in ms, after which its signal aborts. If the work is still running one `ttl` later, the lock is released anyway
+   * and the call rejects with code "TimedOut". Default: no timeout.
    */
   readonly workTimeoutMs?: number | undefined;
 }
 
 /**
- * A lock, a permit, or a leadership, while it is held. Disposing releases it. A process may be stopped between looking at
- * `signal` and writing: what must never happen without the lock belongs into a transaction with `guard()`.
+ * A held lock, semaphore permit or leadership. Disposing it releases it. A process can be paused between checking `signal` and writing, so
+ * put any write that must not happen without the lock in a transaction with `guard()`.
  */
 export interface Held extends AsyncDisposable {
-  /** The key in the store that stands for it, as UTF-8 text. */
+  /** The holder's key in the store, as UTF-8 text. */
   readonly key: string;
-  /** The same key as it is stored. */
+  /** The holder's key as raw bytes. */
   readonly keyBytes: Bytes;
-  /** The key's create revision: a later holder has a greater one. */
+  /** The key's create revision. Later holders have greater tokens. */
   readonly fencingToken: bigint;
-  /** The lease that the key is bound to. */
+  /** The lease that the key is attached to. */
   readonly lease: Lease;
-  /** Aborts with a LockLostError when it is released, its lease is lost, or somebody deletes its key. */
+  /** Aborts with a LockLostError when the lock is released, its lease is lost, or its key is deleted. */
   readonly signal: AbortSignal;
-  /** Holds in a transaction as long as this is held. */
+  /** Returns a transaction compare that succeeds only while the lock is held. */
   guard(): Compare;
-  /** Lets others go on. Rejects if that could not be done at once; then it goes with its lease. */
+  /** Releases the lock. Rejects if the release fails, in which case the lock is released when its lease ends. */
   release(options?: CallOptions): Promise<void>;
 }
 
-/** A leadership, whose key's value tells others what the leader wants known. */
+/** Leadership of an election. The value of the leader's key is visible to observers. */
 export interface Leadership extends Held {
-  /** Changes the value. Rejects with the LockLostError if the leadership is over. */
+  /** Changes the leader's value. Rejects with a LockLostError if leadership was lost. */
   proclaim(value: string, options?: CallOptions): Promise<void>;
 }
 
-/** Names are keys: what belongs to a name is stored under it and a slash. */
+/** The name of a lock, semaphore, election or barrier. Its keys are stored under the prefix `name/`. */
 export type Name = Key;

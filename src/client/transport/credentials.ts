@@ -1,4 +1,7 @@
-/** The token that calls carry: fetched once for all calls that wait, and kept until a server refuses it or leaves it unanswered. */
+/**
+ * Auth token management. One login serves all waiting calls, and the token is cached until a server rejects it or stalls a request that
+ * carries it.
+ */
 import { Code } from "../../../proto/status.js";
 import { linkSignals, sleep } from "../../base/abort.js";
 import { publishToken } from "../diagnostics.js";
@@ -8,14 +11,17 @@ import { TransportError, type WireCall } from "./transport.js";
 
 export type PasswordLogin = (login: { readonly name: string; readonly password: string }) => Promise<string>;
 
-/** Stands for the token while the server has authentication switched off. Real tokens are never empty. */
+/** Placeholder token while authentication is disabled on the server. Real tokens are never empty. */
 const noToken = "";
 
-/** etcd's simple token: random letters, and the Raft index at which it was issued. */
+/** Matches etcd's simple token: random letters, then the Raft index at which it was issued. */
 const simpleToken = /^[A-Za-z]+\.\d+$/;
-/** The least time from one renewal to the next, so that timeouts at a busy server do not add many logins to its load. */
+/** Minimum interval between renewals, so that timeouts on a busy server do not add many logins to its load. */
 const renewalPauseMs = { afterSuccess: 30_000, afterFailure: 5_000 };
-/** Maximum wait of new calls for a renewal. They then use the old token, which may work where a login cannot, as without a quorum. */
+/**
+ * Maximum time that new calls wait for a renewal. They then use the old token, which may work even if login does not, such as without a
+ * quorum.
+ */
 const renewalWaitMsMax = 1_000;
 
 export class Credentials {
@@ -26,48 +32,48 @@ export class Credentials {
   private renewal: Promise<void> | undefined;
   private renewableAtMs = Number.NEGATIVE_INFINITY;
 
-  /** `login` is the Authenticate call; it must not itself ask for a token. */
+  /** `login` is the Authenticate RPC. It must not request a token itself. */
   constructor(auth: PasswordAuth | TokenAuth | undefined, login: PasswordLogin) {
     this.auth = auth;
     this.login = login;
   }
 
-  /** Whether another token can be had after one was refused. */
+  /** Whether a new token can be fetched after one is rejected. */
   get canRefresh(): boolean {
     if (this.auth === undefined) return false;
     return "username" in this.auth || typeof this.auth.token === "function";
   }
 
-  /** Whether calls carry a token. Without one, the user is who the client's certificate names. */
+  /** Whether calls carry a token. Without one, the client certificate identifies the user. */
   get usesTokens(): boolean {
     return this.auth !== undefined;
   }
 
-  /** The token at hand, if there is one; fetches none. */
+  /** The cached token, if any. Does not fetch one. */
   get current(): string | undefined {
     return this.held === noToken ? undefined : this.held;
   }
 
-  /** The token to send, undefined if none is needed; a promise while it is being fetched. */
+  /** Returns the token to send, undefined if none is needed, or a promise while the token is being fetched. */
   token(): string | undefined | Promise<string | undefined> {
     if (this.auth === undefined) return undefined;
     if (this.renewal !== undefined) return this.renewal.then(() => this.token());
     return this.held === undefined ? this.fetchOnce(this.auth) : this.current;
   }
 
-  /** Forgets a token that was refused, unless another has taken its place already. */
+  /** Discards a rejected token, unless it has already been replaced. */
   drop(refused: string | undefined): void {
     if (this.current === refused) this.held = undefined;
   }
 
-  /** Whether etcd may hold requests with this token, and another one can be had. */
+  /** Whether etcd may stall requests that carry this token, and a new token can be fetched. */
   isRenewable(token: string | undefined): boolean {
     return token !== undefined && this.canRefresh && simpleToken.test(token);
   }
 
   /**
-   * Replaces a token with which a request went unanswered. etcd holds a request until its Raft index has reached that of the token,
-   * which may never happen after a restore from a backup. Keeps the token if no other can be fetched. Never rejects.
+   * Replaces a token after a request that carried it got no response. etcd stalls a request until its Raft index reaches the token's index,
+   * which may never happen after a restore from a backup. Keeps the old token if no new one can be fetched. Never rejects.
    */
   async renew(unanswered: string | undefined): Promise<void> {
     if (this.auth === undefined || unanswered !== this.current || !this.isRenewable(unanswered)) return;
@@ -79,7 +85,7 @@ export class Credentials {
         ended.abort();
       };
       this.renewal = sleep(renewalWaitMsMax, ended.signal).then(() => (this.renewal = undefined));
-      // The failure is published by `fetchAndTell`.
+      // `fetchAndTell` publishes the error.
       this.fetchOnce(this.auth).then(
         () => end(renewalPauseMs.afterSuccess),
         () => end(renewalPauseMs.afterFailure),
@@ -88,7 +94,7 @@ export class Credentials {
     await this.renewal;
   }
 
-  /** Logs in once for all calls that wait. Rejects as the login does; the next call tries again. */
+  /** Performs one login for all waiting calls. Rejects if the login fails, and the next call tries again. */
   private async fetchOnce(auth: PasswordAuth | TokenAuth): Promise<string | undefined> {
     this.fetching ??= this.fetchAndTell(auth).finally(() => {
       this.fetching = undefined;
@@ -109,7 +115,7 @@ export class Credentials {
     }
   }
 
-  /** Resolves with `noToken` if authentication is off. When it is switched on, the next call is refused and logs in. */
+  /** Resolves with `noToken` if authentication is disabled. Once it is enabled, the next call is rejected and triggers a login. */
   private async fetch(auth: PasswordAuth | TokenAuth): Promise<string> {
     if (!("username" in auth)) return provided(auth.token);
     const password = await provided(auth.password);
@@ -122,13 +128,13 @@ export class Credentials {
   }
 }
 
-/** Rejects with an EtcdError that does not quote the provider's own error, which may hold a secret. */
+/** Resolves a password or token provider. The error message omits the provider's own error, which may contain a secret. */
 async function provided(provider: Provider<string>): Promise<string> {
   if (typeof provider === "string") return provider;
   try {
     return await provider();
   } catch (cause) {
-    throw new EtcdError("the function that provides the password or the token failed", {
+    throw new EtcdError("the password or token provider function failed", {
       code: "CredentialsFailed",
       grpcStatus: Code.UNAUTHENTICATED,
       outcome: "not-applied",
@@ -140,14 +146,14 @@ async function provided(provider: Provider<string>): Promise<string> {
 /** Time without a response after which a read that has no deadline gets a new token. */
 const unansweredMsMax = 5_000;
 
-/** The read was cancelled, and can be sent again with a new token. */
+/** A stalled read was cancelled, and can be retried with a new token. */
 export class HeldRead extends TransportError {
   constructor() {
-    super("the server left a read unanswered", { grpcStatus: Code.UNAVAILABLE, sent: true });
+    super("the server did not respond to a read", { grpcStatus: Code.UNAVAILABLE, sent: true });
   }
 }
 
-/** Renews the token while the read is unanswered, and rejects with a HeldRead once there is a new one. */
+/** Sends a read, and renews the token while there is no response. Rejects with a `HeldRead` once a new token is available. */
 export async function unlessHeld<Res>(
   credentials: Credentials,
   wire: WireCall,

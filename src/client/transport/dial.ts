@@ -1,4 +1,7 @@
-/** Opens an HTTP/2 connection to an endpoint: its addresses by turns, with TLS or without, until one has greeted. */
+/**
+ * Opens an HTTP/2 connection to an endpoint, with or without TLS. Tries its addresses with staggered starts until one completes the
+ * handshake.
+ */
 import { promises as dns } from "node:dns";
 import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
@@ -9,43 +12,43 @@ import type { EndpointUrl } from "./endpoint-forms.js";
 import type { SocketConnector } from "./socket.js";
 import { TransportError } from "./transport.js";
 
-/** An address that has not answered within this time gets company by the next one (RFC 8305). */
+/** Delay before the next address is tried in parallel (Happy Eyeballs, RFC 8305). */
 const nextAddressMs = 250;
-/** What a server may send on a stream ahead of its reader: enough for 100 MB/s over 10 ms. */
+/** Flow-control window per stream: enough for 100 MB/s at a round-trip time of 10 ms. */
 const streamWindowBytes = 1024 * 1024;
-/** What it may send on all streams together before it has arrived. */
+/** Flow-control window for the whole connection. */
 const connectionWindowBytes = 8 * streamWindowBytes;
-/** As for every URL of https. */
+/** The default port of https URLs. */
 const portDefault = 443;
-/** Far above what a server has to say: one error text, and its metadata. */
+/** Far more than a server needs for one error message and its metadata. */
 const headerListBytesMax = 64 * 1024;
 
-/** An open connection, on which HTTP/2 is spoken. */
+/** An established HTTP/2 connection. */
 export interface Dialled {
   readonly http2: ClientConnection;
   readonly socket: Socket;
-  /** What lies below TLS, and the same as `socket` without it: here a byte counts as soon as it has come. */
+  /** The raw socket under TLS, or `socket` itself without TLS. It counts bytes as soon as they arrive. */
   readonly wire: Socket;
 }
 
 interface Dialling {
   readonly connector: SocketConnector;
   readonly signal: AbortSignal;
-  /** The server takes no more requests on the connection. */
+  /** Called on GOAWAY: the server accepts no more requests on the connection. */
   onLeave(http2: ClientConnection, reason: string): void;
   onClose(http2: ClientConnection): void;
 }
 
 type Place = { readonly path: string } | { readonly host: string; readonly port: number };
 
-/** Rejects with a TransportError that says why, or with the signal's reason. */
+/** Connects to the endpoint. Rejects with a TransportError, or with the signal's reason. */
 export async function dial(url: EndpointUrl, dialling: Dialling): Promise<Dialled> {
   const { signal } = dialling;
   const decided = new AbortController();
   const given = linkSignals(signal, decided.signal);
   let opening: Promise<Dialled> | undefined;
   try {
-    // A look-up cannot be called off, and a handshake may not hear that its socket is gone.
+    // A DNS lookup cannot be cancelled, and a handshake may not notice that its socket was destroyed.
     const places = await unlessAborted(signal, placesOf(url));
     const openAt = (place: Place): Promise<Dialled> => open(place, dialling, given.signal);
     opening = firstOf(places, openAt, decided.signal);
@@ -60,7 +63,7 @@ export async function dial(url: EndpointUrl, dialling: Dialling): Promise<Dialle
   }
 }
 
-/** Why there is no connection, in the words of the system. The request never left. */
+/** Wraps a connection error in a TransportError that marks the request as not sent. */
 function unreachable(cause: unknown): TransportError {
   if (cause instanceof TransportError) return cause;
   const message = cause instanceof Error ? cause.message : String(cause);
@@ -74,7 +77,7 @@ function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
   });
 }
 
-/** Asks for the addresses anew each time, since a member may have come back under another one. */
+/** Resolves the host on every dial, since a member may have restarted with a different address. */
 async function placesOf({ target, host }: EndpointUrl): Promise<readonly Place[]> {
   const path = /^unix:(.*)$/s.exec(target)?.[1];
   if (path !== undefined) return [{ path }];
@@ -83,7 +86,10 @@ async function placesOf({ target, host }: EndpointUrl): Promise<readonly Place[]
   return addresses.map(({ address }) => ({ host: address, port }));
 }
 
-/** Opens each place a moment after the one before it, or when that has failed. Rejects with the first failure if all do. */
+/**
+ * Returns the first connection to succeed. Each attempt starts shortly after the previous one, or as soon as that one fails. If all fail,
+ * rejects with the first attempt's error.
+ */
 async function firstOf(
   places: readonly Place[],
   openAt: (place: Place) => Promise<Dialled>,
@@ -99,7 +105,7 @@ async function firstOf(
   const [first] = lines;
   const winner = await Promise.any(lines).catch(() => first);
   if (winner === undefined) throw new Error("the host has no address");
-  // Another one may have opened at the same moment.
+  // Close any other connection that was established at the same time.
   for (const line of lines) line.then((other) => other === winner || other.http2.destroy(), ignored);
   return winner;
 }
@@ -119,7 +125,7 @@ async function open(place: Place, dialling: Dialling, signal: AbortSignal): Prom
     await once(plain, "connect");
     const socket = await attempt.open(plain);
     const below = plain;
-    // TLS leaves the socket open that it was given.
+    // Closing a TLS socket does not close the underlying socket.
     if (socket !== below) socket.once("close", () => below.destroy());
     const http2 = await greeted(socket, dialling);
     connector.connected();
@@ -141,7 +147,7 @@ function greeted(socket: Socket, dialling: Dialling): Promise<ClientConnection> 
       headerListBytesMax,
       onGreeting: () => resolve(http2),
       onLeave: (reason) => dialling.onLeave(http2, reason),
-      onClose: (failure = "it hung up") => {
+      onClose: (failure = "it closed the connection") => {
         reject(new Error(`the server does not speak HTTP/2: ${failure}`));
         dialling.onClose(http2);
       },

@@ -1,25 +1,24 @@
 /**
- * Endpoints as they are written, read as etcdctl reads them, and endpoints from the SRV records that etcd's own tools look for. A
- * user, a password, a query and a fragment have no use in an endpoint, and are removed before it appears in a list, an error or a
- * log.
+ * Parses endpoint URLs as etcdctl does, and discovers endpoints from the SRV records that etcd's tools use. Credentials, query and fragment
+ * are unused in an endpoint, and are stripped before it appears in a list, an error or a log.
  */
 import { optionNames } from "../../base/option-names.js";
 import { socketPathProblem } from "../../base/socket-path.js";
 import { hostInUrl } from "../../base/zones.js";
 
 export interface EndpointUrl {
-  /** As a gRPC channel wants it: `host:port` or `unix:path`. */
+  /** The gRPC channel target: `host:port` or `unix:path`. */
   readonly target: string;
   readonly secure: boolean;
-  /** The name or address that a certificate has to be for. */
+  /** The host name or IP address that the server's certificate must be valid for. */
   readonly host: string;
-  /** Whom requests name as their server. As for etcd's clients, a socket is the name of its file. */
+  /** The `:authority` of requests. For a Unix socket this is the file name, as in etcd's clients. */
   readonly authority: string;
 }
 
-/** An endpoint that cannot be read. */
+/** An endpoint that cannot be parsed. */
 export class EndpointError extends TypeError {
-  /** The reason alone, without the endpoint. */
+  /** The message without the endpoint. */
   readonly why: string;
 
   constructor(endpoint: string, why: string) {
@@ -28,10 +27,10 @@ export class EndpointError extends TypeError {
   }
 }
 
-/** Replaces what may be a part of a password. */
+/** Replaces text that may be part of a password. */
 const hidden = "***@";
 
-/** The endpoints one by one, without spaces and secrets; empty ones are left out. */
+/** Splits comma-separated endpoints, trims them, strips secrets and drops empty entries. */
 export function endpointsIn(texts: readonly string[]): readonly string[] {
   const parts: string[] = [];
   for (const part of texts.flatMap((text) => text.split(","))) {
@@ -44,18 +43,18 @@ export function endpointsIn(texts: readonly string[]): readonly string[] {
   return parts.map((text) => withoutSecrets(text.trim())).filter((text) => text !== "");
 }
 
-/** The endpoint as it may be shown. */
+/** Strips secrets from an endpoint so that it can be displayed. */
 export function withoutSecrets(endpoint: string): string {
   if (/^unixs?:/i.test(endpoint) || !/[@?#]/.test(endpoint)) return endpoint;
   const [, scheme = "", authority = "", rest = ""] = /^([a-z][a-z0-9+.-]*:\/\/)?([^/?#]*)(.*)$/is.exec(endpoint) ?? [];
-  // An unescaped character of a password has ended the authority too early.
+  // An unescaped character in the password ended the authority early.
   if (rest.includes("@")) return `${scheme}${hidden}${endpoint.slice(endpoint.lastIndexOf("@") + 1)}`;
   if (authority.startsWith(hidden)) return endpoint;
   const isSrv = /^etcd\+srv:/i.test(scheme);
   return scheme + authority.slice(authority.lastIndexOf("@") + 1) + (isSrv ? rest : rest.replace(/[?#].*$/s, ""));
 }
 
-/** Without a scheme, TLS is used if TLS options were given. Throws an EndpointError for what cannot be read. */
+/** Parses an endpoint, or throws an EndpointError. An endpoint without a scheme uses TLS if TLS options were given. */
 export function parseEndpoint(endpoint: string, tlsGiven: boolean): EndpointUrl {
   const shown = withoutSecrets(endpoint);
   const match = /^([a-z][a-z0-9+.-]*):\/\/(.*)$/is.exec(shown);
@@ -72,38 +71,40 @@ export function parseEndpoint(endpoint: string, tlsGiven: boolean): EndpointUrl 
     case "unixs":
       return overSocket(rest, true);
   }
-  throw new EndpointError(shown, `scheme ${JSON.stringify(scheme)} is not known: use http, https, unix or unixs`);
+  throw new EndpointError(shown, `unknown scheme ${JSON.stringify(scheme)}: use http, https, unix or unixs`);
 }
 
 function overSocket(path: string, secure: boolean): EndpointUrl {
   const problem = socketPathProblem(path);
   if (problem !== undefined) throw new EndpointError(`unix:${path}`, problem);
   const file = path.slice(path.lastIndexOf("/") + 1);
-  // Other characters have no place in a header, and such sockets none in etcd's clients.
+  // Other characters are not valid in a header, and etcd's clients do not support such socket names.
   const authority = /^[!-~]+$/.test(file) ? file : "localhost";
   return { target: `unix:${path}`, secure, host: "localhost", authority };
 }
 
 function overTcp(authorityAndPath: string, shown: string, secure: boolean): EndpointUrl {
   if (authorityAndPath.startsWith(hidden)) {
-    const way = "write them as %2F, %3F and %23, or leave user and password out, which are not used here";
-    throw new EndpointError(shown, `a user or a password with / ? or # in it cannot be told from an address: ${way}`);
+    const way = "encode them as %2F, %3F and %23, or remove the credentials, which are ignored anyway";
+    throw new EndpointError(
+      shown,
+      `a username or password that contains /, ? or # makes the address ambiguous: ${way}`,
+    );
   }
-  if (authorityAndPath.startsWith("//"))
-    throw new EndpointError(shown, "the scheme is missing: write http:// or https://");
+  if (authorityAndPath.startsWith("//")) throw new EndpointError(shown, "missing scheme: use http:// or https://");
   const authority = authorityAndPath.replace(/\/.*$/s, "");
   const [, name, port] = /^(\[[^\]]*\]|[^:[\]]*)(?::([^:]*))?$/.exec(authority) ?? [];
   if (name === undefined)
-    throw new EndpointError(shown, "it has too many colons: an IPv6 address stands in brackets, [::1]:2379");
+    throw new EndpointError(shown, "too many colons: put an IPv6 address in brackets, as in [::1]:2379");
   if (port !== undefined && !isPort(port)) {
     throw new EndpointError(
       shown,
-      `${JSON.stringify(port)} is no port: expected a number from 1 to 65535, as in host:2379`,
+      `invalid port ${JSON.stringify(port)}: expected a number from 1 to 65535, as in host:2379`,
     );
   }
-  if (name === "" && port === undefined) throw new EndpointError(shown, "a host is missing: expected host:port");
-  if (/\s/.test(name)) throw new EndpointError(shown, "there is a space in the host");
-  // As for etcdctl, an empty host is this machine.
+  if (name === "" && port === undefined) throw new EndpointError(shown, "missing host: expected host:port");
+  if (/\s/.test(name)) throw new EndpointError(shown, "the host contains a space");
+  // As in etcdctl, an empty host means localhost.
   const [host, target] =
     name === "" ? ["localhost", `localhost${authority}`] : [hostInUrl(name.replace(/^\[(.*)\]$/, "$1")), authority];
   return { target, secure, host, authority: target };
@@ -113,36 +114,37 @@ function isPort(text: string): boolean {
   return /^\d+$/.test(text) && Number(text) >= 1 && Number(text) <= 65_535;
 }
 
-/** One SRV record, as `node:dns` has it. */
+/** An SRV record, as returned by `node:dns`. */
 export interface SrvRecord {
-  /** The host. */
+  /** The target host name. */
   readonly name: string;
   /** The port on that host. */
   readonly port: number;
-  /** Lower ones are tried first. */
+  /** Records with a lower priority are tried first. */
   readonly priority: number;
-  /** Among records of one priority, greater ones come first. */
+  /** Among records with the same priority, those with a higher weight are tried first. */
   readonly weight: number;
 }
 
-/** Looks up the SRV records of a name such as `_etcd-client._tcp.example.com`; rejects if there are none. */
+/** Looks up the SRV records of a name such as `_etcd-client._tcp.example.com`. Rejects if there are none. */
 export type SrvResolver = (name: string) => Promise<readonly SrvRecord[]>;
 
-/** What `discover` takes. */
+/** Options of `discover`. */
 export interface DiscoverOptions {
-  /** Asks for `_etcd-client-<service>` and `_etcd-client-ssl-<service>`. */
+  /** Service name suffix: looks up `_etcd-client-<service>` and `_etcd-client-ssl-<service>`. */
   readonly service?: string | undefined;
-  /** "tls" leaves out endpoints without TLS; "all" if absent. */
+  /** "tls" returns only TLS endpoints. Default: "all". */
   readonly accept?: "all" | "tls" | undefined;
-  /** Node's own if absent, with the search domains of this machine. */
+  /** A custom resolver. Default: Node's resolver, with the system's search domains. */
   readonly resolveSrv?: SrvResolver | undefined;
 }
 
 const known = optionNames<DiscoverOptions>()("discover()", ["service", "accept", "resolveSrv"]);
 
 /**
- * The endpoints that a domain publishes: `https://` for `_etcd-client-ssl._tcp`, `http://` for `_etcd-client._tcp`,
- * with TLS first, each by priority and then weight. Rejects with an Error that names both lookups if neither gives any.
+ * Returns the endpoints in a domain's SRV records: `https://` for `_etcd-client-ssl._tcp` and `http://` for `_etcd-client._tcp`. TLS
+ * endpoints come first, and each group is sorted by priority and then weight. If there are no records, rejects with an Error that lists the
+ * names queried.
  */
 export async function discover(domain: string, options: DiscoverOptions = {}): Promise<string[]> {
   known.check(options);
@@ -165,17 +167,17 @@ export async function discover(domain: string, options: DiscoverOptions = {}): P
   );
 }
 
-/** The parts of `etcd+srv://domain?service=name`; undefined for any other endpoint. Throws a TypeError without a domain. */
+/** Parses `etcd+srv://domain?service=name`. Returns undefined for any other endpoint. Throws a TypeError if the domain is missing. */
 export function srvEndpoint(endpoint: string): { readonly domain: string; readonly service: string } | undefined {
   const [, rest] = /^etcd\+srv:\/\/(.*)$/i.exec(withoutSecrets(endpoint)) ?? [];
   if (rest === undefined) return undefined;
   const [authority = "", query = ""] = rest.split("?");
   const domain = authority.replace(/\/.*$/, "");
-  if (domain === "") throw new TypeError(`endpoint ${JSON.stringify(withoutSecrets(endpoint))}: a domain is missing`);
+  if (domain === "") throw new TypeError(`endpoint ${JSON.stringify(withoutSecrets(endpoint))}: missing domain`);
   return { domain, service: new URLSearchParams(query).get("service") ?? "" };
 }
 
-/** By priority and weight, without the random choice of RFC 2782: the client spreads its calls itself. */
+/** Sorts by priority and weight, without the random selection of RFC 2782, because the client does its own load balancing. */
 function ordered(records: readonly SrvRecord[]): readonly SrvRecord[] {
   return records.toSorted((a, b) => a.priority - b.priority || b.weight - a.weight);
 }
@@ -188,7 +190,7 @@ function textOf(reason: unknown): string {
   return reason instanceof Error ? reason.message : String(reason);
 }
 
-/** Loaded when it is needed: most clients do not ask for SRV records. */
+/** Loads the resolver lazily, because most clients do not use SRV records. */
 async function nodeResolver(name: string): Promise<readonly SrvRecord[]> {
   const { srvRecords } = await import("../../base/srv-records.js");
   return srvRecords(name);

@@ -1,7 +1,4 @@
-/**
- * The endpoints of a client: which there are, which cluster each belongs to, which to try next, and how those that are removed
- * finish their work.
- */
+/** A client's endpoints: the current list, the cluster of each, load balancing and failover, and draining of removed endpoints. */
 import { Code } from "../../../proto/status.js";
 import type { Target } from "../calls/options.js";
 import { EtcdError } from "../errors.js";
@@ -9,23 +6,23 @@ import { endpointList, type Settings } from "../options.js";
 import { discover, srvEndpoint, withoutSecrets } from "./endpoint-forms.js";
 import type { Connection, ConnectionEvent, Transport } from "./transport.js";
 
-/** For so long after a failure, an endpoint comes behind the others. */
+/** How long an endpoint is deprioritized after a failure. */
 const coolDownMs = 5_000;
-/** DNS is asked again at most this often. */
+/** Minimum interval between background SRV lookups. */
 const lookUpPauseMs = 5_000;
 
-/** What `pick` goes by. */
+/** The criteria for `pick`. */
 export interface Preference {
   readonly target: Target;
-  /** The member the call should go to, if one is known and wanted. */
+  /** The leader's member id, if it is known and the call should go there. */
   readonly leader: bigint | undefined;
-  /** Endpoints this call has already seen fail, to be tried last. */
+  /** Endpoints that have already failed for this call. They are tried last. */
   readonly avoid: ReadonlySet<Endpoint> | undefined;
-  /** "nearest": by round-trip time. "same": the endpoint of the last such pick, while it works. "turn": in turn. */
+  /** "nearest": lowest round-trip time. "same": the endpoint last picked with this policy, while it is healthy. "turn": round-robin. */
   readonly policy: "nearest" | "same" | "turn";
 }
 
-/** Gets what happens to connections, and every new list of endpoints. */
+/** Receives connection events and changes to the endpoint list. */
 export interface EndpointsListener {
   onConnection(endpoint: Endpoint, event: ConnectionEvent): void;
   onList(names: readonly string[]): void;
@@ -33,22 +30,22 @@ export interface EndpointsListener {
 
 /** Owns the endpoints and closes their connections. */
 export class Endpoints {
-  /** The cluster of this client, once known. Endpoints of other clusters are not picked. */
+  /** The client's cluster id, once known. Endpoints of other clusters are never picked. */
   clusterId: bigint | undefined;
-  /** True once there has been a connection to any endpoint. */
+  /** True once any endpoint has connected. */
   wasConnected = false;
   private readonly settings: Settings;
   private readonly transport: Transport;
   private readonly listener: EndpointsListener;
-  /** As they were given: one may be a domain whose SRV records name the endpoints. */
+  /** The endpoints as configured. An entry may be a domain whose SRV records list the endpoints. */
   private given: readonly string[] = [];
   private list: Endpoint[] = [];
   /** Endpoints named by `target` that are not in the list. */
   private readonly others = new Map<string, Endpoint>();
-  /** Removed from the list, with calls still under way. */
+  /** Endpoints that were removed from the list but still have calls in flight. */
   private readonly retiring = new Set<Endpoint>();
   private turn = Math.floor(Math.random() * 1_000);
-  /** The last pick of the policy "same". */
+  /** The endpoint last picked with the "same" policy. */
   private steady: Endpoint | undefined;
   private lookUp: { readonly atMs: number; readonly done: Promise<void>; failure: Error | undefined } | undefined;
 
@@ -71,23 +68,23 @@ export class Endpoints {
     return this.list.length;
   }
 
-  /** New calls use these at once. Calls under way on the others finish there, and their streams are soon ended. */
+  /** Replaces the list. New calls use it immediately. On removed endpoints, calls in flight finish and streams are cancelled soon after. */
   replace(names: string | readonly string[]): void {
     this.take(endpointList(names));
     this.listener.onList(this.names());
   }
 
-  /** Whether the endpoint is of another cluster than this client. */
+  /** Whether the endpoint belongs to a different cluster than this client. */
   isForeign({ clusterId }: Endpoint): boolean {
     return clusterId !== undefined && this.clusterId !== undefined && clusterId !== this.clusterId;
   }
 
-  /** The error for an endpoint of another cluster; undefined for one that may be used. */
+  /** Returns the error for an endpoint of a different cluster, or undefined if the endpoint can be used. */
   reasonAgainst(endpoint: Endpoint): EtcdError | undefined {
     return this.isForeign(endpoint) ? wrongCluster(endpoint, this.clusterId) : undefined;
   }
 
-  /** The cluster of most endpoints, in a tie the one that comes first; undefined if none has answered. */
+  /** Returns the cluster that most endpoints belong to, the first in the list on a tie. Returns undefined if no endpoint has responded. */
   prevailing(): { readonly clusterId: bigint; readonly count: number } | undefined {
     let best: { clusterId: bigint; count: number } | undefined;
     for (const { clusterId } of this.list) {
@@ -98,7 +95,7 @@ export class Endpoints {
     return best;
   }
 
-  /** Undefined if the list is known; else resolves when DNS has answered or failed, and never rejects. */
+  /** Returns undefined if the list is known, or else a promise that resolves when the SRV lookup succeeds or fails. Never rejects. */
   lookedUp(): Promise<void> | undefined {
     if (this.list.length > 0) return undefined;
     const { lookUp } = this;
@@ -106,20 +103,20 @@ export class Endpoints {
     return fresh ? lookUp.done : this.startLookUp();
   }
 
-  /** Asks DNS again, in the background, if the endpoints came from there: for a client whose endpoints all fail. */
+  /** Repeats the SRV lookup in the background, if the endpoints came from DNS. Called when all endpoints fail. */
   lookAgain(): void {
     const fromDns = this.given.some((name) => srvEndpoint(name) !== undefined);
     if (fromDns && this.nowMs() - (this.lookUp?.atMs ?? 0) >= lookUpPauseMs) void this.startLookUp();
   }
 
-  /** Why DNS gave no endpoint, if it did not. */
+  /** The SRV lookup error, if the list is empty because of one. */
   get lookUpFailure(): Error | undefined {
     return this.list.length === 0 ? this.lookUp?.failure : undefined;
   }
 
   /**
-   * The endpoint to try next; undefined if the target is a member that is not known to be behind any. Throws an EtcdError if
-   * there is no endpoint, or none of the client's cluster.
+   * Returns the endpoint to try next, or undefined if the target is a member with no known endpoint. Throws an EtcdError if no endpoint
+   * belongs to the client's cluster.
    */
   pick({ target, leader, avoid, policy }: Preference): Endpoint | undefined {
     if (typeof target === "object" && "endpoint" in target) return this.named(target.endpoint);
@@ -140,14 +137,14 @@ export class Endpoints {
     return this.list.find((endpoint) => endpoint.memberId === memberId && !this.isForeign(endpoint));
   }
 
-  /** The others that a call may go to while this one does not connect, the best first. */
+  /** Returns the other endpoints that a call can use while this one is not connecting, best first. */
   rivalsOf(endpoint: Endpoint, avoid: ReadonlySet<Endpoint>): readonly Endpoint[] {
     return this.list
       .filter((other) => other !== endpoint && !avoid.has(other) && !this.isForeign(other))
       .toSorted((a, b) => this.rank(a, avoid) - this.rank(b, avoid));
   }
 
-  /** An endpoint outside the list, to find out whether it can be used. The caller closes it. */
+  /** Creates an endpoint outside the list, to test whether it is usable. The caller must close it. */
   probe(name: string): Endpoint {
     return this.make(withoutSecrets(name));
   }
@@ -163,7 +160,7 @@ export class Endpoints {
     this.settle(fromDns ? [] : names);
   }
 
-  /** Endpoints that stay keep their connections. */
+  /** Sets the list. Endpoints that remain in it keep their connections. */
   private settle(names: readonly string[]): void {
     const old = new Map(this.list.map((endpoint) => [endpoint.name, endpoint]));
     this.list = names.map((name) => {
@@ -215,15 +212,15 @@ export class Endpoints {
     return made;
   }
 
-  /** Whether nothing speaks against the endpoint, so that a preferred one is used without a look at the others. */
+  /** Whether the endpoint is healthy and eligible. A preferred endpoint that passes is used without ranking the others. */
   private isSound(endpoint: Endpoint, avoid: ReadonlySet<Endpoint> | undefined): boolean {
     const isHealthy = endpoint.failure === undefined && !this.isRecent(endpoint.lateAtMs);
     return isHealthy && !this.isForeign(endpoint) && avoid?.has(endpoint) !== true;
   }
 
   /**
-   * Endpoints that work come before those that failed lately, then come learners, and last those that have failed this call.
-   * Equal ones are taken in turn or by distance; if the routing is pinned, in the order of the list.
+   * Ranks healthy endpoints first, then those that failed recently, then learners, and last those that already failed for this call. Ties
+   * are broken by round-robin or latency, or by list order if routing is pinned.
    */
   private best(avoid: ReadonlySet<Endpoint> | undefined, policy: Preference["policy"]): Endpoint {
     const { list } = this;
@@ -256,7 +253,7 @@ export class Endpoints {
   private nothingToPick(): EtcdError {
     const [first] = this.list;
     return first === undefined
-      ? new EtcdError(`no endpoint is known: ${this.lookUp?.failure?.message ?? "DNS has not answered"}`, {
+      ? new EtcdError(`no endpoints available: ${this.lookUp?.failure?.message ?? "DNS has not responded"}`, {
           code: "ConnectFailed",
           grpcStatus: Code.UNAVAILABLE,
           outcome: "not-applied",
@@ -282,10 +279,10 @@ export class Endpoints {
   }
 }
 
-/** The error for an endpoint that belongs to another cluster than the client's. */
+/** Returns the error for an endpoint that belongs to a different cluster than the client. */
 export function wrongCluster({ name, clusterId }: Endpoint, expected: bigint | undefined): EtcdError {
   const [theirs, ours] = [clusterId ?? 0n, expected ?? 0n].map((id) => id.toString(16));
-  return new EtcdError(`${name} belongs to cluster ${theirs}, and this client to cluster ${ours}`, {
+  return new EtcdError(`${name} belongs to cluster ${theirs}, but this client uses cluster ${ours}`, {
     code: "WrongCluster",
     grpcStatus: Code.OK,
     outcome: "not-applied",
@@ -297,14 +294,14 @@ function distance(endpoint: Endpoint | undefined): number {
   return endpoint?.rttMs ?? Number.POSITIVE_INFINITY;
 }
 
-/** Watches have a connection of their own, so that big reads cannot starve them. */
+/** Watches use a separate connection, so that large reads cannot starve them. */
 export type Channel = "calls" | "streams";
 
 /** A stream whose reader can resume on another endpoint. */
 export interface Movable {
-  /** Counts what the reader has asked for. */
+  /** Number of reads so far, used to detect an idle stream. */
   readonly reads: number;
-  /** Ends the stream, upon which its reader resumes elsewhere. */
+  /** Cancels the stream, so that its reader resumes on another endpoint. */
   cancel(): void;
 }
 
@@ -313,36 +310,36 @@ interface Failure {
   readonly cause: Error;
 }
 
-/** How many members are remembered for an endpoint. */
+/** Maximum number of member ids remembered per endpoint. */
 const membersMax = 16;
-/** A stream on a removed endpoint is ended when nothing was read from it for `quietMs`, or after `drainMsMax`. */
+/** A stream on a removed endpoint is cancelled once it has been idle for `quietMs`, or at the latest after `drainMsMax`. */
 const quietMs = 100;
 const drainMsMax = 5_000;
 
-/** One endpoint: its connections, and what is known of the member that answers there. */
+/** One endpoint: its connections, and the known state of the member behind it. */
 export class Endpoint {
   readonly name: string;
-  /** The member that answered last; undefined if several members share the endpoint. */
+  /** The member that responded last. Undefined if several members share the endpoint. */
   memberId: bigint | undefined;
-  /** True if several members answer here in turn, as behind a proxy, so that none can be chosen by the endpoint. */
+  /** True if several members respond at this endpoint, as behind a proxy, so it cannot be used to reach a specific member. */
   shared = false;
-  /** The cluster that answered last. */
+  /** The cluster id in the last response. */
   clusterId: bigint | undefined;
-  /** True while it is known which cluster is behind the present connection. */
+  /** True while the cluster id of the current connection is known. */
   verified = false;
-  /** True once there has been a connection. */
+  /** True once the endpoint has connected. */
   wasConnected = false;
-  /** True if the member said that it is a learner. */
+  /** True if the member reported that it is a learner. */
   learner = false;
-  /** The average round trip of a Status; undefined before the first. */
+  /** Average round-trip time of Status calls. Undefined before the first. */
   rttMs: number | undefined;
-  /** Why the last attempt failed; undefined once another has succeeded. */
+  /** The failure of the last attempt. Cleared by the next success. */
   failure: Failure | undefined;
-  /** When others were connected or had answered sooner; undefined once this one is connected. */
+  /** When this endpoint was last slower than others to connect or respond. Cleared once it connects. */
   lateAtMs: number | undefined;
-  /** Counts answers: an endpoint that is slow with one may still answer others. */
+  /** Number of responses. An endpoint that is slow on one call may still be responding to others. */
   answers = 0;
-  /** They have the token in what was sent, which printing a watch must not show. */
+  /** A #private field, because sent headers contain the auth token, which must not appear when a watch is printed. */
   readonly #connections = new Map<Channel, Connection>();
   private readonly busy = { calls: 0, streams: 0 };
   private readonly movable = new Set<Movable>();
@@ -366,13 +363,13 @@ export class Endpoint {
       else this.verified = false;
       this.onConnection(this, event);
     });
-    // A call may come here after the client was closed; its connection must not outlive it.
+    // A call can get here after the client was closed, and must not leave a connection open.
     if (this.closed) made.close();
     else this.#connections.set(channel, made);
     return made;
   }
 
-  /** Notes which member answered. An id that returns after another one means that members take turns here. */
+  /** Records which member responded. An id that reappears after a different one means that several members share the endpoint. */
   identify(memberId: bigint): void {
     if (memberId === this.memberId || memberId === 0n || this.shared) return;
     if (this.members.has(memberId)) {
@@ -386,13 +383,13 @@ export class Endpoint {
     this.memberId = memberId;
   }
 
-  /** For an endpoint that turned out to be of another cluster. */
+  /** Clears the known members. Called when the endpoint turns out to belong to another cluster. */
   forgetMembers(): void {
     this.memberId = undefined;
     this.members.clear();
   }
 
-  /** A call or a stream begins; `end` follows. */
+  /** Registers a call or stream. Must be paired with `end`. */
   begin(channel: Channel): void {
     this.busy[channel]++;
   }
@@ -402,7 +399,7 @@ export class Endpoint {
     if (this.onGone !== undefined) this.closeIdle(channel);
   }
 
-  /** Counts a stream that `retire` may end. Returns what detaches it. */
+  /** Registers a stream that `retire` may cancel. Returns a function that unregisters it. */
   attach(stream: Movable): () => void {
     this.begin("streams");
     this.movable.add(stream);
@@ -413,8 +410,8 @@ export class Endpoint {
   }
 
   /**
-   * For an endpoint that gets no more calls. Those under way finish, and streams are ended at their next quiet moment. Calls
-   * back when the last connection is closed.
+   * Drains an endpoint that gets no new calls. Calls in flight finish, and streams are cancelled when they become idle. Calls `onGone`
+   * after the last connection is closed.
    */
   retire(onGone: () => void): void {
     this.onGone = onGone;
@@ -432,7 +429,7 @@ export class Endpoint {
     this.#connections.clear();
   }
 
-  /** Closes the channel's connection if nothing is under way on it. */
+  /** Closes the channel's connection if it has nothing in flight. */
   private closeIdle(channel: Channel): void {
     const connection = this.#connections.get(channel);
     if (connection !== undefined && this.busy[channel] === 0) this.drop(channel, connection);
@@ -449,7 +446,7 @@ export class Endpoint {
   }
 }
 
-/** Cancels the stream when its reader is idle for a moment, or after `drainMsMax`. */
+/** Cancels the stream once it is idle for `quietMs`, or at the latest after `drainMsMax`. */
 function endSoon(stream: Movable): void {
   let { reads } = stream;
   let waitedMs = 0;

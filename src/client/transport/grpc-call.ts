@@ -1,4 +1,4 @@
-/** gRPC's calls over HTTP/2, as their caller sees them: one with a single answer, and one with messages both ways. */
+/** Client-side gRPC calls on an HTTP/2 stream: unary and streaming. */
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import { after, type Timer } from "../../base/timers.js";
@@ -8,18 +8,18 @@ import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
 import { type Duplex, deadlineEarlyMsMax, type Method, TransportError, type WireCall } from "./transport.js";
 
-/** What a call needs besides its stream. */
+/** The settings of one call. */
 export interface CallSettings<Res> {
   readonly method: Pick<Method<never, Res>, "decode">;
-  /** Its signal must not have aborted yet. */
+  /** `wire.signal` must not be aborted yet. */
   readonly wire: WireCall;
-  /** The longest message that is taken in. */
+  /** Maximum size of a received message. */
   readonly bytesMax: number;
-  /** Called once, when the call is over. */
+  /** Called once, when the call ends. */
   readonly onOver: () => void;
 }
 
-/** The two ends of a promise. */
+/** The resolve and reject functions of a promise. */
 interface Settle<Value> {
   readonly resolve: (value: Value) => void;
   readonly reject: (error: TransportError) => void;
@@ -27,7 +27,7 @@ interface Settle<Value> {
 
 const expired: WireStatus = { code: Code.DEADLINE_EXCEEDED, message: "Deadline exceeded" };
 
-/** What every call has: messages, a status in the end, and a deadline and a signal that may end it before. */
+/** Base class of calls: handles message decoding, the final status, the deadline and cancellation. */
 abstract class Call<Res> implements StreamListener {
   protected readonly stream: Stream;
   protected reader: MessageReader | undefined;
@@ -56,40 +56,40 @@ abstract class Call<Res> implements StreamListener {
   abstract onData(chunk: Buffer): void;
 
   onDrain(): void {
-    // Requests are small, and wait in memory.
+    // No backpressure is needed: requests are small, so they are buffered in memory.
   }
 
   onEnd(trailers: FieldMap | undefined): void {
     this.status ??= trailers && statusIn(trailers);
     this.finish(this.status ?? { code: Code.INTERNAL, message: "the call ended without a status" });
-    // The answer may have come before the request was read.
+    // The server may have responded before it read the whole request.
     if (!this.stream.isOver) this.stream.reset(errorCode.cancel);
   }
 
   onClose(failure: string | undefined): void {
     const code = codeOfReset(this.stream.resetCode);
-    // etcd resets a call at its deadline, and that can arrive before the timer here has fired.
+    // etcd resets a call at its deadline, and the reset can arrive before the local timer fires.
     if (code === Code.CANCELLED && performance.now() >= this.dueMs - deadlineEarlyMsMax) this.status ??= expired;
-    this.finish(this.status ?? { code, message: `the call was broken off: ${failure}` });
+    this.finish(this.status ?? { code, message: `the call was interrupted: ${failure}` });
   }
 
-  /** Ends the call now, if it is not over. */
+  /** Cancels the call unless it has already ended. */
   cancel(): void {
     this.abandon(Code.CANCELLED, "Call cancelled");
   }
 
-  /** The call is over; `failure` is undefined if it succeeded. */
+  /** Called when the call ends. `failure` is undefined on success. */
   protected abstract ended(failure: TransportError | undefined): void;
 
-  /** The next message, if it has arrived as a whole. Throws a TransportError for bytes that are none. */
+  /** Returns the next message if it has fully arrived. Throws a TransportError if it cannot be decoded. */
   protected take(): Res | undefined {
     try {
       const bytes = this.reader?.next();
-      // A copy, since the bytes of a value would keep alive all that was received with it.
+      // Copy the bytes, or a decoded value would keep the whole receive buffer alive.
       return bytes === undefined ? undefined : this.settings.method.decode(Buffer.from(bytes));
     } catch (cause) {
       if (cause instanceof WireError) throw failureOf(cause, "sent");
-      const message = "the answer cannot be read";
+      const message = "failed to decode the response";
       throw new TransportError(message, { grpcStatus: Code.INTERNAL, sent: true, cause });
     }
   }
@@ -143,19 +143,19 @@ export class UnaryCall<Res> extends Call<Res> {
   protected override ended(failure: TransportError | undefined): void {
     if (failure !== undefined) this.promise.reject(failure);
     else if (this.answer !== undefined) this.promise.resolve(this.answer);
-    else this.promise.reject(failureOf({ code: Code.INTERNAL, message: "no answer" }, "sent"));
+    else this.promise.reject(failureOf({ code: Code.INTERNAL, message: "the call ended without a response" }, "sent"));
   }
 }
 
-/** So much is taken from the connection ahead of the reader. Beyond it, HTTP/2 holds the server back. */
+/** Maximum bytes buffered ahead of the reader. Beyond this, HTTP/2 flow control applies backpressure to the server. */
 const unreadBytesMax = 64 * 1024;
 
-/** Answers are decoded when their reader asks for them. Leaving the loop over them cancels the call. */
+/** A streaming call. Responses are decoded on demand, and breaking out of the loop cancels the call. */
 export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>, AsyncIterator<Res, undefined> {
   private readonly frameOf: (request: Req) => Uint8Array;
   private waiting: Settle<IteratorResult<Res, undefined>> | undefined;
   private hasEnded = false;
-  /** What the reader is told at the end; once, since an iteration that has thrown is over. */
+  /** The error to throw at the end of the stream. Thrown only once, since an iterator that has thrown is finished. */
   private failure: TransportError | undefined;
 
   /** `frameOf` throws a TransportError for a request that cannot be sent. */
@@ -205,7 +205,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
     this.serve();
   }
 
-  /** Gives the reader what it waits for, if that is there: a message, or the end. */
+  /** Settles a pending `next()` if a message or the end of the stream is available. */
   private serve(): void {
     const { waiting } = this;
     if (waiting === undefined) return;
@@ -233,7 +233,7 @@ function failureOf({ code, message }: WireStatus, request: "sent" | "unsent"): T
   return new TransportError(message, { grpcStatus: code, sent: request === "sent" });
 }
 
-/** What gRPC makes of the status of an answer that is none of gRPC's, as from a proxy. */
+/** gRPC's mapping from the HTTP status of a non-gRPC response, such as a proxy's, to a status code. */
 const codesByHttpStatus: Readonly<Record<string, Code>> = {
   "400": Code.INTERNAL,
   "401": Code.UNAUTHENTICATED,
@@ -245,15 +245,18 @@ const codesByHttpStatus: Readonly<Record<string, Code>> = {
   "504": Code.UNAVAILABLE,
 };
 
-/** The status for an answer that is none of gRPC's; undefined if it is one. */
+/** Returns the status for a non-gRPC response, or undefined if the response is gRPC. */
 function foreignAnswer(headers: FieldMap): WireStatus | undefined {
   const { ":status": status = "", "content-type": type = "" } = headers;
   if (status === "200" && isGrpcContentType(type)) return undefined;
-  const what = type === "" ? "" : ` and ${type}`;
-  return { code: codesByHttpStatus[status] ?? Code.UNKNOWN, message: `no gRPC but HTTP status ${status}${what}` };
+  const what = type === "" ? "" : ` and content type ${type}`;
+  return {
+    code: codesByHttpStatus[status] ?? Code.UNKNOWN,
+    message: `received a non-gRPC response with HTTP status ${status}${what}`,
+  };
 }
 
-/** What gRPC makes of the code with which a call was reset; undefined is a connection that broke. */
+/** Maps an RST_STREAM error code to a gRPC status code. An undefined code means that the connection was lost. */
 function codeOfReset(code: number | undefined): Code {
   switch (code) {
     case undefined:

@@ -1,4 +1,4 @@
-/** The channels of `@grpc/grpc-js`: their options, and their sockets, which are opened and given up as those of the client's own gRPC. */
+/** Channel options and credentials for `@grpc/grpc-js`. Sockets are opened and timed out the same way as in the built-in gRPC transport. */
 import type { Socket } from "node:net";
 import { CallCredentials, ChannelCredentials, type ChannelOptions } from "@grpc/grpc-js";
 import { timerMsMax } from "../../base/timers.js";
@@ -7,9 +7,9 @@ import { onSilence } from "./keep-alive.js";
 import type { SocketConnector } from "./socket.js";
 import type { ConnectionSettings } from "./transport.js";
 
-/** Short, since calls have their own pauses between attempts. */
+/** Short, because calls have their own retry backoff. */
 const reconnectBackoffMs = { initial: 100, max: 1_000 };
-/** What a server may send on a stream ahead of its reader: enough for 100 MB/s over 10 ms. */
+/** Flow-control window per stream: enough for 100 MB/s at a round-trip time of 10 ms. */
 const streamWindowBytes = 1024 * 1024;
 
 export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): ChannelOptions {
@@ -19,17 +19,17 @@ export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): 
     "grpc.max_send_message_length": -1,
     "grpc.initial_reconnect_backoff_ms": reconnectBackoffMs.initial,
     "grpc.max_reconnect_backoff_ms": reconnectBackoffMs.max,
-    // Each failed attempt asks DNS again, since a member may have come back under another address. The default is 30 s.
+    // Resolve again after each failed attempt, since a member may have restarted with a different address. The default is 30 s.
     "grpc.dns_min_time_between_resolutions_ms": reconnectBackoffMs.initial,
     "grpc.service_config_disable_resolution": 1,
     "grpc.use_local_subchannel_pool": 1,
     "grpc.enable_http_proxy": 0,
-    // Spares every call the cost of statistics that nothing reads.
+    // Saves every call the cost of statistics that nothing reads.
     "grpc.enable_channelz": 0,
     "grpc-node.flow_control_window": streamWindowBytes,
     ...(keepAlive === false
       ? {}
-      : // Which line is dead is decided where its bytes are counted.
+      : // grpc-js only sends the pings. `onSilence` detects dead connections from the byte counts.
         { "grpc.keepalive_time_ms": keepAlive.timeMs, "grpc.keepalive_timeout_ms": timerMsMax }),
     "grpc.default_authority": (url.secure ? tls?.serverName : undefined) ?? url.authority,
   };
@@ -38,8 +38,8 @@ export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): 
 type GrpcConnector = ReturnType<ChannelCredentials["_createSecureConnector"]>;
 
 /**
- * Leaves handshakes to a {@link SocketConnector}. Those of grpc-js ask a server for its address as if that were a name, and do not
- * say why they failed.
+ * Delegates handshakes to a {@link SocketConnector}. grpc-js would send an IP address as the TLS server name, and does not report why a
+ * handshake failed.
  */
 export class SocketCredentials extends ChannelCredentials {
   private readonly connector: SocketConnector;
@@ -59,7 +59,7 @@ export class SocketCredentials extends ChannelCredentials {
     return this === other;
   }
 
-  /** grpc-js asks for one per address, and uses it for every attempt to connect to that. */
+  /** grpc-js creates one connector per address, and reuses it for every attempt to connect to that address. */
   override _createSecureConnector(_target: unknown, _options: unknown, calls?: CallCredentials): GrpcConnector {
     const attempt = this.connector.attempt();
     const { secure } = this.connector;
@@ -75,7 +75,7 @@ export class SocketCredentials extends ChannelCredentials {
     };
   }
 
-  /** Destroys a socket on which nothing moves although grpc-js has calls and pings on it. */
+  /** Destroys the socket if it receives nothing while grpc-js has calls and pings in flight. */
   private watch(wire: Socket, socket: Socket): void {
     if (this.keepAlive === false) return;
     const { timeMs, timeoutMs } = this.keepAlive;
@@ -86,7 +86,7 @@ export class SocketCredentials extends ChannelCredentials {
   }
 }
 
-/** Whether there are calls: as long as there are, grpc-js lets the socket keep the process alive. */
+/** Returns a function that reports whether calls are in flight. grpc-js refs the socket for exactly that time. */
 function callsOn(socket: Socket): () => boolean {
   let hasCalls = false;
   const [ref, unref] = [socket.ref.bind(socket), socket.unref.bind(socket)];

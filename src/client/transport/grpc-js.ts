@@ -1,4 +1,4 @@
-/** A connection over `@grpc/grpc-js`: one channel to one endpoint, whose every change of state is reported. */
+/** A Connection implemented with `@grpc/grpc-js`: one channel to one endpoint, with every state change reported. */
 import {
   Client,
   type ClientDuplexStream,
@@ -25,12 +25,12 @@ import {
   type WireCall,
 } from "./transport.js";
 
-/** Timers may be early by so much against `performance.now()`. */
+/** How early a timer can fire relative to `performance.now()`. */
 const timerEarlyMsMax = 2;
 
 type Channel = ReturnType<Client["getChannel"]>;
 
-/** Nothing is dialled before `ready()`. Throws a TypeError for an endpoint it cannot read. */
+/** Creates a connection, which does not dial until `ready()`. Throws a TypeError if the endpoint is invalid. */
 export function connectGrpcJs(endpoint: string, settings: ConnectionSettings): Connection {
   return new GrpcJsConnection(endpoint, settings);
 }
@@ -42,13 +42,13 @@ class GrpcJsConnection implements Connection {
   private readonly connector: SocketConnector;
   private readonly metadata = new MetadataCache();
   private readonly intercepted: boolean;
-  /** Called at the next change of the channel's state. */
+  /** Callbacks for the next change of the channel's state. */
   private readonly waiting = new Set<() => void>();
   private client: Client;
   private channel: Channel;
   private state: connectivityState = connectivityState.IDLE;
   private closed = false;
-  /** When the present attempt to connect began; undefined if there is none. */
+  /** Start time of the current connection attempt, if there is one. */
   private attemptSinceMs: number | undefined;
 
   constructor(endpoint: string, settings: ConnectionSettings) {
@@ -68,14 +68,14 @@ class GrpcJsConnection implements Connection {
 
   async ready({ timeoutMs, signal }: { timeoutMs: number; signal: AbortSignal | undefined }): Promise<void> {
     const timeUp = new AbortController();
-    // Taken before the timer starts, so that an attempt which began with this wait is at least as old when it ends.
+    // Read the clock before starting the timer, so that an attempt that starts with this wait is at least `timeoutMs` old when it fires.
     let sinceMs = performance.now();
-    // Keeps the process alive: grpc-js does so for calls only, and the call comes after the connection.
+    // This timer also keeps the process alive. grpc-js only does that for calls, and the call starts after the connection is up.
     const timer = setTimeout(() => timeUp.abort(), Math.ceil(Math.min(timeoutMs, timerMsMax)));
     try {
       while (!(await this.attemptEnded(sinceMs, [timeUp.signal, signal]))) {
-        if (signal?.aborted === true) throw notSent("given up while connecting");
-        if (timeUp.signal.aborted) throw notSent(`no connection within ${Math.round(timeoutMs)} ms`);
+        if (signal?.aborted === true) throw notSent("aborted while connecting");
+        if (timeUp.signal.aborted) throw notSent(`connection timed out after ${Math.round(timeoutMs)} ms`);
         sinceMs = performance.now();
       }
     } finally {
@@ -84,8 +84,8 @@ class GrpcJsConnection implements Connection {
   }
 
   /**
-   * True if the connection is up or was refused; false after any other change, or when a signal aborted. An attempt that
-   * begins here counts from `sinceMs`.
+   * Returns true if the connection is up or has failed, and false after any other state change or an abort. An attempt that starts here is
+   * timed from `sinceMs`.
    */
   private async attemptEnded(sinceMs: number, signals: readonly (AbortSignal | undefined)[]): Promise<boolean> {
     if (this.closed) throw notSent("the connection is closed");
@@ -102,7 +102,7 @@ class GrpcJsConnection implements Connection {
     return false;
   }
 
-  /** Resolves with true when the channel's state has changed, with false when a signal aborted first. */
+  /** Resolves with true when the channel's state changes, or with false if a signal aborts first. */
   private changed(signals: readonly (AbortSignal | undefined)[]): Promise<boolean> {
     return new Promise((resolve) => {
       const undo: (() => void)[] = [];
@@ -117,13 +117,17 @@ class GrpcJsConnection implements Connection {
     });
   }
 
-  /** Makes a new channel if an attempt takes too long: grpc-js waits for ever for a peer that accepts and says nothing. */
+  /** Replaces the channel if an attempt takes too long. grpc-js waits forever for a peer that accepts the connection but sends nothing. */
   private abandonStuckAttempt(): void {
     if (this.attemptSinceMs === undefined || this.closed) return;
     const durationMs = performance.now() - this.attemptSinceMs;
     if (durationMs < this.settings.connectTimeoutMs - timerEarlyMsMax) return;
     this.attemptSinceMs = undefined;
-    this.tell({ type: "failed", durationMs, cause: notSent(`no connection within ${Math.round(durationMs)} ms`) });
+    this.tell({
+      type: "failed",
+      durationMs,
+      cause: notSent(`connection timed out after ${Math.round(durationMs)} ms`),
+    });
     const stuck = this.client;
     this.client = this.dial();
     this.channel = this.client.getChannel();
@@ -174,7 +178,7 @@ class GrpcJsConnection implements Connection {
   }
 
   private dial(): Client {
-    // The option's type is only the outline of this one.
+    // The public option type only approximates grpc-js's `Interceptor`.
     const interceptors = (this.settings.interceptors ?? []) as unknown as Interceptor[];
     return new Client(this.url.target, new SocketCredentials(this.connector, this.settings.keepAlive), {
       ...channelOptions(this.settings, this.url),
@@ -182,7 +186,7 @@ class GrpcJsConnection implements Connection {
     });
   }
 
-  /** Learns of every change of the channel's state, until it is closed or replaced. */
+  /** Tracks the channel's state until the channel is closed or replaced. */
   private follow(channel: Channel): void {
     channel.watchConnectivityState(this.state, Number.POSITIVE_INFINITY, () => {
       if (this.closed || channel !== this.channel) return;
@@ -242,7 +246,7 @@ function notSent(message: string): TransportError {
 type Listener = Parameters<ReturnType<Channel["createCall"]>["start"]>[1];
 type Status = Parameters<Listener["onReceiveStatus"]>[0];
 
-/** An encoded request, and what travels with it. */
+/** An encoded request with its metadata and call options. */
 interface Sending {
   readonly body: Uint8Array;
   readonly metadata: Metadata;
@@ -250,8 +254,8 @@ interface Sending {
 }
 
 /**
- * A unary call on the channel itself. It takes a seventh less time than the stub of grpc-js, which captures a stack, makes an
- * event emitter and walks through interceptors for each call.
+ * Makes a unary call directly on the channel. This takes a seventh less time than the grpc-js stub, which captures a stack trace, creates
+ * an event emitter and runs the interceptor chain for each call.
  */
 function channelUnary<Req, Res>(
   channel: Channel,
@@ -270,11 +274,11 @@ function channelUnary<Req, Res>(
       onReceiveStatus: (ended) => {
         unlisten?.();
         if (ended.code !== status.OK) return reject(transportError(ended));
-        if (answer === undefined) return reject(new TransportError("no answer", broken));
+        if (answer === undefined) return reject(new TransportError("the call ended without a response", broken));
         try {
           resolve(method.decode(answer));
         } catch (cause) {
-          reject(new TransportError("the answer cannot be read", { ...broken, cause }));
+          reject(new TransportError("failed to decode the response", { ...broken, cause }));
         }
       },
     });
@@ -286,7 +290,7 @@ function channelUnary<Req, Res>(
   });
 }
 
-/** A unary call through the client's interceptors. */
+/** Makes a unary call through the client's interceptors. */
 function stubUnary<Req, Res>(
   client: Client,
   method: Method<Req, Res>,
@@ -304,7 +308,7 @@ function stubUnary<Req, Res>(
       (error, response) => {
         unlisten?.();
         if (error !== null) reject(transportError(error, error));
-        else if (response === undefined) reject(new TransportError("no answer", broken));
+        else if (response === undefined) reject(new TransportError("the call ended without a response", broken));
         else resolve(response);
       },
     );
@@ -314,13 +318,13 @@ function stubUnary<Req, Res>(
 
 const broken = { grpcStatus: Code.INTERNAL, sent: true };
 
-/** Reads a stream at the reader's pace, so that HTTP/2 holds the server back. Cancels it when the reader leaves. */
+/** Reads a stream at the reader's pace, so that HTTP/2 applies backpressure to the server. Cancels the stream when the reader stops. */
 function messages<Res>(
   stream: ClientReadableStream<Res> | ClientDuplexStream<unknown, Res>,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Res> {
   holdLittle(stream);
-  // An error may come before the reader does, and is kept for it.
+  // Save an error that arrives before iteration starts.
   let failure: Error | undefined;
   stream.on("error", (error: Error) => {
     failure ??= error;
@@ -377,8 +381,8 @@ class GrpcJsDuplex<Req, Res> implements Duplex<Req, Res> {
 }
 
 /**
- * Lets the stream hold two messages for its reader, which is enough to keep that busy. grpc-js has sixteen, which for watches can
- * be 32 MiB, and no option to change it.
+ * Limits the stream's buffer to two messages, which is enough to keep the reader busy. grpc-js buffers sixteen, which can be 32 MiB for a
+ * watch, and has no option to change that.
  */
 function holdLittle(stream: object): void {
   const { _readableState: state } = stream as { _readableState?: { highWaterMark: number } };
@@ -389,7 +393,7 @@ function isStatus(error: unknown): error is Error & Status {
   return error instanceof Error && "code" in error && "details" in error;
 }
 
-/** Whether the call found no connection, or the server refused it unread. grpc-js says so in its texts only. */
+/** Whether the call had no connection, or the server refused it without reading it. grpc-js reports this only in its error text. */
 function neverLeft(code: number, details: string): boolean {
   switch (code) {
     case Code.UNAVAILABLE:
@@ -404,7 +408,7 @@ function transportError({ code, details }: Pick<Status, "code" | "details">, cau
   return new TransportError(details, { grpcStatus: code, sent: !neverLeft(code, details), cause });
 }
 
-/** Makes the metadata of each record once: most calls share a record, and grpc-js copies what it is given. */
+/** Caches the Metadata object for each record. Most calls share a record, and reuse is safe because grpc-js copies its input. */
 class MetadataCache {
   private readonly made = new WeakMap<Readonly<Record<string, string>>, Metadata>();
 

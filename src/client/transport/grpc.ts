@@ -1,6 +1,6 @@
 /**
- * gRPC straight on HTTP/2: one connection to one endpoint, dialled when it is needed. A library for gRPC takes several times the
- * processor time for a call.
+ * The built-in gRPC transport, directly on HTTP/2: one lazily dialled connection to one endpoint. A gRPC library uses several times as much
+ * CPU per call.
  */
 import { Code } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
@@ -24,13 +24,13 @@ import {
   type WireCall,
 } from "./transport.js";
 
-/** From the beginning of a failed attempt to the next. Short, since calls have their own pauses. */
+/** Reconnect backoff, measured from the start of the failed attempt. Short, because calls have their own retry backoff. */
 const attemptsApartMs = { first: 100, max: 1_000 };
 
-/** What the length of a message can be in its frame. */
+/** Largest length that a gRPC frame header can hold. */
 const messageBytesMax = 2 ** 32 - 1;
 
-/** Nothing is dialled before `ready()`. Throws a TypeError for an endpoint it cannot read. */
+/** Creates a connection, which does not dial until `ready()`. Throws a TypeError if the endpoint is invalid. */
 export function connectGrpc(endpoint: string, settings: ConnectionSettings): Connection {
   return new GrpcConnection(endpoint, settings);
 }
@@ -45,7 +45,7 @@ class GrpcConnection implements Connection {
   private readonly pings: Pings | undefined;
   private line: Line | undefined;
   private attempt: Promise<void> | undefined;
-  /** Why the last attempt failed, and when the next one may begin. */
+  /** The error of the last attempt, and the earliest time for the next one. */
   private failure: { readonly error: unknown; readonly untilMs: number } | undefined;
   private failures = 0;
 
@@ -71,8 +71,8 @@ class GrpcConnection implements Connection {
         this.attempt = undefined;
       });
     }
-    // Where there is no time for another attempt, the last failure tells more than that.
-    const tooLate = this.failure?.error ?? notSent(`no connection within ${Math.round(timeoutMs)} ms`);
+    // On timeout, the previous attempt's error is more informative than a timeout message.
+    const tooLate = this.failure?.error ?? notSent(`connection timed out after ${Math.round(timeoutMs)} ms`);
     await bounded(this.attempt, { timeoutMs, tooLate, signal });
   }
 
@@ -110,11 +110,11 @@ class GrpcConnection implements Connection {
     line.http2.leave("the connection was closed");
   }
 
-  /** Throws a TransportError if there is no connection, or if the call was given up already. */
+  /** Opens the stream for a call. Throws a TransportError if there is no connection, or if the call is already aborted. */
   private begin<Req, Res>(method: Method<Req, Res>, wire: WireCall): Begun<Res> {
     const { line } = this;
     if (line === undefined || !this.isReady()) throw this.closing.signal.aborted ? closed() : notSent("not connected");
-    if (wire.signal?.aborted === true) throw notSent("given up before it was sent", Code.CANCELLED);
+    if (wire.signal?.aborted === true) throw notSent("aborted before the request was sent", Code.CANCELLED);
     const stream = line.request(this.fields.of(method.path, wire));
     const bytesMax = Math.min(
       this.settings.responseBytesMax ?? messageBytesMax,
@@ -123,7 +123,7 @@ class GrpcConnection implements Connection {
     return { stream, settings: { method, wire, bytesMax, onOver: () => line.release() } };
   }
 
-  /** The request in its frame. Throws a TransportError if it is too long. */
+  /** Encodes and frames a request. Throws a TransportError if it is too large. */
   private frameOf<Req, Res>(method: Method<Req, Res>, request: Req): Uint8Array {
     const body = method.encode(request);
     const { requestBytesMax } = this.settings;
@@ -140,7 +140,7 @@ class GrpcConnection implements Connection {
     const startedMs = performance.now();
     const { connectTimeoutMs } = this.settings;
     const given = new AbortController();
-    const tooLong = (): void => given.abort(notSent(`no connection within ${Math.round(connectTimeoutMs)} ms`));
+    const tooLong = (): void => given.abort(notSent(`connection timed out after ${Math.round(connectTimeoutMs)} ms`));
     const timer = setTimeout(tooLong, Math.min(Math.ceil(connectTimeoutMs), timerMsMax));
     const undo = onAbort(this.closing.signal, () => given.abort(closed()));
     try {
@@ -165,9 +165,9 @@ class GrpcConnection implements Connection {
     }
   }
 
-  /** The server takes no more calls on this connection; those under way go on. */
+  /** Handles GOAWAY: the server accepts no new calls on this connection, but calls in flight continue. */
   private leave(http2: ClientConnection, reason: string): void {
-    // gRPC's servers say so to those who ping more often than they allow.
+    // gRPC servers send this to clients that ping more often than allowed.
     if (reason.includes("too_many_pings") && this.pings !== undefined) this.pings.timeMs *= 2;
     this.drop(http2);
   }
@@ -205,16 +205,16 @@ function closed(): TransportError {
 
 interface Patience {
   readonly timeoutMs: number;
-  /** What the caller is told when that is over. */
+  /** The error to reject with on timeout. */
   readonly tooLate: unknown;
   readonly signal: AbortSignal | undefined;
 }
 
-/** Waits for the attempt, no longer than this caller wants to. */
+/** Waits for the shared connection attempt, subject to this caller's timeout and signal. */
 function bounded(attempt: Promise<void>, { timeoutMs, tooLate, signal }: Patience): Promise<void> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(tooLate), Math.min(Math.ceil(timeoutMs), timerMsMax));
-    const undo = signal && onAbort(signal, () => reject(notSent("given up while connecting")));
+    const undo = signal && onAbort(signal, () => reject(notSent("aborted while connecting")));
     attempt.then(resolve, reject).finally(() => {
       clearTimeout(timer);
       undo?.();
@@ -222,7 +222,7 @@ function bounded(attempt: Promise<void>, { timeoutMs, tooLate, signal }: Patienc
   });
 }
 
-/** What HTTP/2 or gRPC itself says of a call; callers cannot. */
+/** Headers set by the transport. Caller metadata cannot override them. */
 const ownFields = { "content-type": "application/grpc", te: "trailers", "user-agent": `litecd/${litecdVersion}` };
 
 const keySyntax = /^[0-9a-z_.-]+$/;
@@ -233,7 +233,7 @@ interface Made {
   readonly fields: readonly string[];
 }
 
-/** The header fields of requests. Most calls share their metadata, and then get the same array, which is compressed once. */
+/** Builds and caches request headers. Most calls share their metadata and so get the same array, which HPACK encodes only once. */
 class RequestFields {
   private readonly scheme: string;
   private readonly authority: string;
@@ -264,19 +264,18 @@ class RequestFields {
   }
 }
 
-/** With its keys in lower case, as HTTP/2 has them. Throws a TypeError for what cannot be sent. */
+/** Lowercases the keys, as HTTP/2 requires. Throws a TypeError for an invalid key or value. */
 function checked(metadata: WireCall["metadata"]): Record<string, string> {
   const entries = Object.entries(metadata).map(([key, value]): [string, string] => [key.toLowerCase(), value]);
   for (const [key, value] of entries) {
     if (!keySyntax.test(key))
-      throw new TypeError(`metadata: ${JSON.stringify(key)} is no key: letters, digits, _ . - can be`);
-    if (!valueSyntax.test(value))
-      throw new TypeError(`metadata: the value of ${key} has characters other than printable ASCII`);
+      throw new TypeError(`metadata: invalid key ${JSON.stringify(key)}: use only letters, digits, "_", "." and "-"`);
+    if (!valueSyntax.test(value)) throw new TypeError(`metadata: the value of ${key} must be printable ASCII`);
   }
   return Object.fromEntries(entries);
 }
 
-/** gRPC allows eight digits. */
+/** Formats `grpc-timeout`, which allows at most eight digits. */
 function timeoutText(ms: number): string {
   return ms < 1e8 ? `${ms}m` : `${Math.min(Math.ceil(ms / 1_000), 99_999_999)}S`;
 }

@@ -1,6 +1,6 @@
 /**
- * An open connection: it keeps the process alive while there are calls on it, is pinged meanwhile, and given up when it is dead. On a
- * slow line, the answer to a ping waits behind data, and so whatever moves is a sign of life.
+ * Keepalive for an open connection. While calls are in flight, the connection keeps the process alive, sends pings, and is destroyed if it
+ * is dead. On a slow link a ping ack can be queued behind data, so any traffic counts as a sign of life.
  */
 import type { Socket } from "node:net";
 import { timerMsMax } from "../../base/timers.js";
@@ -8,7 +8,7 @@ import type { ClientConnection } from "../../http2/client.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Dialled } from "./dial.js";
 
-/** How often to ask for a sign of life, and how long to wait for it. */
+/** The ping interval and timeout. */
 export interface Pings {
   timeMs: number;
   readonly timeoutMs: number;
@@ -29,11 +29,11 @@ export class Line {
     const timer = setInterval(() => this.ping(), Math.min(timeMs, timerMsMax)).unref();
     wire.once("close", () => clearInterval(timer));
     onSilence({ wire, output: http2, isBusy: () => this.calls > 0 }, timeMs + timeoutMs, () =>
-      http2.destroy(`no answer to a ping within ${timeoutMs} ms`),
+      http2.destroy(`keepalive ping timed out after ${timeoutMs} ms`),
     );
   }
 
-  /** `release` has to follow. */
+  /** Opens a stream. Must be paired with `release`. */
   request(fields: readonly string[]): Stream {
     const stream = this.http2.request(fields);
     if (this.calls++ === 0) this.socket.ref();
@@ -53,21 +53,21 @@ export class Line {
   }
 }
 
-/** Looks for a sign of life in the time in which there must be one. A look may come late, as in a process that was stopped. */
+/** Number of consecutive idle checks after which a connection is dead. Counting checks tolerates late timers, as in a suspended process. */
 const looks = 8;
-/** With so much waiting, the system has no room: it takes more only because the other side does. */
+/** With this much output buffered, the kernel's send buffer is full, so any further progress means that the peer is reading. */
 const heldBytesMin = 16 * 1024;
 
 interface Busy {
-  /** What lies below TLS: there a byte counts as soon as it has come. */
+  /** The raw socket under TLS, which counts bytes as soon as they arrive. */
   readonly wire: Socket;
-  /** Whether there are calls, and therefore pings. */
+  /** Whether calls, and therefore pings, are in flight. */
   readonly isBusy: () => boolean;
-  /** Tells what was taken of what was written; if absent, only what comes is a sign of life. */
+  /** Counters of write progress. If absent, only received bytes count as a sign of life. */
   readonly output?: Pick<ClientConnection, "takenBytes" | "waitingBytes">;
 }
 
-/** Calls back once if there was no sign of life for `limitMs` although there were calls all the time. Ends with the socket. */
+/** Calls `isDead` once if the connection stays busy but shows no sign of life for `limitMs`. Stops when the socket closes. */
 export function onSilence({ wire, isBusy, output }: Busy, limitMs: number, isDead: () => void): void {
   let [readBytes, takenBytes, isHeld] = [0, 0, false];
   let quiet = 0;

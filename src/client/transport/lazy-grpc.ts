@@ -1,6 +1,6 @@
 /**
- * The transports that come with the client. Each is loaded with its first connection: a program that imports this package and calls
- * no server does not pay for it.
+ * The built-in transports. Each is loaded on its first connection, so an application that imports this package but never connects does not
+ * pay the load time.
  */
 import { Code } from "../../../proto/status.js";
 import { EndpointError, parseEndpoint } from "./endpoint-forms.js";
@@ -16,7 +16,7 @@ import {
 
 type Connect = (endpoint: string, settings: ConnectionSettings) => Connection;
 
-/** gRPC straight on HTTP/2; over `@grpc/grpc-js` if there are interceptors, which are that library's. */
+/** The default transport: the built-in gRPC client, or `@grpc/grpc-js` if there are interceptors, which require that library. */
 export const grpcTransport: Transport = {
   connect(endpoint, settings) {
     const isIntercepted = (settings.interceptors?.length ?? 0) > 0;
@@ -36,7 +36,7 @@ async function loadGrpcJs(): Promise<Connect> {
   return (await import("./grpc-js.js")).connectGrpcJs;
 }
 
-/** Loads its transport in `ready()`, which comes before every call. */
+/** Loads the transport in `ready()`, which precedes every call. */
 class LazyConnection implements Connection {
   private readonly endpoint: string;
   private readonly settings: ConnectionSettings;
@@ -81,7 +81,7 @@ class LazyConnection implements Connection {
     this.inner?.close();
   }
 
-  /** Throws for an endpoint that cannot be read. It fails like one that is down for good, since others may work. */
+  /** Throws if the endpoint is invalid. The error treats it as permanently unavailable, since other endpoints may still work. */
   private checkEndpoint(): void {
     try {
       parseEndpoint(this.endpoint, this.settings.tls !== undefined);

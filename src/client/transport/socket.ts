@@ -1,6 +1,6 @@
 /**
- * Makes a connected socket ready for HTTP/2, with TLS or without. If that fails, it says why: which certificate, which reason,
- * which option to look at. Through gRPC only a line of text would reach the caller.
+ * Prepares a connected socket for HTTP/2, with or without TLS. On failure, reports the certificate, the reason and the option to check.
+ * Through gRPC, the caller would only get one line of text.
  */
 import type { X509Certificate } from "node:crypto";
 import { connect as connectTcp, type Socket } from "node:net";
@@ -21,30 +21,30 @@ import {
 } from "./tls.js";
 import { type ConnectionSettings, type TlsOptions, TransportError } from "./transport.js";
 
-/** How long a server may take to answer the question which protocol it speaks. */
+/** Timeout for probing whether a server uses TLS or plaintext. */
 const probeMs = 1_000;
 
-/** The attempts to connect to one address of an endpoint, one after the other. */
+/** Successive attempts to connect to one address of an endpoint. */
 interface Attempt {
-  /** Comes before each socket. Rejects if no connection could be made with it. */
+  /** Called before each socket is created. Rejects if the connection cannot succeed. */
   begin(): Promise<void>;
-  /** Takes the connected socket. Rejects with the caller's error. */
+  /** Sets up the connected socket. Rejects with the error to report to the caller. */
   open(socket: Socket): Promise<Socket>;
-  /** The address is not tried any more. */
+  /** Called when the address will not be tried again. */
   end(): void;
 }
 
-/** Belongs to one connection. */
+/** Sets up the sockets of one Connection. */
 export interface SocketConnector {
   readonly secure: boolean;
   attempt(): Attempt;
-  /** HTTP/2 works: what ends the connection from here on is no failed attempt. */
+  /** Marks HTTP/2 as established, so that a later disconnect does not count as a failed attempt. */
   connected(): void;
-  /** Why the last attempt failed, if that is known better than gRPC knows it. */
+  /** Returns the cause of the last failed attempt, if it is more specific than gRPC's error. */
   trouble(): Promise<TransportError | undefined>;
 }
 
-/** Warns if the options leave the server's certificate unverified. */
+/** Creates the connector for an endpoint. Warns if the options disable verification of the server's certificate. */
 export function connectorFor(url: EndpointUrl, settings: ConnectionSettings): SocketConnector {
   if (!url.secure) return new PlainConnector();
   const tls = settings.tls ?? {};
@@ -52,14 +52,15 @@ export function connectorFor(url: EndpointUrl, settings: ConnectionSettings): So
   return new TlsConnector(tls, withoutZone(url.host), settings);
 }
 
-/** The options of clients that were warned of, each once. */
+/** TLS options that have already caused a warning, so that each client warns once. */
 const warnedOf = new WeakSet<TlsOptions>();
 
 function warnOfTrust(tls: TlsOptions, { log }: ConnectionSettings): void {
   if (warnedOf.has(tls)) return;
   warnedOf.add(tls);
   const message =
-    "TLS: the server's certificate is not verified (tls.insecureSkipVerify): anyone on the way can read and change everything";
+    "TLS: the server's certificate is not verified (tls.insecureSkipVerify): " +
+    "anyone on the network path can read and modify all traffic";
   if (log === silent) process.emitWarning(message, { type: "SecurityWarning", code: "LITECD_TLS_NOT_VERIFIED" });
   else log({ level: "warn", message });
 }
@@ -113,7 +114,7 @@ class TlsConnector implements SocketConnector {
   }
 
   private async open(socket: Socket, state: AttemptState): Promise<Socket> {
-    // An error without a listener ends the process, and the handshake listens only once it has begun.
+    // An unhandled error event crashes the process, and the handshake only adds its listener once it starts.
     let broken: Error | undefined;
     socket.once("error", (error) => {
       broken = error;
@@ -124,7 +125,7 @@ class TlsConnector implements SocketConnector {
     try {
       if (broken !== undefined) throw broken;
       const secured = await secure(socket, this.host, { tls: this.tls, material });
-      // With TLS 1.3 the server checks the client's certificate after the handshake has ended for the client.
+      // In TLS 1.3, the server verifies the client's certificate after the client has finished the handshake.
       secured.on("error", (error) => {
         if (!state.connected) state.trouble ??= this.explained(error, own);
       });
@@ -139,13 +140,13 @@ class TlsConnector implements SocketConnector {
   }
 
   /**
-   * The error for a server that speaks plain text; undefined for any other. Some, among them etcd, hang up on a TLS hello, so they
-   * are asked in plain text what they speak.
+   * Returns an error if the server uses plaintext, otherwise undefined. Some servers, including etcd, just close the connection on a
+   * ClientHello, so this probes them in plaintext.
    */
   private async plainTextTrouble(error: unknown, address: Address | undefined): Promise<TransportError | undefined> {
     const code = error instanceof HandshakeError && error.certificate === undefined ? codeOf(error.cause) : "";
     if (code !== "ECONNRESET" || address === undefined || !(await speaksPlain(address))) return undefined;
-    const message = "TLS: the server does not speak TLS: use http:// for it";
+    const message = "TLS: the server does not speak TLS: use http://";
     return refusal({ message, lasting: true }, error);
   }
 
@@ -159,7 +160,7 @@ class TlsConnector implements SocketConnector {
 
 class PlainConnector implements SocketConnector {
   readonly secure = false;
-  /** The address that accepted a connection and then did not speak HTTP/2. */
+  /** The address that accepted a connection but did not respond with HTTP/2. */
   private silent: Address | undefined;
 
   attempt(): Attempt {
@@ -170,7 +171,7 @@ class PlainConnector implements SocketConnector {
       open: async (socket) => {
         const address = addressOf(socket);
         socket.once("close", () => {
-          // Where HTTP/2 was spoken, at least the server's settings were read.
+          // An HTTP/2 server would have sent at least its SETTINGS frame.
           if (socket.bytesRead === 0 || looksLikeAlert(socket)) this.silent = address;
         });
         return socket;
@@ -183,7 +184,7 @@ class PlainConnector implements SocketConnector {
     this.silent = undefined;
   }
 
-  /** Asks whether a server that hung up would have spoken TLS. */
+  /** Probes whether a server that closed the connection expects TLS. */
   async trouble(): Promise<TransportError | undefined> {
     const { silent: address } = this;
     if (address === undefined || !(await speaksTls(address))) return undefined;
@@ -201,7 +202,7 @@ interface Address {
   readonly port: number;
 }
 
-/** Undefined for a socket in the file system, and for one that is closed. */
+/** Returns the remote address, or undefined for a Unix socket or a closed socket. */
 function addressOf({ remoteAddress: host, remotePort: port }: Socket): Address | undefined {
   return host === undefined || port === undefined ? undefined : { host, port };
 }
@@ -210,12 +211,12 @@ function codeOf(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : "";
 }
 
-/** A TLS server answers plain text with an alert of 7 bytes; the settings of an HTTP/2 server are at least 9. */
+/** A TLS server responds to plaintext with a 7-byte alert, whereas an HTTP/2 SETTINGS frame has at least 9 bytes. */
 function looksLikeAlert(socket: Socket): boolean {
   return socket.bytesRead === 7;
 }
 
-/** Whether the server speaks TLS, even if it refuses this client. Nothing is sent after the handshake. */
+/** Whether the server uses TLS, even if it rejects this client. Sends nothing after the handshake. */
 function speaksTls(address: Address): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connectTls({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });
@@ -229,10 +230,10 @@ function speaksTls(address: Address): Promise<boolean> {
   });
 }
 
-/** The start of HTTP/2 without TLS: the preface, and empty settings. */
+/** The HTTP/2 client preface, followed by an empty SETTINGS frame. */
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/** Whether the server answers HTTP/2 without TLS, which begins with its settings: a frame of type 4. */
+/** Whether the server responds to plaintext HTTP/2 with a SETTINGS frame (type 4). */
 function speaksPlain(address: Address): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connectTcp(address, () => void socket.write(preface, "latin1"));

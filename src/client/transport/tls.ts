@@ -1,7 +1,6 @@
 /**
- * The client's side of TLS: its certificates, the handshake, and what a failed handshake means. Files are looked at for each
- * connection, so the next one uses a rotated certificate. Files that do not fit together, as in the middle of a rotation, are not
- * used.
+ * Client-side TLS: certificate loading, the handshake, and diagnostics for failed handshakes. Files are checked on each connection, so
+ * rotated certificates take effect on the next one. Inconsistent files, as in the middle of a rotation, are ignored.
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
@@ -18,22 +17,22 @@ import { decodeText } from "../../base/text.js";
 import { decidedHere, serverProblem } from "../../certificates/handshake.js";
 import type { LogEntry, Pem, TlsOptions } from "./transport.js";
 
-/** What the client brings to a handshake. */
+/** The loaded certificates and key for a handshake. */
 interface Material {
   readonly context: SecureContext;
-  /** The authorities of `context` in PEM; undefined for those of Node. */
+  /** The CA certificates of `context`, in PEM. Undefined means Node's default roots. */
   readonly ca: Buffer | undefined;
-  /** The client's certificate, if it has one. */
+  /** The client certificate, if any. */
   readonly own: X509Certificate | undefined;
   /** The source of `context`. */
   readonly pems: PemBytes;
 }
 
-/** Options with this property use that identity for every connection, instead of each loading the files by itself. */
+/** If TLS options have this property, all connections share that identity instead of each loading the files. */
 export const sharedIdentity: unique symbol = Symbol("sharedIdentity");
 export type SharedTlsOptions = TlsOptions & { readonly [sharedIdentity]?: TlsIdentity };
 
-/** The certificates of one client, read for the first handshake. */
+/** The certificates of one client. They are first loaded for the first handshake. */
 export class TlsIdentity {
   private readonly tls: TlsOptions;
   private readonly log: (entry: LogEntry) => void;
@@ -43,14 +42,14 @@ export class TlsIdentity {
   private loading: Promise<Material> | undefined;
   private lastWarning: string | undefined;
 
-  /** `vet` throws for a client certificate that must not be used. */
+  /** `vet` throws if a client certificate must not be used. */
   constructor(tls: TlsOptions, log: (entry: LogEntry) => void, vet: (own: X509Certificate) => void = () => {}) {
     this.tls = tls;
     this.vet = vet;
     this.log = log;
   }
 
-  /** For the next handshake. Rejects, with an error that names the option, until usable files have been read once. */
+  /** Returns the material for the next handshake. Until the files have loaded once, rejects with an error that names the invalid option. */
   material(): Promise<Material> {
     this.loading ??= this.load().finally(() => {
       this.loading = undefined;
@@ -63,7 +62,7 @@ export class TlsIdentity {
     const { good } = this;
     if (good !== undefined && nowMs - this.checkedMs < (this.tls.reloadIntervalMs ?? 0)) return good;
     try {
-      // Taken before the files are read, so that a change in between is noticed the next time.
+      // Stat the files before reading them, so that a change in between is detected next time.
       const stamp = await stampOf(this.tls);
       const current = good?.stamp === stamp ? good : { ...materialOf(this.tls, await readAll(this.tls)), stamp };
       if (current !== good && current.own !== undefined) this.vet(current.own);
@@ -78,12 +77,16 @@ export class TlsIdentity {
     }
   }
 
-  /** Once per reason, since the files are read for every connection until they fit. */
+  /** Warns once per reason, since the files are read again on every connection until they are valid. */
   private warn(error: unknown): void {
     const why = error instanceof Error ? error.message : String(error);
     if (why === this.lastWarning) return;
     this.lastWarning = why;
-    this.log({ level: "warn", message: `TLS: the certificates in use stay in use: ${why}`, cause: error });
+    this.log({
+      level: "warn",
+      message: `TLS: failed to reload certificates, keeping the current ones: ${why}`,
+      cause: error,
+    });
   }
 }
 
@@ -92,7 +95,7 @@ type PemName = "ca" | "cert" | "key";
 type PemBytes = Partial<Readonly<Record<PemName, Buffer>>>;
 const pemNames: readonly PemName[] = ["ca", "cert", "key"];
 
-/** Changes when one of the files does. */
+/** Returns a string that changes whenever one of the files changes. */
 async function stampOf(tls: TlsOptions): Promise<string> {
   const stamps = pemNames.map(async (name) => {
     const pem = tls[name];
@@ -116,11 +119,11 @@ async function readAll(tls: TlsOptions): Promise<PemBytes> {
 
 async function pemBytes(pem: Pem): Promise<Buffer> {
   if (typeof pem === "string") return Buffer.from(pem);
-  // OpenSSL does not find PEM behind a byte order mark, nor in UTF-16.
+  // OpenSSL cannot parse PEM that has a byte order mark or is UTF-16.
   return Buffer.from(decodeText(pem instanceof Uint8Array ? pem : await readFile(pem.file)));
 }
 
-/** What an option is called in messages: `tls.ca (/etc/ca.pem)`. */
+/** Formats an option's name for messages: `tls.ca (/etc/ca.pem)`. */
 function pemLabel(tls: TlsOptions, name: PemName): string {
   const pem = tls[name];
   return typeof pem === "object" && "file" in pem ? `tls.${name} (${pem.file})` : `tls.${name}`;
@@ -131,11 +134,16 @@ function unreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
   throw new Error(`${pemLabel(tls, name)} cannot be read: ${why}`, { cause });
 }
 
-/** Throws an error that names the option if anything is missing or does not fit. With a useless `ca`, Node would trust its own roots. */
+/**
+ * Builds the TLS context. Throws an error that names the option if anything is missing or invalid. With an unusable `ca`, Node would
+ * silently trust its default roots.
+ */
 function materialOf(tls: TlsOptions, pems: PemBytes): Material {
   const { ca, cert, key } = pems;
   if ((cert === undefined) !== (key === undefined)) {
-    throw new Error(`tls.${cert === undefined ? "cert" : "key"} is missing: a client certificate needs both`);
+    throw new Error(
+      `tls.${cert === undefined ? "cert" : "key"} is missing: client authentication needs both a certificate and a key`,
+    );
   }
   if (ca !== undefined) certificatesIn(tls, "ca", ca);
   const own = cert !== undefined && key !== undefined ? checkedPair(tls, cert, key) : undefined;
@@ -143,13 +151,13 @@ function materialOf(tls: TlsOptions, pems: PemBytes): Material {
     ...(ca === undefined ? {} : { ca }),
     ...(cert === undefined ? {} : { cert }),
     ...(key === undefined ? {} : { key }),
-    // As in Go, any certificate in the file is trusted, even an intermediate one or the server's own.
+    // As in Go, trust any certificate in the file, even an intermediate or the server's own.
     allowPartialTrustChain: true,
   });
   return { context, ca, own, pems };
 }
 
-/** The certificate. Throws if the key does not belong to it. */
+/** Returns the client certificate. Throws if the key does not match it. */
 function checkedPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificate {
   const [own] = certificatesIn(tls, "cert", cert);
   const label = pemLabel(tls, "key");
@@ -157,8 +165,10 @@ function checkedPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificat
   try {
     privateKey = createPrivateKey(key);
   } catch (cause) {
-    // The cause is OpenSSL's reason, which quotes nothing of the key.
-    throw new Error(`${label} holds no private key that can be read (encrypted keys are not supported)`, { cause });
+    // The cause is OpenSSL's error, which contains no key material.
+    throw new Error(`${label} holds no private key in a supported format (encrypted keys are not supported)`, {
+      cause,
+    });
   }
   if (own?.checkPrivateKey(privateKey) !== true) {
     throw new Error(`${label} is not the key of the certificate in ${pemLabel(tls, "cert")}`);
@@ -168,16 +178,16 @@ function checkedPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificat
 
 const certificatePattern = /-----BEGIN (?:TRUSTED )?CERTIFICATE-----[^-]*-----END (?:TRUSTED )?CERTIFICATE-----/g;
 
-/** Whole blocks of any kind: a file may also hold the key, or a revocation list. */
+/** Matches complete PEM blocks of any type. A file may also contain the key or a revocation list. */
 const blockPattern = /-----BEGIN ([^-\n]+)-----[\s\S]*?-----END \1-----/g;
 
-/** At least one certificate. Half a block, as in a file that is being written, is an error. */
+/** Parses the certificates in a PEM. Throws if there are none, or if a block is incomplete, as in a file that is still being written. */
 function certificatesIn(tls: TlsOptions, name: PemName, pem: Buffer): X509Certificate[] {
   const text = pem.toString("latin1");
   const blocks = text.match(certificatePattern) ?? [];
   const begun = text.replaceAll(blockPattern, "").includes("-----BEGIN ");
-  if (blocks.length === 0) throw new Error(`${pemLabel(tls, name)} holds no certificate in PEM`);
-  if (begun) throw new Error(`${pemLabel(tls, name)} holds more than whole certificates`);
+  if (blocks.length === 0) throw new Error(`${pemLabel(tls, name)} holds no certificate in PEM format`);
+  if (begun) throw new Error(`${pemLabel(tls, name)} contains an incomplete PEM block`);
   return blocks.map((block, index) => {
     try {
       return new X509Certificate(block);
@@ -187,7 +197,7 @@ function certificatesIn(tls: TlsOptions, name: PemName, pem: Buffer): X509Certif
   });
 }
 
-/** A failed handshake, with the server's certificate if that had arrived. */
+/** A failed handshake, with the server's certificate if it was received. */
 export class HandshakeError extends Error {
   override readonly name = "HandshakeError";
   readonly certificate: DetailedPeerCertificate | undefined;
@@ -199,8 +209,8 @@ export class HandshakeError extends Error {
 }
 
 /**
- * Makes a TLS connection to `host` over the socket. Rejects with a HandshakeError, also if the server's certificate cannot be
- * verified, unless `insecureSkipVerify` is set.
+ * Performs a TLS handshake with `host` over the socket. Rejects with a HandshakeError if the handshake fails or, unless
+ * `insecureSkipVerify` is set, if the server's certificate cannot be verified.
  */
 export function secure(
   socket: Socket,
@@ -218,7 +228,7 @@ export function secure(
       resolve(secured);
     });
     secured.on("error", refused);
-    // Kept here, since a socket that fails later does not have it any more.
+    // Save the certificate here, because it is unavailable once the socket has failed.
     secured.prependOnceListener("secure", () => {
       certificate = secured.getPeerCertificate(true);
     });
@@ -226,8 +236,8 @@ export function secure(
 }
 
 /**
- * Names the host to the server, unless it is an address: TLS has names only (RFC 6066). It is verified in either case. No session
- * is resumed, since that would skip the check of a certificate that may have expired meanwhile.
+ * Sends the host as SNI unless it is an IP address, which RFC 6066 does not allow. The host is verified either way. Sessions are never
+ * resumed, since that would skip verifying a certificate that may have expired in the meantime.
  */
 function handshakeOptions(tls: TlsOptions, context: SecureContext, host: string): ConnectionOptions {
   const servername = tls.serverName ?? (isIP(host) === 0 ? host : undefined);
@@ -240,24 +250,24 @@ function handshakeOptions(tls: TlsOptions, context: SecureContext, host: string)
   };
 }
 
-/** What is known of a failed handshake besides its error. */
+/** The context of a failed handshake. */
 interface Handshake {
   readonly tls: TlsOptions;
-  /** The endpoint's name or address. */
+  /** The endpoint's host name or IP address. */
   readonly host: string;
-  /** The server's; undefined if it had not arrived. */
+  /** The server's certificate, if it was received. */
   readonly certificate: DetailedPeerCertificate | undefined;
-  /** The client's; undefined if the options have none. */
+  /** The client certificate, if one is configured. */
   readonly own: X509Certificate | undefined;
 }
 
 export interface Explanation {
   readonly message: string;
-  /** False if the same handshake may succeed the next time. */
+  /** False if a retry may succeed. */
   readonly lasting: boolean;
 }
 
-/** Codes of Node and OpenSSL for a chain that does not lead to a trusted authority. */
+/** Node and OpenSSL error codes for a chain that does not end at a trusted CA. */
 const unknownIssuer: ReadonlySet<string> = new Set([
   "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
   "UNABLE_TO_GET_ISSUER_CERT",
@@ -266,40 +276,46 @@ const unknownIssuer: ReadonlySet<string> = new Set([
   "DEPTH_ZERO_SELF_SIGNED_CERT",
 ]);
 
-/** Codes for everything else that can be wrong with a certificate. */
+/** Error codes for all other certificate problems. */
 const verification =
   /^(?:CERT_|ERROR_IN_CERT_|INVALID_|PATH_LENGTH_|UNABLE_TO_DECODE_|UNABLE_TO_DECRYPT_|HOSTNAME_MISMATCH|UNSPECIFIED$)/;
 
-/** Codes for bytes that are not TLS. */
+/** Error codes for data that is not TLS. */
 const notTls = /(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG|HTTP_REQUEST|RECORD_LAYER_FAILURE|RECORD_TYPE)$/;
 
-/** Says which certificate, which reason, and which option to look at. `error` is Node's, with its code. */
+/** Explains a failed handshake: the certificate, the reason, and the option to check. `error` is Node's error, including its code. */
 export function explainHandshake(error: Error, handshake: Handshake): Explanation {
   const code = "code" in error && typeof error.code === "string" ? error.code : "";
   const alert = /ALERT_([A-Z_]+)$/.exec(code)?.[1] ?? (code.endsWith("UNRECOGNIZED_NAME") ? "UNRECOGNIZED_NAME" : "");
   const said =
     aboutServerCertificate(code, handshake) ??
     (alert === "" ? undefined : aboutAlert(alert, handshake)) ??
-    (notTls.test(code) ? "the server does not speak TLS: use http:// (or unix:) for it" : undefined);
+    (notTls.test(code) ? "the server does not speak TLS: use http:// (or unix:)" : undefined);
   if (said !== undefined) return { message: `TLS: ${said} [${code}]`, lasting: true };
   if (verification.test(code))
     return { message: `TLS: ${serverCertificate(handshake)}: ${error.message} [${code}]`, lasting: true };
   if (code === "ECONNRESET" || code === "EPIPE") {
     const { tls, own } = handshake;
-    const refused = own === undefined ? "" : ` not accept the client certificate ${shown(tls, own)},`;
-    const hint = `it may speak plain text (http://),${refused} or be going down`;
-    return { message: `TLS: the server hung up during the handshake: ${hint} [${code}]`, lasting: false };
+    const refused = own === undefined ? "" : ` reject the client certificate ${shown(tls, own)},`;
+    const hint = `it may speak plain text (http://),${refused} or be shutting down`;
+    return { message: `TLS: the server closed the connection during the handshake: ${hint} [${code}]`, lasting: false };
   }
   return { message: `TLS: ${error.message}${code === "" ? "" : ` [${code}]`}`, lasting: false };
 }
 
-/** For a server that closes the connection without an alert after the handshake: it may check the certificate only then. */
+/**
+ * Explains a connection that the server closed after the handshake without an alert. The server may verify the client certificate only at
+ * that point.
+ */
 export function explainHangUp(tls: TlsOptions, own: X509Certificate | undefined): Explanation {
   const why =
     tls.cert === undefined
       ? "it may want a client certificate (tls.cert, tls.key)"
-      : `it may not accept the client certificate ${shown(tls, own)}, as if it was revoked`;
-  return { message: `TLS: the server hung up after the handshake: ${why}, or be going down`, lasting: false };
+      : `it may reject the client certificate ${shown(tls, own)}, for example as revoked`;
+  return {
+    message: `TLS: the server closed the connection after the handshake: ${why}, or be shutting down`,
+    lasting: false,
+  };
 }
 
 function aboutServerCertificate(code: string, handshake: Handshake): string | undefined {
@@ -308,15 +324,15 @@ function aboutServerCertificate(code: string, handshake: Handshake): string | un
     case "CERT_HAS_EXPIRED":
       return `${outOfTime(certificate)} has expired`;
     case "CERT_NOT_YET_VALID":
-      return `${outOfTime(certificate)} is not valid yet: look at the clocks too`;
+      return `${outOfTime(certificate)} is not valid yet: look at the clocks of both machines`;
     case "CERT_REVOKED":
       return `${serverCertificate(handshake)} was revoked`;
     case "INVALID_PURPOSE":
       return `${serverCertificate(handshake)} is not for servers: its extended key usage lacks serverAuth`;
     case "CERT_SIGNATURE_FAILURE":
-      return `${serverCertificate(handshake)} was signed with another key than that of ${trusted(tls)}: was the authority made anew?`;
+      return `${serverCertificate(handshake)} was signed with another key than that of ${trusted(tls)}: was the CA regenerated?`;
     case "ERR_TLS_CERT_ALTNAME_INVALID": {
-      const names = certificate?.subjectaltname ?? "no name at all";
+      const names = certificate?.subjectaltname ?? "no names";
       const wanted = tls.serverName ?? host;
       return `the server's certificate is not for ${wanted} but for ${names}: see tls.serverName`;
     }
@@ -333,7 +349,7 @@ function trusted(tls: TlsOptions): string {
   return tls.ca === undefined ? "the roots of Node (tls.ca is not set)" : pemLabel(tls, "ca");
 }
 
-/** Why the server refused, by the alert that it sent. */
+/** Explains the server's rejection based on its TLS alert. */
 function aboutAlert(alert: string, { tls, host, own: certificate }: Handshake): string | undefined {
   const own = tls.cert === undefined ? undefined : shown(tls, certificate);
   const demand = "the server wants a client certificate: set tls.cert and tls.key";
@@ -348,9 +364,9 @@ function aboutAlert(alert: string, { tls, host, own: certificate }: Handshake): 
     case "DECRYPT_ERROR":
       return own === undefined ? demand : `the server does not accept the client certificate ${own}`;
     case "UNKNOWN_CA":
-      return own === undefined ? demand : `the server does not know who issued the client certificate ${own}`;
+      return own === undefined ? demand : `the server does not trust the issuer of the client certificate ${own}`;
     case "CERTIFICATE_EXPIRED":
-      // Servers send this alert for a certificate that is not valid yet, too.
+      // Servers also send this alert for a certificate that is not valid yet.
       return own === undefined ? demand : `the client certificate ${own} has expired, or is not valid yet`;
     case "CERTIFICATE_REVOKED":
       return own === undefined ? demand : `the client certificate ${own} was revoked`;
@@ -363,16 +379,16 @@ function aboutAlert(alert: string, { tls, host, own: certificate }: Handshake): 
   return undefined;
 }
 
-/** The client's certificate: its option, its names and its validity. */
+/** Describes the client certificate: its option, subject, issuer and validity period. */
 function shown(tls: TlsOptions, own: X509Certificate | undefined): string {
   const label = pemLabel(tls, "cert");
   if (own === undefined) return label;
   const { subject, issuer, validFrom: from, validTo: to } = own;
-  const names = `${inOneLine(subject) || "without a name"}, issued by ${inOneLine(issuer) || "nobody with a name"}`;
+  const names = `${inOneLine(subject) || "unnamed"}, issued by ${inOneLine(issuer) || "an unnamed CA"}`;
   return `${label} (${names}, valid from ${from} to ${to})`;
 }
 
-/** Node writes each part of a name on a line of its own; for an empty name it has undefined, against its types. */
+/** Joins the lines of a distinguished name. Node returns undefined for an empty name, despite its type declarations. */
 function inOneLine(name: string | undefined): string {
   return (name ?? "")
     .split("\n")
@@ -380,7 +396,7 @@ function inOneLine(name: string | undefined): string {
     .join(", ");
 }
 
-/** The first certificate of the chain that is not valid at this time. */
+/** Describes the first certificate in the chain that is outside its validity period. */
 function outOfTime(leaf: DetailedPeerCertificate | undefined): string {
   const nowMs = Date.now();
   for (const { certificate, depth } of chainOf(leaf)) {
@@ -388,7 +404,7 @@ function outOfTime(leaf: DetailedPeerCertificate | undefined): string {
     if (!inTime)
       return `${depth === 0 ? "the server's certificate" : "its issuer's certificate"} ${described(certificate)}`;
   }
-  return `the server's certificate ${described(leaf)}, or one of those who issued it,`;
+  return `the server's certificate ${described(leaf)}, or one of its issuers,`;
 }
 
 function chainOf(leaf: DetailedPeerCertificate | undefined): { certificate: DetailedPeerCertificate; depth: number }[] {
@@ -402,14 +418,14 @@ function chainOf(leaf: DetailedPeerCertificate | undefined): { certificate: Deta
   return chain;
 }
 
-/** `(CN=etcd, issued by CN=our CA, valid from … to …)` */
+/** Describes a certificate: `(CN=etcd, issued by CN=our CA, valid from … to …)`. */
 function described(certificate: DetailedPeerCertificate | undefined): string {
-  if (certificate?.valid_to === undefined) return "(which it did not show)";
+  if (certificate?.valid_to === undefined) return "(not presented)";
   const { subject, issuer, valid_from: from, valid_to: to } = certificate;
   return `(${nameOf(subject)}, issued by ${nameOf(issuer)}, valid from ${from} to ${to})`;
 }
 
 function nameOf(subject: DetailedPeerCertificate["subject"]): string {
   const parts = Object.entries(subject).map(([key, value]) => `${key}=${[value].flat().join("+")}`);
-  return parts.length === 0 ? "without a name" : parts.join(", ");
+  return parts.length === 0 ? "unnamed" : parts.join(", ");
 }

@@ -1,65 +1,65 @@
 /**
- * What the client needs of a connection to one endpoint. `grpc.ts` has the one that comes with it; another
- * may be given to `createClient`.
+ * The transport interface: the client's view of a connection to one endpoint. `grpc.ts` is the built-in implementation, and a custom one
+ * can be passed to `createClient`.
  */
 import type { DeepPartial } from "../../../proto/gen/etcd/rpc.js";
 import type { Bytes } from "../bytes.js";
 
-/** What decides how a call is made and repeated. */
+/** The properties of an RPC that determine routing and retries. */
 export interface MethodFacts {
   /** `/package.Service/Method` */
   readonly path: string;
   /**
-   * "read": may be repeated anywhere. "write": only on proof that it was not applied. "local": about the one member
-   * asked, so it needs no leader.
+   * The retry class. "read": can be retried on any member. "write": retried only if it was certainly not applied. "local": concerns only
+   * the member that receives it, so it needs no leader.
    */
   readonly kind: "read" | "write" | "local";
   /**
-   * "serves": the leader does the work, so going there saves a hop. "known": any member that knows a leader can answer.
-   * "irrelevant": the member answers from what it has.
+   * How the RPC depends on the leader. "serves": the leader handles it, so sending it there saves a hop. "known": any member that has a
+   * leader can handle it. "irrelevant": the member responds from its local state.
    */
   readonly leader: "serves" | "known" | "irrelevant";
 }
 
-/** One RPC as data. */
+/** The definition of an RPC. */
 export interface Method<Req, Res> extends MethodFacts {
-  /** What the program called, such as `leases.grant`, for errors to speak of. */
+  /** The SDK function that the application called, such as `leases.grant`. Used in error messages. */
   readonly called?: string;
-  /** Makes the bytes of a request. */
+  /** Serializes a request. */
   encode(request: Req): Uint8Array;
-  /** Reads the bytes of an answer. */
+  /** Deserializes a response. */
   decode(bytes: Uint8Array): Res;
-  /** Fills in what a request leaves out. */
+  /** Fills in defaults for the fields that a request omits. */
   fromPartial(request: DeepPartial<Req>): Req;
 }
 
-/** What travels with one call. `deadlineMs` is the time left, undefined for none. */
+/** The transport-level options of one call. */
 export interface WireCall {
-  /** gRPC metadata by name. */
+  /** gRPC metadata, by key. */
   readonly metadata: Readonly<Record<string, string>>;
-  /** Time left for the call; undefined for no end. */
+  /** Time remaining for the call, in ms. Undefined means no deadline. */
   readonly deadlineMs: number | undefined;
   /**
-   * True if the time counts anew whenever a part of a large request or answer has moved, so that a slow line is no failure. The
-   * server is then told of no deadline. False if absent; a transport may overlook it.
+   * If true, the deadline restarts whenever part of a large request or response is transferred, so that a slow link does not cause a
+   * timeout. No deadline is then sent to the server. Default: false. A transport may ignore this option.
    */
   readonly isPatient?: boolean;
   /** Cancels the call. */
   readonly signal: AbortSignal | undefined;
-  /** Largest message that this call takes in; as the connection has it if absent. A transport may leave it out. */
+  /** Maximum size of a response message for this call. Default: the connection's limit. A transport may ignore this option. */
   readonly responseBytesMax?: number;
 }
 
-/** A call that ended with a status. */
+/** A call that failed with a gRPC status. */
 export class TransportError extends Error {
   override readonly name = "TransportError";
-  /** gRPC status number. */
+  /** The gRPC status code. */
   readonly grpcStatus: number;
-  /** False only if the request surely never left. */
+  /** False only if the request was certainly not sent. */
   readonly sent: boolean;
   /**
-   * True if this endpoint will refuse until someone changes a certificate or an option. Ends calls at once before the first
-   * connection; later they wait for that.
+   * True if the endpoint will keep failing until a certificate or an option is changed. Before the client's first connection, such an error
+   * fails calls immediately. After it, calls keep waiting.
    */
   readonly lasting: boolean;
 
@@ -75,135 +75,135 @@ export class TransportError extends Error {
 }
 
 /**
- * What happened to a connection. "connected" and "disconnected" alternate; "failed" is an attempt that did not lead to
- * a connection, after `durationMs`.
+ * A change in the state of a connection. "connected" and "disconnected" alternate. "failed" is a connection attempt that failed after
+ * `durationMs`.
  */
 export interface ConnectionEvent {
-  /** What happened. */
+  /** The kind of event. */
   readonly type: "connected" | "disconnected" | "failed";
-  /** The endpoint it is about. */
+  /** The endpoint of the connection. */
   readonly endpoint: string;
-  /** How long the attempt to connect took; absent if there was none. */
+  /** Duration of the connection attempt, in ms. Absent if there was no attempt. */
   readonly durationMs?: number;
-  /** Why there is no connection, if that is known. */
+  /** The cause of the failure, if known. */
   readonly cause?: Error;
 }
 
-/** A two-way stream. Iterating rejects with a TransportError; breaking out of the loop cancels the stream. */
+/** A bidirectional stream. Iteration rejects with a TransportError on failure. Breaking out of the loop cancels the stream. */
 export interface Duplex<Req, Res> extends AsyncIterable<Res> {
   /** Sends a request. */
   write(request: Req): void;
-  /** No more requests; answers may still come. */
+  /** Half-closes the stream. Responses may still arrive. */
   end(): void;
-  /** Ends both directions at once. */
+  /** Cancels the stream in both directions. */
   cancel(): void;
 }
 
-/** One connection. Calls on it need `ready()` first; all reject with a TransportError. */
+/** A connection to one endpoint. Call `ready()` before making calls. All calls reject with a TransportError on failure. */
 export interface Connection {
   /** True if a call can be sent now. */
   isReady(): boolean;
   /**
-   * Resolves when an attempt to connect has ended. If it failed, either this rejects with the reason or the next call does. Rejects
-   * when that takes longer than `timeoutMs` or the signal aborted. An attempt is thrown away after `connectTimeoutMs`.
+   * Resolves when a connection attempt has finished. If the attempt failed, either this method or the next call rejects with the reason.
+   * Also rejects after `timeoutMs`, or if the signal aborts. An attempt is abandoned after `connectTimeoutMs`.
    */
   ready(options: {
-    /** Milliseconds to wait at most. */
+    /** Maximum wait, in ms. */
     timeoutMs: number;
-    /** Ends the wait. */
+    /** Cancels the wait. */
     signal: AbortSignal | undefined;
   }): Promise<void>;
-  /** One request, one answer. */
+  /** Makes a unary call. */
   unary<Req, Res>(method: Method<Req, Res>, request: Req, call: WireCall): Promise<Res>;
-  /** One request, a stream of answers. */
+  /** Makes a server-streaming call. */
   serverStream<Req, Res>(method: Method<Req, Res>, request: Req, call: WireCall): AsyncIterable<Res>;
-  /** Requests and answers, each when there is one. */
+  /** Opens a bidirectional stream. */
   duplex<Req, Res>(method: Method<Req, Res>, call: WireCall): Duplex<Req, Res>;
-  /** Ends the connection and all calls on it. */
+  /** Closes the connection and ends all its calls. */
   close(): void;
 }
 
-/** PEM text, PEM bytes, or a file that holds them. */
+/** PEM data as a string or bytes, or a PEM file. */
 export type Pem =
   | string
   | Bytes
   | {
-      /** A path. */
+      /** The path of the file. */
       readonly file: string;
     };
 
 /**
- * TLS with the server, mutual if `cert` and `key` are given. Files are read again when they have changed, for every new
- * connection; while they do not fit together, as in the middle of a rotation, the last that did stay in use.
+ * TLS options. Setting `cert` and `key` enables mutual TLS. Changed files are reloaded for each new connection. If they are inconsistent,
+ * as in the middle of a rotation, the last valid set remains in use.
  */
 export interface TlsOptions {
   /**
-   * Whom to trust, one or many in one PEM: roots, authorities without their root, or the server's own certificate. If absent
-   * the roots that Node trusts (NODE_EXTRA_CA_CERTS and --use-system-ca are Node's ways to add to them).
+   * One or more trusted certificates in one PEM: root CAs, intermediate CAs without their root, or the server's own certificate. Default:
+   * Node's root CAs, which NODE_EXTRA_CA_CERTS and --use-system-ca can extend.
    */
   readonly ca?: Pem | undefined;
-  /** The client's certificate, followed by the intermediate ones. */
+  /** The client certificate, followed by any intermediate certificates. */
   readonly cert?: Pem | undefined;
-  /** The key of `cert`, not encrypted. */
+  /** The unencrypted private key of `cert`. */
   readonly key?: Pem | undefined;
-  /** The name to expect in the server's certificate instead of the endpoint's host. */
+  /** The name to expect in the server's certificate. Default: the endpoint's host. */
   readonly serverName?: string | undefined;
-  /** Take any certificate: everybody on the way can read and change everything. Warns once, loudly. False if absent. */
+  /** Accepts any server certificate, so anyone on the network path can read and modify all traffic. Emits one warning. Default: false. */
   readonly insecureSkipVerify?: boolean | undefined;
-  /** Do not look at the files again within this time; 0, the default, looks for every new connection. */
+  /** Minimum interval between checks for changed files, in ms. Default: 0, which checks on every new connection. */
   readonly reloadIntervalMs?: number | undefined;
 }
 
 /**
- * An interceptor of `@grpc/grpc-js` (its type `Interceptor`, of which this is the outline: no type of a third party is
- * part of this package's face). It sees every call of the client, and costs a few microseconds each.
+ * A `@grpc/grpc-js` interceptor. This type approximates that library's `Interceptor`, because this package's public API uses no third-party
+ * types. An interceptor sees every call of the client, and adds a few microseconds to each.
  */
 export type GrpcInterceptor = (options: never, nextCall: never) => object;
 
-/** What the client has to say to whoever runs it. */
+/** A log message from the client. */
 export interface LogEntry {
-  /** How much it matters. */
+  /** The severity. */
   readonly level: "debug" | "info" | "warn";
-  /** A sentence for people. */
+  /** A human-readable message. */
   readonly message: string;
-  /** The endpoint that it is about, if it is about one. */
+  /** The related endpoint, if any. */
   readonly endpoint?: string;
-  /** The error behind it, if there is one. */
+  /** The underlying error, if any. */
   readonly cause?: unknown;
 }
 
-/** What the client asks of each connection. */
+/** The settings that the client passes to each connection. */
 export interface ConnectionSettings {
-  /** As the client's options have it; an endpoint's scheme may ask for TLS without it. */
+  /** The client's `tls` option. An endpoint's scheme can require TLS even if this is undefined. */
   readonly tls: TlsOptions | undefined;
-  /** As the client's options have them. */
+  /** The client's `interceptors` option. */
   readonly interceptors?: readonly GrpcInterceptor[];
-  /** Told of everything that happens to the connection. Must not throw. */
+  /** Called for every connection event. Must not throw. */
   readonly onConnection?: (event: ConnectionEvent) => void;
-  /** Pings by which a dead connection is noticed; none if false. */
+  /** Keepalive pings for detecting a dead connection, or false to disable them. */
   readonly keepAlive:
     | {
-        /** Milliseconds between pings. */
+        /** Interval between pings, in ms. */
         readonly timeMs: number;
-        /** Milliseconds that an answer may take. */
+        /** Timeout for a ping's acknowledgement, in ms. */
         readonly timeoutMs: number;
       }
     | false;
-  /** Largest request in bytes. */
+  /** Maximum request size, in bytes. */
   readonly requestBytesMax: number;
-  /** No limit if absent. */
+  /** Maximum size of a response message, in bytes. Default: no limit. */
   readonly responseBytesMax?: number | undefined;
-  /** An attempt to connect is given up after this. */
+  /** Timeout of a connection attempt, in ms. */
   readonly connectTimeoutMs: number;
-  /** Gets what people should know. */
+  /** Receives log messages. */
   readonly log: (entry: LogEntry) => void;
 }
 
-/** Makes connections for a client. */
+/** Creates the connections of a client. */
 export interface Transport {
-  /** Lazy: nothing is dialled before `ready()`. Throws a TypeError for an endpoint it cannot read. */
+  /** Creates a connection, which does not dial until `ready()`. Throws a TypeError if the endpoint is invalid. */
   connect(endpoint: string, settings: ConnectionSettings): Connection;
 }
 
-/** How early a deadline may be reported: the client, the transport and the server each have their own clock. */
+/** How early a deadline may be reported, because the client, the transport and the server each use their own clock. */
 export const deadlineEarlyMsMax = 5;

@@ -1,16 +1,16 @@
 /**
- * Makes requested progress reliable on etcd before 3.4.25 and 3.5.8. These versions respond to a progress request at once, with the
- * store's revision, ahead of events that they have yet to send. Their responses are held here until those events have arrived.
+ * Makes requested progress notifications reliable on etcd before 3.4.25 and 3.5.8. These versions respond to a progress request immediately
+ * with the store's revision, ahead of events that they have not sent yet. This module holds such responses until those events have arrived.
  *
- * These versions serve watchers that are behind in passes, one every 100 ms, and queue all that a pass produces for a stream in
- * order. A watcher that starts at revision -2 counts as compacted in every store, so the next pass cancels it: such a watcher is a
- * marker in that queue, and makes the server read nothing. A check sends one wave of markers and, when these have returned, a second.
- * A whole pass lies between the waves. If no event up to the held revision has arrived by the end, no watcher was owed one.
+ * These versions serve unsynced watchers in passes, one every 100 ms, and queue the output of a pass for each stream in order. A watcher
+ * that starts at revision -2 counts as compacted in every store, so the next pass cancels it. Such a watcher acts as a marker in the queue,
+ * and causes no reads on the server. A check sends one wave of markers and, once they have returned, a second wave. A whole pass runs
+ * between the waves. If no event up to the held revision has arrived by the end, no watcher had one pending.
  *
- * - A pass reads 1 000 revisions with events per watcher, and sends nothing if a filter removes them all. Watchers with filters
- *   therefore need one check for every 1 000 revisions that they may be behind.
- * - With 512 watchers behind, a pass serves a random 512, and cancels the same markers again and again. A repeated marker fails the
- *   check. A wave has several markers so that such passes go unnoticed with a probability of about 1 in 1 000 at worst.
+ * - A pass reads 1 000 revisions with events per watcher, and sends nothing if a filter removes them all. Watchers with filters therefore
+ *   need one check for every 1 000 revisions that they may be behind.
+ * - With 512 or more unsynced watchers, a pass serves a random 512 and cancels the same markers repeatedly. A repeated marker fails the
+ *   check. A wave has several markers, so that such a pass goes undetected with a probability of at most about 1 in 1 000.
  */
 import {
   type StatusResponse,
@@ -42,7 +42,7 @@ const markerRevision = -2n;
 const firstMarkerId = 1n << 62n;
 const markersPerWave = 6;
 const revisionsPerPass = 1_000n;
-/** A further response replaces the newest. */
+/** Maximum number of held responses. Beyond this, a new response replaces the newest. */
 const heldMax = 64;
 /** A server drops markers while the stream's queue is full. The timeout and the backoff double with each failed check. */
 const retry = { timeoutMs: 2_000, backoffMs: 200, doublingsMax: 6 };
@@ -63,30 +63,30 @@ export function reportsProgressEarly(version: string): boolean {
 }
 
 interface Check {
-  /** Of the newest response that was held when it began. */
+  /** The revision of the newest held response when the check began. */
   readonly revision: bigint;
-  /** Markers of both waves, and those that have not returned. */
+  /** `sent` has the markers of both waves, and `awaited` those that have not returned yet. */
   readonly sent: bigint[];
   readonly awaited: Set<bigint>;
-  /** True once an event up to `revision` has arrived: more may follow. */
+  /** True once an event up to `revision` has arrived, which means that more may follow. */
   isBehind: boolean;
 }
 
 interface Watched {
   readonly key: Uint8Array;
-  /** Only with filters: the server has passed this revision for the watcher. */
+  /** Set only for a watcher with filters: the revision up to which the server has processed it. */
   filteredThrough: bigint | undefined;
 }
 
-/** A watch stream on which no response to a progress request precedes an event that it covers. It may follow later events. */
+/** A watch stream on which a progress response never precedes an event that it covers. It may arrive after later events. */
 export class CheckedProgress implements WatchDuplex {
   readonly #inner: WatchDuplex;
   readonly #options: CheckedProgressOptions;
-  /** Which server's responses need no check: a member id, since a load balancer may send Status to another member. */
+  /** The server whose responses need no check. This is a member id, since a load balancer may send Status to a different member. */
   private trusted: bigint | "any" | "none" | undefined;
-  /** Progress requests that wait for Status. */
+  /** Number of progress requests that are waiting for Status. */
   private deferred = 0;
-  /** Creates without a response; a server responds in order. */
+  /** Create requests that have no response yet. The server responds in order. */
   private readonly creates: WatchCreateRequest[] = [];
   private readonly watched = new Map<bigint, Watched>();
   private held: WatchResponse[] = [];
@@ -145,7 +145,7 @@ export class CheckedProgress implements WatchDuplex {
       const { version, header } = await this.#options.status();
       this.trusted = reportsProgressEarly(version) ? "none" : (header?.memberId ?? "any");
     } catch (error) {
-      // Checks are correct on every version, so an unknown one only costs time.
+      // Checks are correct on every version, so checking an unknown version only costs time.
       this.trusted = error instanceof Error && authRefusals.has(statusName(error.message)) ? "any" : "none";
     }
     for (; this.deferred > 0 && !this.isOver; this.deferred--) {
@@ -153,7 +153,7 @@ export class CheckedProgress implements WatchDuplex {
     }
   }
 
-  /** The responses to pass on instead of this one; undefined to pass it on itself. */
+  /** Returns the responses to deliver in place of this one, or undefined to deliver it unchanged. */
   private take(response: WatchResponse): readonly WatchResponse[] | undefined {
     const { watchId, created, canceled, events } = response;
     if (created || (canceled && watchId === broadcastId)) return this.onCreated(response);
@@ -178,10 +178,10 @@ export class CheckedProgress implements WatchDuplex {
   private onMarkerRefused(reason: string): readonly WatchResponse[] {
     if (!reason.endsWith(status.Compacted.message)) {
       this.#options.onTokenRefused?.();
-      const message = `the server refused a watcher that checks its progress: ${reason}`;
+      const message = `the server rejected a watcher used to verify progress: ${reason}`;
       throw new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: true });
     }
-    // Only servers with the fix refuse a negative revision. So does litecd's proxy, which checks its members itself.
+    // Only servers with the fix reject a negative revision. So does litecd's proxy, which runs these checks itself.
     this.trusted = "any";
     this.timer?.cancel();
     this.check = undefined;
@@ -199,7 +199,7 @@ export class CheckedProgress implements WatchDuplex {
 
   private beginCheck(): void {
     this.timer = undefined;
-    // Without a watcher, a response concerns nobody.
+    // Without watchers, the held responses are not needed.
     if (this.watched.size === 0) this.held = [];
     const revision = this.held.at(-1)?.header?.revision;
     if (revision === undefined || this.isOver) return;
@@ -208,7 +208,7 @@ export class CheckedProgress implements WatchDuplex {
     this.sendWave(this.check);
   }
 
-  /** Markers watch a key that the stream's user may read. */
+  /** Markers reuse a watched key, because the stream's user is allowed to read it. */
   private sendWave({ sent, awaited }: Check): void {
     const [{ key } = { key: undefined }] = this.watched.values();
     if (key === undefined) return;
@@ -236,7 +236,7 @@ export class CheckedProgress implements WatchDuplex {
     this.endCheck();
     this.failures = Math.max(0, this.failures - 1);
     const isReached = this.advanceFiltered(check.revision) && !check.isBehind;
-    // A caller whose request came during the check expects the newer revision. Once only, or requests could starve each other.
+    // A caller whose request arrived during the check expects the newer revision. Postpone only once, or requests could starve each other.
     const postpones = isReached && !this.wasPostponed && (this.held.at(-1)?.header?.revision ?? 0n) > check.revision;
     if (isReached) this.wasPostponed = postpones;
     const covered = this.held.filter(({ header }) => (header?.revision ?? 0n) <= check.revision);
@@ -245,7 +245,7 @@ export class CheckedProgress implements WatchDuplex {
     return released;
   }
 
-  /** Counts one pass for the watchers with filters; returns whether all have reached the revision. */
+  /** Advances the watchers with filters by one pass. Returns whether all of them have reached `revision`. */
   private advanceFiltered(revision: bigint): boolean {
     let isReached = true;
     for (const watched of this.watched.values()) {
@@ -257,14 +257,14 @@ export class CheckedProgress implements WatchDuplex {
     return isReached;
   }
 
-  /** The backoff is random, since the markers of many streams at once may be what fills the server's passes. */
+  /** The backoff has jitter, since markers sent by many streams at once may be what fills the server's passes. */
   private failCheck(): void {
     this.endCheck();
     this.timer = after(Math.random() * retry.backoffMs * 2 ** this.failures, () => this.beginCheck()).unref();
     this.failures = Math.min(retry.doublingsMax, this.failures + 1);
   }
 
-  /** A server keeps a compacted watcher until the client cancels it. */
+  /** Cancels the markers, because a server keeps a compacted watcher until the client cancels it. */
   private endCheck(): void {
     this.timer?.cancel();
     for (const watchId of this.check?.sent ?? [])

@@ -1,4 +1,4 @@
-/** A range as it is and then as it changes, in one sequence: a snapshot, and the changes after its revision. */
+/** Implements `follow`: a snapshot of a range, followed by the changes after the snapshot's revision. */
 import { sleep } from "../../base/abort.js";
 import type { Kv } from "../client-types.js";
 import { isEtcdError, isHistoryGone } from "../errors.js";
@@ -10,13 +10,12 @@ import type { Delta, FollowOptions, Snapshot, Watch, WatchBatch } from "./types.
 
 type Source<V> = Pick<Kv<V>, "scan" | "watch">;
 
-/** Between attempts at another snapshot while servers fail; each pause is a random part of it. */
+/** Maximum delay between attempts to load a new snapshot. Each delay is a random fraction of this value. */
 const retryMs = 250;
 
 /**
- * Reads nothing before it is iterated; each loop follows on its own, and leaving it closes its watch. A compaction that
- * takes what was not delivered yet leads to another snapshot, as does a store with another history; or to the watch's error if
- * `onCompacted` is "throw".
+ * Reads nothing until iterated. Each loop has its own watch, which is closed when the loop exits. If undelivered history is compacted, or
+ * the store's history is replaced, yields a new snapshot, or throws the watch's error if `onCompacted` is "throw".
  */
 export function startFollow<V>(
   source: Source<V>,
@@ -42,7 +41,7 @@ class Follower<V> {
     const { onCompacted = "resync", pageSize: _, ...watching } = this.options;
     let snapshot = await this.snapshot(signal, false);
     for (;;) {
-      // If the snapshot's revision is compacted before the watch has started, the watch fails as after any compaction.
+      // If the snapshot's revision is compacted before the watch starts, the watch fails as it does for any compaction.
       await using watch = this.source.watch(this.range, { ...watching, signal, from: snapshot.revision + 1n });
       yield snapshot;
       try {
@@ -57,7 +56,7 @@ class Follower<V> {
     }
   }
 
-  /** Outages are waited out, as the watch does; undefined when the client was closed. */
+  /** Loads a new snapshot, retrying through outages as the watch does. Returns undefined if the client was closed. */
   private async nextSnapshot(signal: AbortSignal): Promise<Snapshot<V> | undefined> {
     const { maxDisconnectedMs = Number.POSITIVE_INFINITY } = this.options;
     const startedMs = performance.now();
@@ -73,7 +72,7 @@ class Follower<V> {
     }
   }
 
-  /** All pages are as of one revision. If that is compacted meanwhile, everything is read again at a newer one. */
+  /** Reads all pages at one revision. If that revision is compacted during the scan, starts over at a newer one. */
   private async snapshot(signal: AbortSignal, resync: boolean): Promise<Snapshot<V>> {
     const { timeoutMs, target, requireLeader, metadata, pageSize } = this.options;
     const given = { timeoutMs, target, requireLeader, metadata, pageSize };
@@ -88,7 +87,7 @@ class Follower<V> {
         }
         return withJson({ kind: "snapshot", revision, kvs: withJson(kvs), resync });
       } catch (error) {
-        // The revision of the first page is a future one if the store was restored from an older backup behind it.
+        // FutureRev means that the store was restored from an older backup after the first page was read.
         if (!isEtcdError(error, "Compacted") && !isEtcdError(error, "FutureRev")) throw error;
       }
     }

@@ -1,4 +1,4 @@
-/** What became of one key until now: a watch from the past that ends. */
+/** Implements `history`: the changes of one key, read with a watch that starts in the past and ends at the current revision. */
 import { sleep } from "../../base/abort.js";
 import type { Key } from "../bytes.js";
 import type { Kv } from "../client-types.js";
@@ -11,16 +11,16 @@ import type { Change, HistoryOptions, Moment, Watch, WatchEvent } from "./types.
 
 interface Source<V> {
   readonly kv: Pick<Kv<V>, "get" | "list" | "watch">;
-  /** When revisions were made. Rejects with an UnsupportedError if the server does not know. */
+  /** Returns the timestamps of revisions. Rejects with an UnsupportedError if the server does not record them. */
   readonly moments: (revisions: readonly bigint[], options: HistoryOptions) => Promise<ReadonlyMap<bigint, Moment>>;
 }
 
-/** Before a server that has not come to the last revision is asked again. */
+/** Delay before polling a server that has not reached the last revision. */
 const retryMs = 20;
 
-/** Reads nothing before it is iterated; each loop reads anew. */
+/** Reads nothing until iterated. Each loop reads the history again. */
 export function startHistory<V>(source: Source<V>, key: Key, options: HistoryOptions): AsyncIterable<Change<V>> {
-  checkKey(key, "history tells of one key, not of a range");
+  checkKey(key, "history() takes a single key, not a range");
   return leavable((signal) => datedChanges(source, key, { ...options, signal }), options.signal);
 }
 
@@ -49,8 +49,8 @@ async function* datedChanges<V>(
 }
 
 /**
- * The last change is known for a key that is there: its modification. For one that is gone the watch has to have passed the revision
- * at which that was seen.
+ * Yields the key's changes in batches. For an existing key, the last change is at its mod revision. For a missing key, the watch must run
+ * until it passes the revision of the initial read.
  */
 async function* changesOf<V>(
   source: Source<V>["kv"],
@@ -89,11 +89,11 @@ async function* eventsUntil<V>(
   end: { readonly revision: bigint; readonly last: bigint | undefined },
   signal: AbortSignal,
 ): AsyncGenerator<readonly WatchEvent<V>[], void, undefined> {
-  // Here and not in the loop above: bundled, `using` in a loop throws an error that was caught in one round in all later ones.
+  // Do not move this into the caller's loop: once bundled, `using` in a loop rethrows an error from one iteration in all later ones.
   await using watch = open();
-  // What was received before a watch is closed is still read.
+  // Events received before a watch is closed can still be read.
   const closed = end.last === undefined ? closeAt(watch, end.revision, signal) : undefined;
-  // Looked at below, if the loop gets there.
+  // Awaited below, unless the loop returns first.
   closed?.catch(() => {});
   for await (const { events } of watch) {
     const wanted = events.filter((event) => revisionOf(event) <= end.revision);
@@ -101,7 +101,7 @@ async function* eventsUntil<V>(
     const last = wanted.at(-1);
     if (wanted.length < events.length || (last !== undefined && revisionOf(last) === end.last)) return;
   }
-  // A closed client ends its watches without an error; here the rest would be missing.
+  // Closing the client ends its watches without an error. Throw in that case, because the history would be incomplete.
   await (closed ?? watch.requestProgress({ signal }));
 }
 

@@ -1,11 +1,11 @@
 /**
- * The messages of a watch that were not read yet. The inbox says when it is full, by events and by bytes, and its
- * writer then holds back, so that memory is bounded.
+ * The buffer of a watch's unread messages. It reports when it is full, by event count or by bytes, so that the writer can apply
+ * backpressure and memory stays bounded.
  */
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { thrownHere } from "../../base/stacks.js";
 
-/** An inbox is full from here on. The message that reaches a limit is still taken whole. */
+/** The limits at which an inbox is full. The message that reaches a limit is still accepted in full. */
 interface InboxLimits {
   readonly eventsMax: number;
   readonly bytesMax: number;
@@ -21,18 +21,18 @@ interface Entry {
   readonly weight: Weight;
 }
 
-/** Entries that were read are cut off the front once there are so many of them. */
+/** Number of consumed entries at which they are removed from the front of the array. */
 const readEntriesMax = 64;
 
 export class WatchInbox implements AsyncIterable<WatchResponse> {
   private readonly limits: InboxLimits;
   private entries: Entry[] = [];
-  /** Entries before this one were read. */
+  /** Index of the first unread entry. */
   private start = 0;
   private events = 0;
   private bytes = 0;
   private ending: { readonly error: unknown } | "end" | undefined;
-  /** Readers that wait for a message, and writers that wait for room. */
+  /** Readers waiting for a message, and writers waiting for capacity. */
   private readers: (() => void)[] = [];
   private writers: (() => void)[] = [];
 
@@ -48,7 +48,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     return this.start === this.entries.length;
   }
 
-  /** Takes the message even if full; a writer that minds waits for `room()` first. */
+  /** Accepts the message even if the inbox is full. For backpressure, await `room()` first. */
   push(response: WatchResponse): void {
     if (this.ending !== undefined) return;
     const weight = weightOf(response);
@@ -58,7 +58,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     if (this.readers.length > 0) wake(this.readers);
   }
 
-  /** Takes the place of a progress message before it: only the newest of several in a row is of use. */
+  /** Adds a progress message, replacing one directly before it: only the newest of consecutive progress messages matters. */
   pushProgress(response: WatchResponse): void {
     const newest = this.empty ? undefined : this.entries.at(-1);
     if (newest !== undefined && newest.response.events.length === 0) {
@@ -68,26 +68,26 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     this.push(response);
   }
 
-  /** Resolves when there is room, when nothing more will be read, or when the inbox ends. */
+  /** Resolves when the inbox is no longer full, or has ended. */
   async room(): Promise<void> {
     while (this.full && this.ending === undefined) await waiting(this.writers);
   }
 
-  /** What was pushed is still read; then the reader's loop ends. */
+  /** Ends the inbox. The reader's loop ends after the buffered messages. */
   end(): void {
     this.ending ??= "end";
     wake(this.readers);
     wake(this.writers);
   }
 
-  /** What was pushed is still read; then the reader gets the error, once. */
+  /** Fails the inbox. The reader gets the error once, after the buffered messages. */
   fail(error: unknown): void {
     this.ending ??= { error };
     wake(this.readers);
     wake(this.writers);
   }
 
-  /** The oldest unread message, which stays unread. */
+  /** Returns the oldest unread message without removing it. */
   peek(): WatchResponse | undefined {
     return this.entries[this.start]?.response;
   }
@@ -101,14 +101,13 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     return undefined;
   }
 
-  /** Takes out the oldest unread message. */
+  /** Removes and returns the oldest unread message. */
   shift(): WatchResponse | undefined {
     const entry = this.entries[this.start];
     if (entry === undefined) return undefined;
     this.start++;
     this.release(entry.weight);
-    // A read entry must not keep its message alive; cutting in steps keeps a long queue from being moved for every
-    // item.
+    // Drop consumed entries so that their messages can be collected. Doing so in batches avoids copying a long queue for every item.
     if (this.start === this.entries.length || this.start >= readEntriesMax) {
       this.entries = this.start === this.entries.length ? [] : this.entries.slice(this.start);
       this.start = 0;
@@ -117,14 +116,14 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     return entry.response;
   }
 
-  /** Lets waiting readers ask again whether they have left. */
+  /** Wakes waiting readers so that they check `hasLeft` again. */
   wakeReaders(): void {
     wake(this.readers);
   }
 
   /**
-   * Resolves with true when there is a message to read, with false at the end, or after `wakeReaders` if the reader has
-   * left; rejects with the error, once.
+   * Resolves with true when a message is available. Resolves with false at the end, or after `wakeReaders` if the reader has stopped. If
+   * the inbox failed, rejects once with the error.
    */
   async ready(hasLeft: () => boolean = () => false): Promise<boolean> {
     for (;;) {
@@ -154,7 +153,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
   }
 }
 
-/** A message about progress counts as an event, so that there cannot be any number of them. */
+/** A progress message counts as one event, so that progress messages are bounded too. */
 function weightOf({ events }: WatchResponse): Weight {
   let bytes = 0;
   for (const { kv, prevKv } of events) {

@@ -1,9 +1,9 @@
-/** Loops that can be left while one of their steps waits for news, which a generator alone does not allow. */
+/** Async iterables that can be exited while `next()` is pending. A plain async generator would queue `return()` behind the pending call. */
 import { linkSignals } from "../../base/abort.js";
 
 type Steps<T> = AsyncGenerator<T, void, undefined>;
 
-/** Each loop runs steps of its own. Their signal aborts when the loop is left, or with the caller's. */
+/** Each loop calls `run` once, with a signal that aborts when the loop exits or the caller's signal aborts. */
 export function leavable<T>(run: (signal: AbortSignal) => Steps<T>, caller: AbortSignal | undefined): AsyncIterable<T> {
   return { [Symbol.asyncIterator]: () => new Leavable(run, caller) };
 }

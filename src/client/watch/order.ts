@@ -1,37 +1,37 @@
-/** What makes a watch exact: where to resume, what was passed on already, and whole revisions out of fragments. */
+/** Exactly-once delivery for a watch: the revision to resume from, deduplication of events, and reassembly of fragmented revisions. */
 import type { ResponseHeader, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { SlowConsumerError } from "../errors.js";
 
 /**
- * Whether an answer to a progress request speaks for a watcher. Answers are for all watchers that were on the stream
- * when the server made them, so an answer may be older than a watcher that has joined since: that is "unclear".
+ * Whether a progress response applies to a watcher. A response covers the watchers that were on the stream when the server created it. It
+ * is "unclear" if the watcher may have joined later.
  */
 export type Coverage = "covered" | "unclear";
 
-/** A watch's position in the history of the store, kept over all its streams. Never moves back. */
+/** A watch's position in the store's history, preserved across streams. Never moves backward. */
 export class Bookmark {
   /** The first revision of the watch. */
   first: bigint;
   private next: bigint;
-  /** Events below are repeats on the current stream. */
+  /** Events below this revision are duplicates on the current stream. */
   private floor: bigint;
   /**
-   * Revision of the last response to a progress request. As a precaution against servers that send it ahead of events and are
-   * not recognized by checked-progress.ts, it counts only once the next response has come.
+   * Revision of the last response to a progress request. It takes effect only when the next response arrives, as a precaution against
+   * servers that send progress ahead of events and that checked-progress.ts does not detect.
    */
   private unverified: bigint | undefined;
   private streamStart = 0n;
-  /** The next stream asks for the revision before `next`, which is known to exist. */
+  /** Whether the next stream starts at the revision before `next`, which is known to exist. */
   private early: boolean;
-  /** The highest revision the server has shown on the current stream. */
+  /** The highest server revision seen on the current stream. */
   private seen = 0n;
-  /** The highest revision that was passed on, in an event or as progress. */
+  /** The highest revision delivered, in an event or as progress. */
   private reported = 0n;
 
   /**
-   * `start` is the first revision wanted; 0n leaves it to the first `created`. "early" is for watches that want
-   * progress and start right after a revision that exists: servers tell none to a watcher that is ahead of their store.
-   * The price is that a server counts such a watcher as one that catches up, which may cost its first event some time.
+   * `start` is the first revision to deliver. With 0n, the first `created` response determines it. Use "early" for a watch that needs
+   * progress and starts right after an existing revision, because servers send no progress to a watcher that is ahead of their store. The
+   * cost is that the server treats the watcher as unsynced, which may delay its first event.
    */
   constructor(start: bigint, asking: "exactly" | "early" = "exactly") {
     this.first = start;
@@ -40,12 +40,12 @@ export class Bookmark {
     this.early = asking === "early";
   }
 
-  /** Where a new stream has to start. */
+  /** The revision at which a new stream must resume. */
   get resume(): bigint {
     return this.next;
   }
 
-  /** Begins another stream; returns the revision to ask for. What comes twice because it asks early is dropped. */
+  /** Starts a new stream, and returns the start revision to request. Duplicates caused by an early start are dropped. */
   beginStream(): bigint {
     this.floor = this.next;
     this.unverified = undefined;
@@ -54,14 +54,17 @@ export class Bookmark {
     return this.streamStart;
   }
 
-  /** True if a compaction took only what was asked for early: nothing is lost, and the next stream asks exactly. */
+  /**
+   * True if the compaction removed only the extra revision of an early start. Nothing is lost, and the next stream starts exactly at
+   * `next`.
+   */
   forgives(response: WatchResponse): boolean {
     const forgiven = this.streamStart < this.next && response.compactRevision === this.next;
     if (forgiven) this.early = false;
     return forgiven;
   }
 
-  /** True while the server may not yet have reached the start of the stream: it then answers no progress request. */
+  /** True while the server may not have reached the stream's start revision, in which case it ignores progress requests. */
   get serverMayBeSilent(): boolean {
     return this.seen < this.streamStart;
   }
@@ -73,12 +76,12 @@ export class Bookmark {
     this.next = this.first;
   }
 
-  /** The store has come at least this far, as another call or watch saw it. */
+  /** Records that the store has reached `revision`, as observed by another call or watch. */
   heardOf(revision: bigint): void {
     if (revision > this.seen) this.seen = revision;
   }
 
-  /** What is new to the reader in the message; undefined if nothing is. `coverage` is for answers about progress. */
+  /** Returns the message without already delivered events, or undefined if all are duplicates. `coverage` applies to progress responses. */
   pass(response: WatchResponse, coverage: Coverage = "covered"): WatchResponse | undefined {
     const revision = response.header?.revision ?? 0n;
     this.heardOf(revision);
@@ -89,7 +92,7 @@ export class Bookmark {
     }
     const last = revisionOf(events.at(-1));
     if (last < this.floor) return undefined;
-    // Revisions never decrease within a message, so that repeats are at its front.
+    // Revisions never decrease within a message, so duplicates are at the front.
     const repeats =
       revisionOf(events[0]) >= this.floor ? 0 : events.findIndex((each) => revisionOf(each) >= this.floor);
     this.floor = last;
@@ -98,7 +101,10 @@ export class Bookmark {
     return repeats === 0 ? response : { ...response, events: events.slice(repeats) };
   }
 
-  /** A progress message that does not go back. One that was held for a check may follow later events, see checked-progress.ts. */
+  /**
+   * Raises the revision of a progress message so that it never goes backward. A message held by checked-progress.ts may follow later
+   * events.
+   */
   inOrder(progress: WatchResponse): WatchResponse {
     const { header } = progress;
     if (header === undefined) return progress;
@@ -107,12 +113,12 @@ export class Bookmark {
     return progress;
   }
 
-  /** True if after this message the watch has everything the server had when it sent it. */
+  /** True if, after this message, the watch has every event that the server had when sending it. */
   caughtUpWith(response: WatchResponse): boolean {
     return response.events.length === 0 || this.next > (response.header?.revision ?? 0n);
   }
 
-  /** The error for a reader that was too slow for `response`, which it therefore does not get. */
+  /** Returns the error for a reader that is too slow to receive `response`. */
   slowConsumer(response: WatchResponse): SlowConsumerError {
     return new SlowConsumerError(response.events[0]?.kv?.modRevision ?? this.next);
   }
@@ -132,10 +138,10 @@ function revisionOf(event: WatchResponse["events"][number] | undefined): bigint 
   return event?.kv?.modRevision ?? 0n;
 }
 
-/** The watch id of an answer to a progress request, which speaks for all watchers of its stream. */
+/** The watch id of a response to a progress request, which applies to all watchers on the stream. */
 export const broadcastId = -1n;
 
-/** A progress message for a reader, made here because the server stays silent when nothing is newer than the start. */
+/** Creates a synthetic progress message, because the server sends none while its revision is below the watch's start. */
 export function progressMessage(header: ResponseHeader): WatchResponse {
   return {
     header,
@@ -150,27 +156,27 @@ export function progressMessage(header: ResponseHeader): WatchResponse {
 }
 
 /**
- * Makes whole revisions out of the fragments of one watcher's messages. Complete revisions are passed on at once, since
- * a message may be larger than memory; only the last revision of a piece has to wait for the next piece. One that is
- * incomplete when the stream ends is sent again on the next stream.
+ * Reassembles complete revisions from one watcher's fragments. Complete revisions are delivered immediately, since a message may be larger
+ * than memory. Only the last revision of a fragment waits for the next fragment. A revision that is incomplete when the stream ends is sent
+ * again on the next stream.
  */
 export class Fragments {
-  /** Events of one revision, which may go on in the next piece. */
+  /** Events of the last revision, which may continue in the next fragment. */
   private tail: WatchResponse["events"] = [];
 
-  /** The revisions that are whole after this piece; undefined if there are none. */
+  /** Adds a fragment and returns the revisions that are complete, or undefined if there are none. */
   join(response: WatchResponse): WatchResponse | undefined {
     const { events, fragment } = response;
     if (!fragment && this.tail.length === 0) return response;
     const joined = this.tail;
-    // Pushed and not spread: a revision may have more events than a call may have arguments.
+    // Do not spread: a revision may have more events than the maximum number of call arguments.
     for (const event of events) joined.push(event);
     this.tail = fragment ? joined.splice(startOfLast(joined)) : [];
     return joined.length === 0 && fragment ? undefined : { ...response, events: joined, fragment: false };
   }
 }
 
-/** Where the last revision of the events begins. */
+/** Returns the index of the first event of the last revision. */
 function startOfLast(events: WatchResponse["events"]): number {
   const last = revisionOf(events.at(-1));
   let index = events.length;

@@ -1,11 +1,11 @@
 /**
- * What a client has seen of a store's history, and whether the store still has it. A cluster that was restored from an older backup,
- * or has lost its files, comes back under the same addresses and often with the same ids, but with another past: its revisions are
- * lower, and once they have grown again they stand for other changes. A watch that went on there would leave out changes unnoticed.
+ * Detects that a store's history was replaced, by comparing it with samples that the client has seen. A cluster that was restored from an
+ * older backup, or lost its files, returns at the same addresses and often with the same ids, but with a different history. Its revisions
+ * are lower, and once they catch up they refer to different changes. A watch that resumed there would silently miss changes.
  *
- * What counts as proof is chosen so that a healthy cluster can never give it. A linearizable read has everything that any member has
- * shown before, so it cannot tell a lower revision, and what it says of a revision of the past is the same for ever. What members show
- * by themselves proves nothing: one that lags behind has lower revisions, and one that was just started may have a lower term.
+ * The checks cannot produce a false positive on a healthy cluster. A linearizable read includes everything that any member has returned
+ * before, so its revision is never lower, and its result at a past revision never changes. A member's local state proves nothing: a lagging
+ * member has a lower revision, and one that just started may have a lower term.
  */
 import { createHash } from "node:crypto";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -24,24 +24,24 @@ import type { ClientContext } from "../calls/context.js";
 import { isEtcdError } from "../errors.js";
 import type { WireRange } from "../ranges.js";
 
-/** At this revision, the key was given the value. */
+/** Records that the key was set to the value at this revision. */
 interface PutMark {
   readonly kind: "put";
-  /** As the wire has it, with the namespace's prefix. */
+  /** The wire key, including the namespace prefix. */
   readonly key: Bytes;
   readonly revision: bigint;
-  /** Its digest if it is long; undefined if it is not known, since the key was read without it. */
+  /** The value, or its digest if it is long. Undefined if the key was read without its value. */
   readonly value: Bytes | string | undefined;
 }
 
-/** At this revision, the key was deleted. */
+/** Records that the key was deleted at this revision. */
 interface DeleteMark {
   readonly kind: "delete";
   readonly key: Bytes;
   readonly revision: bigint;
 }
 
-/** At this revision, the range had this many keys. That also covers deletes from before the range was read. */
+/** Records the number of keys in a range at this revision. This also covers deletes from before the range was read. */
 interface CountMark extends WireRange {
   readonly kind: "count";
   readonly revision: bigint;
@@ -52,17 +52,17 @@ type Mark = PutMark | DeleteMark | CountMark;
 
 /** Maximum number of marks per kind. A single mark could match by chance, if a restored store repeats that change. */
 const marksMax = 4;
-/** Longer values are remembered by their digest, unless the whole message is so small that it may be kept. */
+/** Longer values are stored as a digest, unless the whole message is small enough to retain. */
 interface Retention {
   readonly valueBytesMax: number;
   readonly messageBytesMax: number;
 }
 const defaultRetention: Retention = { valueBytesMax: 1_024, messageBytesMax: 16_384 };
-/** So much of a long value is in its digest. */
+/** Only this many leading bytes of a long value are hashed. */
 const digestedBytesMax = 65_536;
 
 export class Past {
-  /** The highest revision that the store has shown. */
+  /** The highest store revision seen. */
   revision = 0n;
   private readonly byKind: Readonly<Record<Mark["kind"], Mark[]>> = { put: [], delete: [], count: [] };
   private readonly retention: Retention;
@@ -79,7 +79,7 @@ export class Past {
     if (revision > this.revision) this.revision = revision;
   }
 
-  /** Remembers the last put and the last delete of a message, before its keys lose their prefix. */
+  /** Records the last put and the last delete of a message. Must be called before the namespace prefix is stripped. */
   takeEvents({ header, events }: WatchResponse): void {
     this.heardOf(header?.revision ?? 0n);
     const put = events.findLast(({ type }) => type === Event_EventType.PUT)?.kv;
@@ -89,7 +89,7 @@ export class Past {
       this.add({ kind: "delete", key: kept(deleted.key, this.retention), revision: deleted.modRevision });
   }
 
-  /** Remembers a key with its value, as the wire has it. */
+  /** Records a key and its value, in wire form. */
   takeKey({ key, modRevision, value }: KeyValue): void {
     this.add({
       kind: "put",
@@ -116,7 +116,7 @@ function remembered(value: Bytes, retention: Retention = defaultRetention): Byte
   return isShort ? kept(value, retention) : digestOf(value);
 }
 
-/** A copy, if the bytes would keep a large message alive. */
+/** Copies the bytes if they would otherwise keep a large message alive. */
 function kept(bytes: Bytes, { messageBytesMax }: Retention = defaultRetention): Bytes {
   return bytes.buffer.byteLength <= messageBytesMax ? bytes : new Uint8Array(bytes);
 }
@@ -129,7 +129,7 @@ function digestOf(value: Bytes): string {
 /** Makes a linearizable read. Rejects with an EtcdError. */
 type Read = (request: Partial<RangeRequest>) => Promise<Pick<RangeResponse, "kvs" | "count">>;
 
-/** Whether the store certainly has another past. Rejects if it could not be asked, and the same question may be answered later. */
+/** Whether the store's history certainly differs from `past`. Rejects if a read fails with a retryable error. */
 export async function contradictsPast(past: Past, read: Read): Promise<boolean> {
   const found = await Promise.all(past.marks.map((mark) => contradictsMark(mark, read)));
   return found.includes(true);
@@ -147,7 +147,7 @@ async function contradictsMark(mark: Mark, read: Read): Promise<boolean> {
   if (mark.kind === "count") return false;
   try {
     const [now] = (await read({ key, revision: 0n })).kvs;
-    // A key that was changed or deleted since tells nothing.
+    // A key that has since been changed or deleted proves nothing.
     return now !== undefined && now.modRevision <= revision && !isSame(mark, now);
   } catch (error) {
     return unclear(error);
@@ -155,7 +155,7 @@ async function contradictsMark(mark: Mark, read: Read): Promise<boolean> {
 }
 
 function isSame(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolean {
-  // A transaction can put a key again after it has deleted it.
+  // A transaction can delete a key and then put it again.
   if (mark.kind === "delete") return found === undefined || found.modRevision === mark.revision;
   if (found?.modRevision !== mark.revision) return false;
   if (mark.value === undefined) return true;
@@ -163,19 +163,19 @@ function isSame(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolea
   return Buffer.compare(found.value, mark.value) === 0;
 }
 
-/** A server that refuses to tell, as for a user who may no longer read the key, proves nothing. */
+/** A non-retryable error, such as a revoked read permission, proves nothing. Rethrows any other error. */
 function unclear(error: unknown): false {
   if (isEtcdError(error) && !error.retryable) return false;
   throw error;
 }
 
-/** The answers that are remembered for watches which begin behind them. */
+/** Maximum number of responses remembered for watches that may start right after them. */
 const answersMax = 32;
 
-/** By client, what answers have shown, by their revision: a watch mostly begins at the revision after an answer. */
+/** Samples from each client's recent responses, by revision. A watch usually starts at the revision after a response. */
 const answers = new WeakMap<ClientContext, Map<bigint, Past>>();
 
-/** What was seen before a watch that begins at `start`; nothing if that is not the revision after an answer. */
+/** Returns the samples for a watch that starts at `start`. They are empty unless `start` directly follows a remembered response. */
 export function pastBefore({ context }: Calls, start: bigint): Past {
   const past = new Past();
   const answer = answers.get(context)?.get(start - 1n);
@@ -185,17 +185,17 @@ export function pastBefore({ context }: Calls, start: bigint): Past {
   return past;
 }
 
-/** By client, its last put. Nothing is made of it until a watch begins behind it, since many puts have none. */
+/** Each client's last put. It becomes a mark only when a watch starts right after it, since many puts have no such watch. */
 const lastPuts = new WeakMap<ClientContext, Seen & { readonly calls: Calls }>();
 
-/** Remembers a put that was answered at `revision`. */
+/** Remembers a put that was applied at `revision`. */
 export function rememberPut(calls: Calls, { key, value, ignoreValue }: PutRequest, revision: bigint): void {
   if (!ignoreValue) lastPuts.set(calls.context, { calls, key, value, modRevision: revision });
 }
 
 /**
- * Remembers the newest key of an answer that shows the store at `revision`, and returns it. `before` is that of the same answer's
- * earlier parts.
+ * Remembers and returns the most recently modified key of a response at `revision`. `before` is the result for earlier pages of the same
+ * read.
  */
 export function rememberKeys(
   calls: Calls,
@@ -208,7 +208,7 @@ export function rememberKeys(
   return newest;
 }
 
-/** The same for a transaction: the last key that it put, or else the newest that it read. */
+/** Remembers the last key that a transaction put, or else the most recently modified key that it read. */
 export function rememberTxn(calls: Calls, request: Pick<TxnRequest, "success" | "failure">, answer: TxnResponse): void {
   const revision = answer.header?.revision ?? 0n;
   const puts = (answer.succeeded ? request.success : request.failure).flatMap(({ request: each }) =>
@@ -222,7 +222,7 @@ export function rememberTxn(calls: Calls, request: Pick<TxnRequest, "success" | 
   rememberKeys(calls, { revision }, read);
 }
 
-/** Remembers the size of a range, after all its keys were given to {@link rememberKeys}. */
+/** Remembers the key count of a range. Call it after passing all the range's keys to {@link rememberKeys}. */
 export function rememberCount(calls: Calls, range: WireRange, revision: bigint, count: bigint): void {
   const { key, rangeEnd } = calls.watchOutwards(WatchCreateRequest.fromPartial(range));
   const withKeys = count > 0n ? answers.get(calls.context)?.get(revision) : undefined;
@@ -247,10 +247,10 @@ function newPastAt(calls: Calls, revision: bigint): Past {
   return past;
 }
 
-/** `seen` is as the view has it, without the prefix of a namespace. */
+/** `key` is relative to the view, without the namespace prefix. */
 function wireMark(calls: Calls, { key, modRevision, value }: Seen): PutMark {
   const wireKey = calls.watchOutwards(WatchCreateRequest.fromPartial({ key })).key;
-  // An answer that has keys only has empty values.
+  // A keys-only response has empty values.
   return {
     kind: "put",
     key: kept(wireKey),

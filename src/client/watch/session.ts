@@ -1,6 +1,6 @@
 /**
- * One watch from its start to its end, over all the streams that carry it. It resumes after the last event that it
- * passed on, and turns "now" into a revision before it starts. See watch.ts.
+ * The state of one watch across all the streams that carry it. The session resolves "now" to a revision before it starts, and resumes after
+ * the last delivered event. See typed-watch.ts for an overview.
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -28,35 +28,35 @@ import type { ReadRange, StreamOptions, Watcher } from "./watcher.js";
 
 export interface SessionOptions extends CallOptions {
   readonly maxDisconnectedMs?: number | undefined;
-  /** Events held before the reader must catch up. */
+  /** Maximum number of events buffered for the reader. */
   readonly highWaterMark?: number | undefined;
   readonly overflow?: "pause" | "error" | undefined;
-  /** Ask the server from time to time how far the watch has come, and pass on its answers. */
+  /** Whether to request progress periodically and deliver the responses. */
   readonly askProgress?: boolean | undefined;
-  /** "own": a stream for this watcher alone, with the ids that the server chooses, as etcd's own tools have it. */
+  /** "own": use a dedicated stream with server-assigned watch ids, as etcd's tools do. */
   readonly stream?: "shared" | "own" | undefined;
   /**
-   * "everything": the first `created`, answers about progress, and `canceled` as the last message. "news": events, and
-   * progress if that is asked for; a cancellation is an error.
+   * "everything": deliver the first `created` response, progress responses, and `canceled` as the last message. "news": deliver only events
+   * and, if requested, progress, and report a cancellation as an error.
    */
   readonly deliver: "everything" | "news";
 }
 
-/** Events. */
+/** In events. */
 const highWaterMarkDefault = 4_096;
 const inboxBytesMax = 4 * 1024 * 1024;
 
 export class WatchSession implements Watcher {
-  /** The server's messages, each of whole revisions. */
+  /** The server's messages, each containing complete revisions. */
   readonly inbox: WatchInbox;
-  /** Resolves with the first revision the watch covers once a server confirmed it. */
+  /** Resolves with the watch's first revision once a server has confirmed the watch. */
   readonly started: Promise<bigint>;
   state: WatchState = "starting";
   past: Past;
   isReturning = false;
   private readonly calls: Calls;
   private readonly pool: WatchPool;
-  /** As the wire has it, with the namespace's prefix. */
+  /** The wire request, including the namespace prefix. */
   private readonly create: rpc.WatchCreateRequest;
   private readonly options: SessionOptions;
   private readonly streamOptions: StreamOptions;
@@ -67,13 +67,13 @@ export class WatchSession implements Watcher {
   private readonly running: Promise<void>;
   private readonly unlisten: (() => void)[] = [];
   private bookmark: Bookmark | undefined;
-  /** The first revision that a reader was too slow for. */
+  /** The first revision dropped because the reader was too slow. */
   private droppedRevision: bigint | undefined;
   private stream: WatchStream | undefined;
   private kind: "shared" | "own";
   private confirmedOnce = false;
   private tokenRefused = false;
-  /** The read of `answerByRead` that is on its way. */
+  /** The `answerByRead` call in flight. */
   private answering: Promise<void> | undefined;
   private settleStarted: { resolve(revision: bigint): void; reject(error: unknown): void } = noSettler;
 
@@ -89,7 +89,7 @@ export class WatchSession implements Watcher {
     this.started = new Promise((resolve, reject) => {
       this.settleStarted = { resolve, reject };
     });
-    // The inbox tells of a failure too, so `started` may be left alone.
+    // The inbox also reports failures, so callers need not await `started`.
     this.started.catch(() => {});
     this.disconnectTimer.begin(options.timeoutMs ?? options.maxDisconnectedMs);
     const { signal } = options;
@@ -98,12 +98,12 @@ export class WatchSession implements Watcher {
     this.running = this.start();
   }
 
-  /** The first revision the watch covers; 0n until "now" is a revision. */
+  /** The watch's first revision. 0n until "now" has been resolved. */
   get firstRevision(): bigint {
     return this.bookmark?.first ?? this.create.startRevision;
   }
 
-  /** Where another watch would have to start to deliver everything that the reader has not been given. */
+  /** The revision at which a new watch must start to deliver everything that the reader has not read. */
   get unreadRevision(): bigint {
     return this.inbox.oldestRevision ?? this.droppedRevision ?? this.bookmark?.resume ?? this.create.startRevision;
   }
@@ -124,16 +124,16 @@ export class WatchSession implements Watcher {
     return this.bookmark?.serverMayBeSilent === true;
   }
 
-  /** Asks for a progress message; while disconnected, as soon as a server is back. */
+  /** Requests a progress message. While disconnected, the request is sent after reconnecting. */
   requestProgress(): void {
     this.progressWaiters.ask();
-    // On a stream of its own no other watcher keeps the server from answering.
+    // On a dedicated stream, no other watcher can delay the response.
     if (this.kind === "shared" && this.stream?.delaysProgressOf(this) === true) this.isolate();
     else this.stream?.requestProgress();
     if (this.serverMayBeSilent) this.answering ??= this.answerByRead();
   }
 
-  /** The next progress revision; undefined if none came in time or the session ended. */
+  /** Resolves with the next progress revision, or with undefined on timeout or if the session ends. */
   progress(withinMs: number): Promise<bigint | undefined> {
     return this.progressWaiters.next(withinMs);
   }
@@ -164,7 +164,7 @@ export class WatchSession implements Watcher {
       this.settleStarted.resolve(bookmark.first);
       if (this.options.deliver === "everything") this.inbox.push(response);
     }
-    // A server tells no progress on a stream with a watcher that starts in the future.
+    // A server sends no progress on a stream with a watcher that starts at a future revision.
     if (this.startsInFuture(revision)) this.isolate();
     else if (this.progressWaiters.isWaitedFor) this.stream?.requestProgress();
   }
@@ -177,7 +177,7 @@ export class WatchSession implements Watcher {
     if (this.state !== "live" && bookmark.caughtUpWith(response)) this.state = "live";
     if (fresh === undefined) return;
     if (inbox.full && this.options.overflow === "error") return this.drop(bookmark.slowConsumer(fresh));
-    // A reader that has not made room since the last message would hold up the stream's other watchers.
+    // A reader whose inbox is still full would block the other watchers on the stream.
     if (inbox.full) this.isolate();
     this.calls.watchInwards(fresh);
     inbox.push(fresh);
@@ -188,7 +188,7 @@ export class WatchSession implements Watcher {
     if (stream !== undefined) this.past = stream.seen;
     this.stream = undefined;
     if (this.bookmark?.forgives(response) === true) return this.joinStream();
-    // A new token is tried once; a second refusal in a row is final.
+    // Retry once with a new token. A second consecutive rejection is final.
     if (refusedForToken(response) && this.calls.context.credentials.canRefresh && !this.tokenRefused) {
       this.tokenRefused = true;
       stream?.dropToken();
@@ -233,7 +233,7 @@ export class WatchSession implements Watcher {
     this.bookmark?.heardOf(revision);
   }
 
-  /** Ends the watch when the signal aborts. A watch that has ended already adds no listener. */
+  /** Ends the watch when the signal aborts. Adds no listener if the watch has already ended. */
   private endWith(signal: AbortSignal, end: () => void): void {
     if (this.state !== "closed") this.unlisten.push(onAbort(signal, end));
   }
@@ -247,20 +247,20 @@ export class WatchSession implements Watcher {
     }
   }
 
-  /** "Now" as a revision: the first one after all that was committed when the watch was asked for. */
+  /** Returns the initial position. "Now" resolves to the first revision after everything committed when the watch was created. */
   private async firstBookmark(): Promise<Bookmark> {
     const { startRevision, progressNotify } = this.create;
     if (startRevision !== 0n) return new Bookmark(startRevision);
     for (;;) {
       try {
         const header = await this.pool.now(this.create, this.streamOptions, this.closer.signal);
-        // A range that may not be read may not be watched either, and the server's refusal of the watch says so.
+        // A range that the user cannot read cannot be watched either. Let the server reject the watch with the proper error.
         if (header === undefined) return new Bookmark(0n);
         this.past = pastBefore(this.calls, header.revision + 1n);
         this.past.heardOf(header.revision);
         return new Bookmark(header.revision + 1n, progressNotify ? "early" : "exactly");
       } catch (error) {
-        // Repeated without a limit, because `disconnectTimer` has it.
+        // Retry indefinitely: `disconnectTimer` enforces the limit.
         if (!isEtcdError(error) || !error.retryable || this.closer.signal.aborted) throw error;
         this.state = "disconnected";
         this.disconnectTimer.failed(error.cause ?? error, error.endpoint);
@@ -272,7 +272,7 @@ export class WatchSession implements Watcher {
     this.stream = this.pool.assign(this, this.kind, this.streamOptions);
   }
 
-  /** From here on the watch has a stream of its own. */
+  /** Moves the watch to a dedicated stream. */
   private isolate(): void {
     if (this.kind === "own" || this.state === "closed") return;
     this.kind = "own";
@@ -306,8 +306,8 @@ export class WatchSession implements Watcher {
   }
 
   /**
-   * A server answers no progress request while its store has not reached the start of the watch; a read tells the same.
-   * If the read fails there is no answer, since the watch's own stream reports what is wrong.
+   * Gets progress from a read, because a server ignores progress requests until its store reaches the watch's start revision. A failed read
+   * is ignored, since the watch's own stream reports errors.
    */
   private async answerByRead(): Promise<void> {
     const header = await this.pool.now(this.create, this.streamOptions, this.closer.signal).catch(() => undefined);
@@ -316,7 +316,7 @@ export class WatchSession implements Watcher {
     this.onProgress(progressMessage(header), "covered");
   }
 
-  /** Ends the inbox, with an error unless the watch was closed or the reader has the reason in a message already. */
+  /** Ends the watch. `failure` is undefined if the watch was closed, or if the reader already has the reason in a message. */
   private finish(failure: unknown, reason: unknown = failure ?? new Error("the watch has ended")): void {
     if (this.state === "closed") return;
     this.state = "closed";
@@ -343,7 +343,7 @@ function streamOptionsOf({ target, requireLeader, metadata }: CallOptions): Stre
 }
 
 function aborted(cause: unknown): EtcdError {
-  return new EtcdError("watch: given up", {
+  return new EtcdError("watch: aborted by the caller", {
     code: "Aborted",
     grpcStatus: Code.CANCELLED,
     outcome: "not-applied",
@@ -357,9 +357,9 @@ interface Failure {
   readonly endpoint: string | undefined;
 }
 
-/** Ends a watch that has been without a server for too long. */
+/** Ends a watch that has been disconnected for too long. */
 class DisconnectTimer {
-  /** The last one, for the error to tell. */
+  /** The last failure, for the error message. */
   private failure: Failure | undefined;
   private readonly over: (error: EtcdError) => void;
   private timer: Timer | undefined;
@@ -372,13 +372,13 @@ class DisconnectTimer {
     this.failure = { cause, endpoint };
   }
 
-  /** The watch is without a server; the time runs from the first such call. Undefined or infinite: no limit. */
+  /** Starts the timer unless it is already running. An undefined or infinite `limitMs` means no limit. */
   begin(limitMs: number | undefined): void {
     if (limitMs === undefined || this.timer !== undefined) return;
     this.timer = after(limitMs, () => this.over(exhausted(limitMs, this.failure)));
   }
 
-  /** A server serves the watch, or the watch has ended. */
+  /** Stops the timer, because the watch is connected or has ended. */
   end(): void {
     this.timer?.cancel();
     this.timer = undefined;
@@ -401,13 +401,13 @@ function textOf(cause: unknown): string {
   return cause instanceof Error ? cause.message : String(cause);
 }
 
-/** Callers that asked how far a watch has come and wait for the answer. */
+/** The callers that are waiting for a progress response. */
 class ProgressWaiters {
   private readonly waiters = new Set<(revision: bigint | undefined) => void>();
-  /** Progress requests that were not answered yet. */
+  /** Number of outstanding progress requests. */
   private open = 0;
 
-  /** True while an answer is awaited. */
+  /** True while a response is expected. */
   get isWaitedFor(): boolean {
     return this.open > 0 || this.waiters.size > 0;
   }
@@ -416,7 +416,7 @@ class ProgressWaiters {
     this.open++;
   }
 
-  /** The next answer; undefined if none came in time or the watch ended. */
+  /** Resolves with the next progress revision, or with undefined on timeout or if the watch ends. */
   next(withinMs: number): Promise<bigint | undefined> {
     return new Promise((resolve) => {
       const done = (revision: bigint | undefined): void => {
@@ -429,7 +429,7 @@ class ProgressWaiters {
     });
   }
 
-  /** Gives the answer to all callers; returns whether it was asked for. */
+  /** Resolves all waiters with `revision`. Returns whether a request was outstanding. */
   answer(revision: bigint): boolean {
     const asked = this.open > 0;
     this.open = this.waiters.size > 0 ? 0 : Math.max(0, this.open - 1);
@@ -444,18 +444,18 @@ class ProgressWaiters {
 
 const tokenRefusals: ReadonlySet<StatusName> = new Set(["InvalidAuthToken", "AuthOldRevision", "UserEmpty"]);
 
-/** The status text inside a cancel reason such as `rpc error: code = X desc = text`. */
+/** Extracts the status message from a cancel reason such as `rpc error: code = X desc = text`. */
 export function cancelText(reason: string): string {
   return /^rpc error: code = \w+ desc = (.*)$/s.exec(reason)?.[1] ?? reason;
 }
 
-/** True if the watch was refused for its token, which may have run out while it was disconnected. */
+/** True if the watch was rejected because of its token, which may have expired while the watch was disconnected. */
 export function refusedForToken(response: WatchResponse): boolean {
   const name = statusName(cancelText(response.cancelReason));
   return name !== undefined && tokenRefusals.has(name);
 }
 
-/** The error for a watch that `endpoint` cancelled for good; `resumeRevision` is the next one it would have needed. */
+/** Returns the error for a watch that `endpoint` cancelled permanently. `resumeRevision` is the next revision that the watch needed. */
 export function cancellation(response: WatchResponse, resumeRevision: bigint, endpoint?: string): EtcdError {
   const { compactRevision, cancelReason } = response;
   const where = { endpoint, attempts: 1 };
@@ -464,7 +464,7 @@ export function cancellation(response: WatchResponse, resumeRevision: bigint, en
   if (compactRevision > 0n || name === "Compacted") {
     return new CompactedError({ compactRevision, resumeRevision }, where);
   }
-  return new EtcdError(text === "" ? "the server canceled the watch" : `the watch was refused: ${text}`, {
+  return new EtcdError(text === "" ? "the server canceled the watch" : `the server rejected the watch: ${text}`, {
     code: name ?? "Other",
     grpcStatus: name === undefined ? Code.CANCELLED : status[name].code,
     outcome: "not-applied",

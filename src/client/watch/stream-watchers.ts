@@ -1,51 +1,51 @@
 /**
- * The watchers on one stream, and which message is for which of them. Creates are sent all at once if the server takes
- * the ids that the client chooses, which its first answer shows; otherwise (grpc-proxy) one after the other, since
- * answers then name no request.
+ * Multiplexes watchers on one stream, and routes each response to its watcher. Create requests are pipelined if the first response shows
+ * that the server accepts client-chosen watch ids. Otherwise (grpc-proxy) they are sent one at a time, since responses do not identify
+ * their request.
  */
 import { WatchCreateRequest, type WatchRequest, type WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { broadcastId, type Coverage, Fragments } from "./order.js";
 import type { Watcher } from "./watcher.js";
 
-/** A watcher on the current gRPC stream, from its create on. */
+/** A watcher whose create request was sent on the current gRPC stream. */
 interface StreamWatcher {
   readonly watcher: Watcher;
-  /** The id that the client chose; 0n if the server is to choose. */
+  /** The client-chosen id, or 0n to let the server assign one. */
   readonly askedId: bigint;
-  /** Progress requests sent before its create. */
+  /** Number of progress requests sent before the create request. */
   readonly askedBefore: number;
   readonly fragments: Fragments;
-  /** The id on the wire, once the server has confirmed it. */
+  /** The watch id, once the server has confirmed it. */
   id: bigint | undefined;
-  /** Of the header that confirmed it. */
+  /** The revision in the header of the `created` response. */
   revision: bigint;
   removed: boolean;
 }
 
-/** Servers that choose ids count from 0, so a server that answers with an id as high as this has taken the client's. */
+/** Server-assigned ids count from 0, so a response with an id this high means that the server accepted the client's id. */
 const firstId = 1n << 40n;
 
 export class StreamWatchers {
   private readonly send: (request: WatchRequest) => void;
   private readonly ids: "ours" | "theirs";
-  /** All watchers; with an entry once a create was sent on the current gRPC stream. */
+  /** All watchers. The value is set once the create request has been sent on the current gRPC stream. */
   private readonly watchers = new Map<Watcher, StreamWatcher | undefined>();
   private readonly byId = new Map<bigint, StreamWatcher>();
-  /** Creates that were sent and not answered, in the order they were sent and will be answered. */
+  /** Create requests that have no response yet, in the order sent, which is also the order of the responses. */
   private unanswered: StreamWatcher[] = [];
-  /** Watchers whose create waits for the answer to another one. */
+  /** Watchers whose create request must wait for the response to an earlier one. */
   private queue: Watcher[] = [];
   private opened = false;
   private takesOurIds: boolean | undefined;
   private nextId = firstId;
-  /** Progress requests sent, and answers to them, on the current gRPC stream. */
+  /** Numbers of progress requests sent and responses received on the current gRPC stream. */
   private asked = 0;
   private answered = 0;
-  /** The newest revision the server has shown. */
+  /** The highest revision received from the server. */
   private newest = 0n;
   private fragment = false;
 
-  /** `ids`: "ours" if the client is to choose ids where the server takes them. */
+  /** With `ids` set to "ours", the client chooses watch ids if the server supports that. */
   constructor(ids: "ours" | "theirs", send: (request: WatchRequest) => void) {
     this.ids = ids;
     this.send = send;
@@ -59,7 +59,7 @@ export class StreamWatchers {
     return [...this.watchers.keys()];
   }
 
-  /** True while the server owes the answer to a create. */
+  /** True while a create request has no response. */
   get awaitsCreated(): boolean {
     return this.unanswered.length > 0;
   }
@@ -68,14 +68,14 @@ export class StreamWatchers {
     return this.all().some((watcher) => watcher.wantsProgress);
   }
 
-  /** True if a watcher other than `asker` may keep the server from answering a progress request. */
+  /** True if a watcher other than `asker` may cause the server to ignore progress requests. */
   isMuted(asker?: Watcher): boolean {
     const others = this.all().filter((watcher) => watcher !== asker);
     for (const watcher of others) watcher.heardOf(this.newest);
     return others.some((watcher) => watcher.serverMayBeSilent);
   }
 
-  /** True if a watcher other than `asker` may have history to catch up with, so that progress has to wait. */
+  /** True if a watcher other than `asker` may still be catching up, which delays progress responses. */
   isBusy(asker: Watcher): boolean {
     return this.all().some((watcher) => watcher !== asker && watcher.isCatchingUp);
   }
@@ -96,10 +96,10 @@ export class StreamWatchers {
     this.cancel(entry.id);
   }
 
-  /** A new gRPC stream: every watcher is created on it, from where it stands. "pieces": large messages come in fragments. */
-  open(messages: "whole" | "pieces"): void {
+  /** Creates every watcher on a new gRPC stream, at its resume revision. `messages` selects whether large responses are fragmented. */
+  open(messages: "whole" | "fragments"): void {
     this.opened = true;
-    this.fragment = messages === "pieces";
+    this.fragment = messages === "fragments";
     this.takesOurIds = this.ids === "ours" ? undefined : false;
     this.asked = 0;
     this.answered = 0;
@@ -107,7 +107,7 @@ export class StreamWatchers {
     for (const watcher of this.watchers.keys()) this.create(watcher);
   }
 
-  /** The gRPC stream is over. Its watchers stay for the next one. */
+  /** Resets the state after the gRPC stream ends. The watchers remain for the next stream. */
   close(): void {
     this.opened = false;
     this.byId.clear();
@@ -121,7 +121,7 @@ export class StreamWatchers {
     this.send({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 
-  /** Hands a message to its watcher. A message for an unknown id is for a watcher that was removed. */
+  /** Routes a response to its watcher. An unknown id belongs to a removed watcher, and is ignored. */
   take(response: WatchResponse): void {
     const { watchId } = response;
     const revision = response.header?.revision ?? 0n;
@@ -155,19 +155,19 @@ export class StreamWatchers {
     this.send({ requestUnion: { $case: "createRequest", value } });
   }
 
-  /** A create was confirmed or refused. */
+  /** Handles the confirmation or rejection of a create request. */
   private onCreated(response: WatchResponse): void {
     const entry = this.answeredEntry(response);
     if (entry === undefined) return;
     this.unanswered = this.unanswered.filter((each) => each !== entry);
     if (response.canceled) this.onRefused(entry, response);
     else this.onConfirmed(entry, response);
-    // All waiting creates may go if the server takes our ids; otherwise only the next one.
+    // Send all queued creates if the server accepts our ids, otherwise only the next one.
     const next = this.takesOurIds === true ? this.queue.splice(0) : this.queue.splice(0, this.awaitsCreated ? 0 : 1);
     for (const watcher of next) this.create(watcher);
   }
 
-  /** A refusal has no id, but answers come in the order of the creates. */
+  /** Finds the create request for a response. A rejection has no id, but responses arrive in request order. */
   private answeredEntry(response: WatchResponse): StreamWatcher | undefined {
     const [oldest] = this.unanswered;
     if (response.canceled || this.takesOurIds !== true) return oldest;
@@ -197,8 +197,9 @@ export class StreamWatchers {
   }
 
   /**
-   * An answer that was made before the watcher joined says nothing about it. It was made after if the store has moved
-   * since, or if more answers have come than were asked for before: they come in order, and no request gets two.
+   * A progress response created before the watcher joined does not cover it. The response is certainly newer if the store's revision has
+   * advanced since, or if more responses have arrived than there were earlier requests: responses are ordered, with at most one per
+   * request.
    */
   private coverage(entry: StreamWatcher, response: WatchResponse): Coverage {
     const revision = response.header?.revision ?? 0n;

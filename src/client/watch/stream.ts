@@ -1,6 +1,6 @@
 /**
- * One gRPC stream that carries watchers, and is opened again whenever it breaks: each watcher then starts from where it
- * stands. See watch.ts for how streams are shared.
+ * A gRPC watch stream that reconnects whenever it breaks, after which each watcher resumes from its own position. See typed-watch.ts for
+ * how streams are shared.
  */
 import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -21,26 +21,26 @@ import type { ReadRange, StreamOptions, Watcher } from "./watcher.js";
 export interface WatchStreamParts {
   readonly calls: Calls;
   readonly options: StreamOptions;
-  /** "own": for one watcher alone. */
+  /** "own": dedicated to one watcher. */
   readonly kind: "shared" | "own";
   readonly timings: WatchTimings;
-  /** The store's current revision; undefined if the client may not read the range. Rejects if no server answers. */
+  /** Reads a header with the store's current revision, or undefined if the client may not read the range. Rejects if no server responds. */
   readonly now: (range: ReadRange, signal: AbortSignal) => Promise<ResponseHeader | undefined>;
-  /** Whether the store certainly has another past than this. Rejects if no server answers. */
+  /** Whether the store's history certainly differs from the observed one. Rejects if no server responds. */
   readonly contradicts: (past: Past, signal: AbortSignal) => Promise<boolean>;
 }
 
-/** The times and sizes by which watchers share streams. All in milliseconds but the last. */
+/** Intervals and limits of watch streams. */
 export interface WatchTimings {
-  /** How often a stream checks its server, and how often it asks for progress while a watcher waits for it. */
+  /** Interval of liveness checks, and of progress requests while a watcher is waiting for progress. */
   readonly tickMs: number;
-  /** A server that leaves a create unanswered and says nothing else for so long is left for another. */
+  /** How long a server may stay silent with a create request pending before the stream fails over. */
   readonly confirmMs: number;
-  /** How often the store's revision is read instead, while the server owes no answer to progress requests. */
+  /** Interval for reading the store's revision while the server ignores progress requests. */
   readonly mutedAskMs: number;
-  /** How often an idle stream asks for progress, so that its watchers can resume although others write and compact. */
+  /** Interval of progress requests on an idle stream, so that its watchers can still resume after other keys are written and compacted. */
   readonly idleProgressMs: number;
-  /** A stream that says nothing for so long, though asked, is opened again elsewhere. */
+  /** How long a server may stay silent despite progress requests before the stream fails over. */
   readonly staleMs: number;
   readonly watchersPerStream: number;
 }
@@ -59,22 +59,22 @@ export class WatchStream {
   private readonly closer = new AbortController();
   private readonly watchers: StreamWatchers;
   private readonly liveness: LivenessCheck;
-  /** What its watchers have seen. */
+  /** Samples of the history that the watchers have seen. */
   private past = new Past();
-  /** Gives up the question whether the store still has that, since the gRPC stream is over that it was asked for. */
+  /** Cancels the history check of the previous gRPC stream. */
   private stopCheck: () => void = () => {};
   private duplex: Duplex<WatchRequest, WatchResponse> | undefined;
   private attempts: Attempts | undefined;
   private kind: "shared" | "own";
-  /** Of the current gRPC stream, or of the last one. */
+  /** The endpoint of the current or most recent gRPC stream. */
   private lastEndpoint: Endpoint | undefined;
   private tokenRefused = false;
-  /** "pieces" once a message was too large to be taken whole. */
-  private messages: "whole" | "pieces" = "whole";
-  /** True while the stream waits for its one reader: that nothing is heard then says nothing about the server. */
+  /** Switches to fragments once a message has exceeded the size limit. */
+  private messages: "whole" | "fragments" = "whole";
+  /** True while the stream is waiting for its only reader. Silence then does not mean that the server is dead. */
   private paused = false;
   private readingRevision = false;
-  /** Why the current gRPC stream is being left, if it did not just break. */
+  /** The reason, if the current gRPC stream is being cancelled on purpose. */
   private abandonedFor: TransportError | undefined;
 
   constructor(parts: WatchStreamParts) {
@@ -85,7 +85,7 @@ export class WatchStream {
       if (request.requestUnion?.$case === "createRequest") this.liveness.created();
       this.duplex?.write(request);
     });
-    // It ends when the last watcher leaves, and tells its failures to the watchers: there is nothing to wait for.
+    // No need to await: the loop ends when the last watcher leaves, and reports failures to the watchers.
     void this.run();
   }
 
@@ -97,12 +97,12 @@ export class WatchStream {
     return this.watchers.size;
   }
 
-  /** Whether another watcher may join. After the server has refused the token, it would refuse that watcher too. */
+  /** Whether another watcher may join. A server that has rejected the stream's token would also reject a new watcher. */
   get admits(): boolean {
     return this.kind === "shared" && !this.tokenRefused && !this.closer.signal.aborted;
   }
 
-  /** What a watcher takes along to another stream. */
+  /** The observed history, which a watcher carries over to another stream. */
   get seen(): Past {
     return this.past;
   }
@@ -112,32 +112,32 @@ export class WatchStream {
     this.watchers.add(watcher);
   }
 
-  /** The other watchers stay; a stream without watchers ends. */
+  /** Removes a watcher. The stream ends when it has no watchers left. */
   remove(watcher: Watcher): void {
     this.watchers.remove(watcher);
     this.endIfEmpty();
   }
 
-  /** Admits no other watcher from here on if this one is alone on the stream; returns whether it is. */
+  /** Dedicates the stream to this watcher if it is the only one. Returns whether it is. */
   reserve(watcher: Watcher): boolean {
     const alone = this.watchers.size === 1 && this.watchers.all().includes(watcher);
     if (alone) this.kind = "own";
     return alone;
   }
 
-  /** True if other watchers here may keep the server from answering this one's progress requests. */
+  /** True if other watchers on the stream may delay this watcher's progress responses. */
   delaysProgressOf(watcher: Watcher): boolean {
     return this.watchers.isMuted(watcher) || this.watchers.isBusy(watcher);
   }
 
-  /** Asks at once, if there is a gRPC stream. */
+  /** Sends a progress request if the stream is connected. */
   requestProgress(): void {
     if (this.duplex === undefined) return;
     this.liveness.asked();
     this.watchers.requestProgress();
   }
 
-  /** A watcher that was refused for this stream's token moves to another stream, which is opened with a new token. */
+  /** Discards the token after the server rejected a watcher for it. That watcher moves to another stream, which gets a new token. */
   dropToken(): void {
     this.attempts?.dropToken();
     this.tokenRefused = true;
@@ -176,22 +176,22 @@ export class WatchStream {
       try {
         await this.runOnce(attempts, endpoint, onAnswer);
       } catch (error) {
-        // A gRPC stream that was left on purpose only says that it was cancelled.
+        // After a deliberate cancel, the gRPC error only reports the cancellation, so use the saved reason.
         const cause: unknown = this.abandonedFor ?? error;
         if (this.messages === "whole" && isTooLarge(cause)) {
-          this.messages = "pieces";
+          this.messages = "fragments";
           continue;
         }
         this.messages = "whole";
         for (const watcher of this.watchers.all()) watcher.detached(cause);
-        // The back-off counts failures in a row, and a server that answered ends the row.
+        // Backoff counts consecutive failures, so a response from the server resets it.
         if (answered) attempts = fresh();
         await attempts.recover(endpoint, cause);
       }
     }
   }
 
-  /** One gRPC stream from its opening to its end, which is always an error. */
+  /** Runs one gRPC stream until it ends. Always throws. */
   private async runOnce(attempts: Attempts, endpoint: Endpoint, onAnswer: () => void): Promise<void> {
     const limits = this.messages === "whole" ? { responseBytesMax: wholeBytesMax } : {};
     const duplex = new CheckedProgress(await this.parts.calls.duplex(streamMethods.watch, attempts, endpoint, limits), {
@@ -224,7 +224,7 @@ export class WatchStream {
     throw new TransportError("the server ended the watch stream", { grpcStatus: Code.UNAVAILABLE, sent: true });
   }
 
-  /** On the connection that carries streams: another one to the same address may lead to another member. */
+  /** Calls Status on the connection that carries streams, because another connection to the same address may reach a different member. */
   private async statusAt(endpoint: Endpoint): Promise<StatusResponse> {
     const { context } = this.parts.calls;
     const { status } = maintenanceMethods;
@@ -235,9 +235,9 @@ export class WatchStream {
   }
 
   /**
-   * Before watchers go on, makes sure that the store still has what they have seen, and ends those that it has not. The connection
-   * is open already, so that a server which is replaced after this breaks it. Without a leader no read can tell; watchers that do
-   * without one are not kept waiting for that, and learn it when there is one.
+   * Before watchers resume, verifies that the store still has the history that they saw, and ends them if not. The connection is already
+   * open, so replacing the server after this check breaks the stream. The check needs a leader. Watchers that do not require one wait at
+   * most `confirmMs`, and the check finishes in the background.
    */
   private async checkPast(): Promise<void> {
     const { calls, options, timings } = this.parts;
@@ -293,7 +293,7 @@ export class WatchStream {
     if (this.watchers.size === 0) this.closer.abort();
   }
 
-  /** Leaves the current gRPC stream for another one. */
+  /** Cancels the current gRPC stream so that a new one is opened. */
   private abandon(cause: TransportError): void {
     this.abandonedFor ??= cause;
     this.duplex?.cancel();
@@ -304,14 +304,14 @@ export class WatchStream {
     if (this.watchers.awaitsCreated) {
       if (!this.liveness.isCreateOverdue) return;
       this.attempts?.renewToken();
-      return this.abandon(silent("left a watch unanswered"));
+      return this.abandon(silent("did not confirm a watch in time"));
     }
     if (this.liveness.isDead) return this.giveUp();
     const { tickMs, mutedAskMs, idleProgressMs } = this.parts.timings;
     const muted = this.watchers.isMuted();
     const pauseMs = !this.watchers.wantProgress ? idleProgressMs : muted ? mutedAskMs : tickMs / 2;
     if (!this.liveness.isDueAfter(pauseMs)) return;
-    // The server owes no answer while a watcher starts after the store's revision; a read tells whether that has moved.
+    // The server ignores progress requests while a watcher starts after the store's revision. Use a read to see if the store has caught up.
     if (muted) void this.readRevision();
     else this.requestProgress();
   }
@@ -319,10 +319,10 @@ export class WatchStream {
   private giveUp(): void {
     this.liveness.gaveUp();
     for (const watcher of this.watchers.all()) watcher.stale();
-    this.abandon(silent("has fallen silent"));
+    this.abandon(silent("stopped responding"));
   }
 
-  /** Asks for the store's revision by a read. If that fails, the next tick tries again. */
+  /** Gets the store's revision with a read. On failure, a later tick tries again. */
   private async readRevision(): Promise<void> {
     const [watcher] = this.watchers.all();
     if (this.readingRevision || watcher === undefined) return;
@@ -334,7 +334,8 @@ export class WatchStream {
       if (!this.watchers.isMuted()) this.requestProgress();
     } catch (error) {
       const { log } = this.parts.calls.context.settings;
-      if (!this.closer.signal.aborted) log({ level: "debug", message: "no revision for an idle watch", cause: error });
+      if (!this.closer.signal.aborted)
+        log({ level: "debug", message: "failed to read the revision for an idle watch", cause: error });
     } finally {
       this.readingRevision = false;
     }
@@ -342,18 +343,18 @@ export class WatchStream {
 }
 
 /**
- * Larger messages are asked for in fragments. Not all are, since etcd makes fragments in a time that grows with the square of their
- * events: for a history of many small ones it takes seconds of a processor, and such a history is smaller than this.
+ * Fragmentation is requested only after a message exceeds this size. etcd's fragmentation takes time quadratic in the number of events:
+ * seconds of CPU for a history of many small events, and such a history is below this limit.
  */
 const wholeBytesMax = 64 * 1024 * 1024;
 
-/** Whether a message was refused for its size, here and not by a server. */
+/** Whether the client, not the server, rejected a message as too large. */
 function isTooLarge(error: unknown): boolean {
   const refused = error instanceof TransportError && error.grpcStatus === Code.RESOURCE_EXHAUSTED;
   return refused && error.sent && statusName(error.message) === undefined;
 }
 
-/** A learner serves watches and refuses linearizable reads: at one that was named, nothing tells whether its history is the same. */
+/** A learner serves watches but rejects linearizable reads, so the history cannot be verified when the watch targets a learner. */
 function ignoreLearner(error: unknown): void {
   if (!isEtcdError(error, "NotSupportedForLearner")) throw error;
 }
@@ -362,19 +363,19 @@ function silent(what: string): TransportError {
   return new TransportError(`the server ${what}`, { grpcStatus: Code.UNAVAILABLE, sent: true });
 }
 
-/** A stream is asked so often before it is given up. */
+/** Minimum number of progress requests without a response before a stream counts as dead. */
 const questionsMin = 2;
-/** Where asking and reopening change nothing, as behind a grpc-proxy, `staleMs` is stretched up to this. */
+/** Maximum multiplier of `staleMs`. It grows when progress requests and reconnecting have no effect, as behind a grpc-proxy. */
 const staleFactorMax = 32;
 
-/** Tells a stream that has nothing to say from a dead one: by when it was heard, and what it was asked since. */
+/** Distinguishes an idle stream from a dead one, by the time of the last message and the progress requests sent since. */
 class LivenessCheck {
   private readonly timings: WatchTimings;
   private readonly clock: MonotonicClock;
   private heardMs: number;
   private askedMs: number;
   private createdMs = 0;
-  /** Questions since the stream was last heard. */
+  /** Progress requests sent since the last message. */
   private questions = 0;
   private staleFactor = 1;
 
@@ -385,7 +386,7 @@ class LivenessCheck {
     this.askedMs = this.heardMs;
   }
 
-  /** A gRPC stream was opened, or is read again after a pause. */
+  /** Resets the check when a gRPC stream is opened or resumes after a pause. */
   began(): void {
     this.heardMs = this.clock.now();
     this.askedMs = this.heardMs;
@@ -393,7 +394,8 @@ class LivenessCheck {
   }
 
   /**
-   * An answer to a create shows that the server is there; any other message, that it also sends what it is asked for.
+   * Records a message. A `created` response proves that the server is alive. Any other message also proves that it delivers events or
+   * progress.
    */
   heard(message: "created" | "news"): void {
     this.heardMs = this.clock.now();
@@ -406,33 +408,33 @@ class LivenessCheck {
     this.questions++;
   }
 
-  /** The question went to the store by a read, so that no answer is owed on the stream. */
+  /** Records a revision read, which expects no response on the stream. */
   askedElsewhere(): void {
     this.askedMs = this.clock.now();
   }
 
-  /** A create was sent, so that an answer is due. */
+  /** Records that a create request was sent. */
   created(): void {
     this.createdMs = this.clock.now();
   }
 
-  /** True if a create has been unanswered for too long. */
+  /** True if a create request has been pending for too long. */
   get isCreateOverdue(): boolean {
     return this.clock.now() - Math.max(this.heardMs, this.createdMs) >= this.timings.confirmMs;
   }
 
-  /** True if the last question was so long ago. */
+  /** True if the last progress request or revision read was at least `ms` ago. */
   isDueAfter(ms: number): boolean {
     return this.clock.now() - this.askedMs >= ms;
   }
 
-  /** True if the server has been silent for too long although it was asked more than once. */
+  /** True if the server has been silent for too long despite repeated progress requests. */
   get isDead(): boolean {
     const silentMs = this.clock.now() - this.heardMs;
     return this.questions >= questionsMin && silentMs >= this.timings.staleMs * this.staleFactor;
   }
 
-  /** The stream is given up. Should the next one be as silent, it was not the server's fault. */
+  /** Doubles the timeout after abandoning a stream. If the next stream is silent too, the server was not at fault. */
   gaveUp(): void {
     this.staleFactor = Math.min(staleFactorMax, this.staleFactor * 2);
   }

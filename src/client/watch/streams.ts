@@ -1,6 +1,6 @@
 /**
- * The watch streams of one client. Watchers share streams, up to a number on each; one that asks for it, or that would
- * hold up the others, has a stream of its own.
+ * The pool of a client's watch streams. Watchers share streams, up to a limit per stream. A watcher gets a dedicated stream if it requests
+ * one or would block the others.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/abort.js";
@@ -14,7 +14,7 @@ import type { ReadRange, StreamOptions, Watcher } from "./watcher.js";
 
 const pools = new WeakMap<ClientContext, WatchPool>();
 
-/** The pool of a client, made when it is first needed. It ends with the client. */
+/** Returns the client's pool, creating it on first use. The pool lives as long as the client. */
 export function poolOf({ context }: Calls): WatchPool {
   const known = pools.get(context);
   if (known !== undefined) return known;
@@ -27,26 +27,24 @@ export class WatchPool {
   private readonly calls: Calls;
   private readonly timings: WatchTimings;
   private readonly revisions: RevisionReader;
-  /** Streams that other watchers may join, by the options they were opened with. */
+  /** Streams that other watchers may join, keyed by their options. */
   private readonly shared = new Map<string, readonly WatchStream[]>();
 
   constructor(context: ClientContext, timings: WatchTimings = watchTimings) {
-    // Outside of every namespace: watchers of different ones share streams.
+    // Use no namespace, because watchers of different namespaces share streams.
     this.calls = new Calls(context);
     this.timings = timings;
     this.revisions = new RevisionReader(this.calls);
   }
 
-  /** Puts the watcher on a stream, which carries it until the watcher leaves. */
+  /** Adds the watcher to a stream, where it stays until it is removed. */
   assign(watcher: Watcher, kind: "shared" | "own", options: StreamOptions): WatchStream {
     const stream = kind === "own" ? this.open(kind, options) : this.sharedStream(options);
     stream.add(watcher);
     return stream;
   }
 
-  /**
-   * A header with the store's revision at some time after the call, see RevisionReader. `range` is as the wire has it.
-   */
+  /** Reads the store's current revision: see RevisionReader. `range` includes the namespace prefix. */
   now(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
     return this.revisions.read(range, options, signal);
   }
@@ -80,10 +78,10 @@ export class WatchPool {
   }
 }
 
-/** Turns "now" into a revision. Watchers that ask in the same turn share one linearizable read. */
+/** Resolves "now" to a revision. Watchers that are created synchronously together share one linearizable read. */
 class RevisionReader {
   private readonly calls: Calls;
-  /** Reads that were not sent yet: others may join them, as all they need is a read that comes after their call. */
+  /** Reads that have not been sent yet. Other callers can join them, since they only need a read that starts after their call. */
   private readonly unsent = new Map<string, SharedRead<ResponseHeader | undefined>>();
 
   constructor(calls: Calls) {
@@ -91,12 +89,12 @@ class RevisionReader {
   }
 
   /**
-   * A header with the store's revision at some time after the call; undefined if the client may not read the range.
-   * Rejects with an EtcdError when no server could be asked.
+   * Returns a header with the store's revision at some point after the call, or undefined if the client may not read the range. Rejects
+   * with an EtcdError if no server is reachable.
    */
   async read(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
     const { auth } = this.calls.context.settings;
-    // A user that may read one range may not read another, so with permissions each watcher asks for its own.
+    // Permissions differ by range, so with authentication each watcher reads its own range.
     if (auth !== undefined) return this.ask(range, options, signal);
     const key = keyOf(options);
     const unsent = this.unsent.get(key);
@@ -130,31 +128,31 @@ class RevisionReader {
   }
 }
 
-/** The same text for options that lead to the same endpoints with the same metadata. */
+/** Returns a string that is equal for options with the same routing and metadata. */
 function keyOf({ target, requireLeader, metadata }: StreamOptions): string {
   const parts = [target, requireLeader, metadata];
   return JSON.stringify(parts, (_, value: unknown) => (typeof value === "bigint" ? `${value}` : value));
 }
 
-/** One read whose answer several callers wait for. It is cancelled when the last of them has stopped waiting. */
+/** A read shared by several callers. It is cancelled when the last of them stops waiting. */
 class SharedRead<T> {
   private readonly controller = new AbortController();
   private readonly answer: Promise<T>;
   private waiting = 0;
 
-  /** `read` begins at once, and ends when its signal aborts. */
+  /** `read` starts immediately, and must stop when its signal aborts. */
   constructor(read: (signal: AbortSignal) => Promise<T>) {
     this.answer = read(this.controller.signal);
-    // All callers may have left when it fails.
+    // Avoid an unhandled rejection if all callers have stopped waiting.
     this.answer.catch(() => {});
   }
 
-  /** True once it was cancelled: no other caller can join. */
+  /** True once the read was cancelled, after which no caller can join. */
   get over(): boolean {
     return this.controller.signal.aborted;
   }
 
-  /** Settles as the answer does, or rejects with the signal's reason, whichever comes first. */
+  /** Settles with the read's result, or rejects with the signal's reason, whichever comes first. */
   join(signal: AbortSignal): Promise<T> {
     this.waiting++;
     return new Promise<T>((resolve, reject) => {
@@ -167,7 +165,7 @@ class SharedRead<T> {
       this.answer.then(resolve, reject).finally(() => undo?.());
       undo = onAbort(signal, () => {
         leave();
-        // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- what the signal says is the reason
+        // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- the abort reason is passed through unchanged
         reject(signal.reason);
       });
     });

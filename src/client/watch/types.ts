@@ -1,142 +1,148 @@
-/** The types of watching: watches, and what `follow` and `history` make of them. */
+/** Public types of `watch`, `follow` and `history`. */
 import type { Bytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import type { KeyValue, RevisionInput } from "../key-value.js";
 
-/**
- * What `watch` takes. `timeoutMs` bounds the wait until a server confirms the watch; a watch that was confirmed has no
- * deadline.
- */
+/** Options of `watch`. `timeoutMs` limits the wait for a server to confirm the watch. A confirmed watch has no deadline. */
 export interface WatchOptions extends CallOptions {
-  /** First revision to deliver; the next one after now if absent. */
+  /** First revision to deliver. Default: the revision after the current one. */
   readonly from?: RevisionInput | undefined;
-  /** Deliver what each event replaced, unless that is compacted; false if absent. */
+  /** Include the previous key-value in each event, unless it was compacted. Default: false. */
   readonly previous?: boolean | undefined;
-  /** Deliver only puts, or only deletes; both if absent. */
+  /** Deliver only puts or only deletes. Default: both. */
   readonly only?: "put" | "delete" | undefined;
-  /** Also deliver batches without events that say how far the watch has come; false if absent. */
+  /** Also deliver progress notifications, as batches without events. Default: false. */
   readonly progress?: boolean | undefined;
-  /** Events held for a slow reader before the overflow rule applies; so do 4 MiB of them. 4096 if absent. */
+  /** Maximum number of events buffered for a slow reader before `overflow` applies. The buffer is also limited to 4 MiB. Default: 4096. */
   readonly highWaterMark?: number | undefined;
   /**
-   * "pause", the default: the server is held back, and nothing is lost unless compaction passes the place the reader has
-   * reached. "error": the watch ends with a SlowConsumerError that says where to resume.
+   * The policy for a full buffer. "pause" (default): apply backpressure to the server. No events are lost unless compaction overtakes the
+   * reader. "error": end the watch with a SlowConsumerError, which has the revision to resume from.
    */
   readonly overflow?: "pause" | "error" | undefined;
-  /** Give up when no server could be reached for so long; for ever if absent. */
+  /** Fail the watch if no server is reachable for this long, in ms. Default: no limit. */
   readonly maxDisconnectedMs?: number | undefined;
 }
 /**
- * How a watch is. "stale": the server has fallen silent although it has been asked, and another is being looked for.
- * "disconnected": no server serves the watch at the moment. Both pass by themselves.
+ * The state of a watch. "stale": the server stopped responding to progress requests, and the watch is failing over. "disconnected": no
+ * server is currently serving the watch. The watch recovers from both automatically.
  */
 export type WatchState = "starting" | "live" | "catching-up" | "stale" | "disconnected" | "closed";
-/** One or more whole revisions, in order. `revision` is the last one it covers. */
+/** The events of one or more complete revisions, in order. */
 export interface WatchBatch<V> {
-  /** The last revision it covers: a watch from the next one goes on behind it. */
+  /** The last revision that the batch covers. To continue after the batch, watch from `revision + 1n`. */
   readonly revision: bigint;
-  /** What happened, in order. */
+  /** The events, in order. */
   readonly events: WatchEvent<V>[];
-  /** True if it has no events, and only says how far the watch has come. */
+  /** True for a progress notification, which has no events. */
   readonly progress: boolean;
 }
-/** One change of one key. */
+/** A change to one key. */
 export type WatchEvent<V> =
   | {
       readonly type: "put";
-      /** The key as this put left it. */
+      /** The key-value after the put. */
       readonly kv: KeyValue<V>;
-      /** True if the key was not there before. */
+      /** True if the put created the key. */
       readonly created: boolean;
-      /** What was replaced; only if `previous` was asked for, and it is not compacted. */
+      /** The replaced key-value. Present only if the `previous` option is set and the value was not compacted. */
       readonly previous?: KeyValue<V>;
     }
   | {
       readonly type: "delete";
       /** The key as UTF-8 text. */
       readonly key: string;
-      /** The key as it was stored. */
+      /** The key as raw bytes. */
       readonly keyBytes: Bytes;
       /** The revision of the delete. */
       readonly modRevision: bigint;
-      /** What was deleted; only if `previous` was asked for, and it is not compacted. */
+      /** The deleted key-value. Present only if the `previous` option is set and the value was not compacted. */
       readonly previous?: KeyValue<V>;
     };
-/** When a revision was made, and through whom, as far as the server knows. */
+/** The timestamp and origin of a revision, if the server recorded them. */
 export interface Moment {
-  /** By the leader's clock: to the millisecond, up to 20 ms early under load, and to the second after compaction or from an older litecd. */
+  /**
+   * The time by the leader's clock. It has millisecond precision and may be up to 20 ms early under load. The precision is one second after
+   * compaction or with an older litecd.
+   */
   readonly time?: Date;
-  /** True if that clock was wrong, as far as later times tell. */
+  /** True if later timestamps show that the leader's clock was wrong. */
   readonly uncertain?: true;
-  /** Who was logged in. */
+  /** The authenticated user who made the change. */
   readonly user?: string;
-  /** The lease that has ended, and has taken its keys with it. */
+  /** The id of the lease whose end deleted the key. */
   readonly expired?: bigint;
 }
-/** What `history` takes. `timeoutMs` bounds each wait for a server, not the whole history. */
+/** Options of `history`. `timeoutMs` limits each wait for a server, not the whole iteration. */
 export type HistoryOptions = Omit<CallOptions, "retry">;
 /**
- * One change of a key, or where compaction cut: what was changed before that revision is gone, but for the value that the key had
- * then, which comes next.
+ * A change to a key, or a compaction marker. Changes before the marker's revision are lost. If the key existed at that revision, its value
+ * follows the marker.
  */
 export type Change<V> =
   | (WatchEvent<V> & Moment)
   | {
       readonly type: "compacted";
-      /** The oldest revision that is left. */
+      /** The oldest revision that is still available. */
       readonly revision: bigint;
     };
 /**
- * A watch. It runs from the moment it is made, whether or not anyone reads it, and has to be closed. Iterators share
- * one queue; breaking out of a loop leaves the watch open and the next loop goes on behind the last batch (`events()`:
- * behind the batch of the last event). Closing the watch, or the client, ends every loop; what was received before is
- * still read. A loop rejects with a CompactedError when history that was not delivered is gone, with a HistoryReplacedError when
- * the store has another history than the watch has seen, with a SlowConsumerError if `overflow` asks for it, and with the server's
- * refusal; the watch is then closed. If a codec throws, the loop rejects with that, and the batch stays unread.
+ * A watch. It runs from creation, even if it is not read, and must be closed.
+ *
+ * All iterators share one queue. Breaking out of a loop leaves the watch open, and the next loop continues after the last batch (for
+ * `events()`, after the batch of the last event). Closing the watch or the client ends every loop once the buffered events are read.
+ *
+ * A loop rejects, and the watch is closed, with:
+ *
+ * - CompactedError if undelivered history was compacted.
+ * - HistoryReplacedError if the store's history differs from the history that the watch has seen.
+ * - SlowConsumerError if the buffer is full and `overflow` is "error".
+ * - The server's error if the server rejects the watch.
+ *
+ * If a codec throws, the loop rejects with that error and the batch stays unread.
  */
 export interface Watch<V> extends AsyncIterable<WatchBatch<V>>, AsyncDisposable {
-  /** The first revision this watch covers, once a server has confirmed it. */
+  /** Resolves with the watch's first revision once a server has confirmed the watch. */
   readonly started: Promise<bigint>;
-  /** A new watch from here would deliver exactly what this one has not. 0n until a watch from now knows when now is. */
+  /**
+   * The revision at which a new watch would deliver exactly the events that this one has not. Without `from`, it is 0n until the current
+   * revision is known.
+   */
   readonly resumeRevision: bigint;
-  /** Whether a server serves the watch at this moment. */
+  /** The current state of the watch. */
   readonly state: WatchState;
-  /** The same, event by event. Batches without events are left out. */
+  /** Iterates over individual events instead of batches. Skips batches without events. */
   events(): AsyncIterable<WatchEvent<V>>;
-  /** Resolves with a revision up to which everything was received. */
+  /** Resolves with a revision up to which all events have been received. */
   requestProgress(options?: CallOptions): Promise<bigint>;
-  /** Ends the watch, and every loop over it. */
+  /** Closes the watch and ends every loop over it. */
   close(): Promise<void>;
 }
 
-/** What `follow` takes. `timeoutMs` bounds each wait for a server. */
+/** Options of `follow`. `timeoutMs` limits each wait for a server. */
 export interface FollowOptions extends Omit<WatchOptions, "from"> {
-  /**
-   * Whether history that is gone, by a compaction or because the store has another one, is made good by a new snapshot, which is
-   * the default, or ends the loop.
-   */
+  /** The policy if the required history was compacted or replaced. "resync" (default) yields a new snapshot, and "throw" rejects. */
   readonly onCompacted?: "resync" | "throw" | undefined;
-  /** Most keys read with one request while a snapshot is taken; 512 if absent. */
+  /** Maximum number of keys per request when loading a snapshot. Default: 512. */
   readonly pageSize?: number | undefined;
 }
 /**
- * All keys of the range at one revision, by their text (keys that are no UTF-8 may share one). `resync` is true for one
- * that replaces what was followed so far: keys that are not in it are gone.
+ * All keys of the range at one revision. If `resync` is true, the snapshot replaces all earlier state: keys that it lacks no longer exist.
  */
 export interface Snapshot<V> {
   readonly kind: "snapshot";
-  /** The revision that it shows. */
+  /** The revision of the snapshot. */
   readonly revision: bigint;
-  /** The keys by their text, in their order. */
+  /** The key-values in key order, indexed by the key as UTF-8 text. Keys that are not valid UTF-8 may collide. */
   readonly kvs: ReadonlyMap<string, KeyValue<V>>;
-  /** Whether it replaces an earlier one. */
+  /** Whether the snapshot replaces an earlier one. */
   readonly resync: boolean;
 }
-/** What changed since the last snapshot or delta, in order; no events if it only says how far the follower has come. */
+/** The changes since the previous snapshot or delta. A progress notification has no events. */
 export interface Delta<V> {
   readonly kind: "delta";
-  /** The last revision it covers. */
+  /** The last revision that the delta covers. */
   readonly revision: bigint;
-  /** What happened, in order. */
+  /** The events, in order. */
   readonly events: WatchEvent<V>[];
 }

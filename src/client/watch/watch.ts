@@ -1,28 +1,25 @@
 /**
- * Watches with typed events, and how watches work.
+ * Implements the public `Watch` with decoded events. This comment is also the overview of the watch layers.
  *
- * One session a watch, few streams a client. Each watch has a `WatchSession` (session.ts), which lasts from its start
- * to its end. The session is one of the watchers on a `WatchStream` (stream.ts): a gRPC stream that is opened again, on
- * another endpoint if need be, whenever it breaks or its server falls silent. A `WatchPool` (streams.ts) puts watchers
- * with the same target and metadata on the same stream, up to 128 on each. A shared stream never waits for a reader,
- * since that would hold up its other watchers. A watcher moves to a stream of its own when its reader is too slow, or
- * when it keeps the server from telling the others how far they have come. The own stream is read at the reader's pace,
- * and HTTP/2's flow control holds the server back.
+ * Sessions and streams. Each watch has one `WatchSession` (resumable-session.ts) for its whole lifetime. The session is one of the watchers
+ * on a `WatchStream` (reconnecting-stream.ts), a gRPC stream that reconnects, to another endpoint if necessary, when it breaks or its
+ * server stops responding. A `WatchPool` (stream-pool.ts) puts up to 128 watchers with the same target and metadata on one stream. A shared
+ * stream never waits for a reader, since that would block its other watchers. A watcher moves to a dedicated stream if its reader is too
+ * slow, or if it prevents the server from sending progress to the others. A dedicated stream is read at the reader's pace, and HTTP/2 flow
+ * control applies backpressure to the server.
  *
- * One position a watch. A `Bookmark` (order.ts) has the revision that the watch needs next, and keeps it over broken
- * streams. It moves behind every event that is passed on, and behind the revision of a progress message if that
- * certainly speaks for this watcher; it never moves back. A watch from "now" reads the store's revision first, so that
- * its start is a fixed revision before any stream can break. Old versions of etcd report progress ahead of events; `CheckedProgress`
- * (checked-progress.ts) holds it back.
+ * Position. A `ResumePosition` (resume-position.ts) holds the next revision that the watch needs, across reconnects. It advances past every
+ * delivered event, and past a progress message that certainly covers this watcher. It never moves backward. A watch from "now" first reads
+ * the store's revision, so that its start is fixed before any stream can break. Old versions of etcd report progress ahead of events, so
+ * `CheckedProgress` (checked-progress.ts) delays those messages.
  *
- * A position means something in one history only. Before watchers go on after an outage, their stream makes sure that the store still
- * has what they have seen (`Past`, past.ts), and ends those whose history was replaced with a HistoryReplacedError.
+ * A position is only valid in one history. Before watchers resume after an outage, their stream verifies that the store still has the
+ * history that they saw (`ObservedHistory`, restore-detection.ts). If not, it ends them with a HistoryReplacedError.
  *
- * Nothing is lost, because each new stream asks for the history from the position on. If that was compacted, the watch
- * ends with a CompactedError instead of leaving a gap. Nothing is repeated, because events below the position are
- * dropped. No revision is split, because fragments are joined to whole revisions first (`Fragments`), and one that a
- * broken stream left incomplete has not moved the position: the next stream sends it again, whole. What was passed on
- * and not read yet waits in the session's `WatchInbox` (inbox.ts), in bounded memory.
+ * Guarantees. No event is lost, because each new stream starts at the position. If that revision was compacted, the watch ends with a
+ * CompactedError instead of skipping events. No event is repeated, because events below the position are dropped. No revision is split,
+ * because fragments are first reassembled (`FragmentAssembler`). A revision that a broken stream left incomplete does not advance the
+ * position, so the next stream sends all of it again. Unread events are buffered in the session's bounded `WatchInbox` (inbox.ts).
  */
 import type * as wire from "../../../proto/gen/etcd/kv.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
@@ -39,10 +36,10 @@ import { type KeyRange, wireRange } from "../ranges.js";
 import { WatchSession } from "./session.js";
 import type { Watch, WatchBatch, WatchEvent, WatchOptions, WatchState } from "./types.js";
 
-/** How often an answer to a progress request is waited for before asking again. */
+/** How long to wait for a progress response before repeating the request. */
 const askAgainMs = 500;
 
-/** The watch runs from the call on, whether or not it is read. */
+/** Starts a watch, which runs immediately, even if it is not read. */
 export function startWatch<V>(
   view: { readonly calls: Calls; readonly codec: Codec<V> },
   range: KeyRange,
@@ -90,7 +87,7 @@ class TypedWatch<V> implements Watch<V> {
     return new Reader(() => this.read(), this.session);
   }
 
-  /** Each loop takes one batch at a time out of the inbox, so that another loop goes on with the next. */
+  /** Each loop takes one batch at a time from the inbox, so that another loop continues with the next batch. */
   events(): AsyncIterable<WatchEvent<V>> {
     const iterator = (): AsyncIterator<WatchEvent<V>> => {
       let events: readonly WatchEvent<V>[] = [];
@@ -115,7 +112,7 @@ class TypedWatch<V> implements Watch<V> {
     const time = { timeoutMs: options.timeoutMs ?? settings.timeoutMs, endless: false };
     const scope = new CallScope(settings.clock, time, signals);
     try {
-      // A server that is still catching up drops the question, so it is asked again.
+      // A server that is still catching up drops progress requests, so repeat the request.
       while (scope.remainingMs() > 0 && !scope.signal.aborted && this.session.state !== "closed") {
         const answer = this.session.progress(Math.min(askAgainMs, scope.remainingMs()));
         this.session.requestProgress();
@@ -136,11 +133,11 @@ class TypedWatch<V> implements Watch<V> {
     await this.close();
   }
 
-  /** The next batch if it has arrived. */
+  /** Returns the next batch, or undefined if none is buffered. */
   private read(): WatchBatch<V> | undefined {
     const response = this.session.inbox.peek();
     if (response === undefined) return undefined;
-    // A message that cannot be turned into a batch stays unread.
+    // Decode before removing the message, so that it stays unread if the codec throws.
     const batch = this.batch(response);
     this.session.inbox.shift();
     return batch;
@@ -171,10 +168,7 @@ class TypedWatch<V> implements Watch<V> {
   }
 }
 
-/**
- * Iterates over what `read` finds in the session's inbox. Not a generator, which would wait two turns of the microtask
- * queue for each item that has arrived already.
- */
+/** Iterates over the items that `read` takes from the session's inbox. A generator would add two microtask ticks for each buffered item. */
 class Reader<T> implements AsyncIterator<T> {
   private readonly read: () => T | undefined;
   private readonly session: WatchSession;
@@ -202,14 +196,19 @@ class Reader<T> implements AsyncIterator<T> {
   }
 }
 
-/** `ended`: the watch or the client ended, unless time ran out; otherwise the caller's signal aborted. */
+/** `ended` is true if the watch or client was closed or the request timed out, and false if the caller's signal aborted. */
 function progressFailure(scope: CallScope, ended: boolean): EtcdError {
   const timedOut = !scope.signal.aborted && scope.remainingMs() === 0;
-  return new EtcdError(timedOut ? `no progress within ${scope.timeoutMs} ms` : "the watch ended before it progressed", {
-    code: timedOut ? "TimedOut" : ended ? "ClientClosed" : "Aborted",
-    grpcStatus: timedOut ? Code.DEADLINE_EXCEEDED : Code.CANCELLED,
-    outcome: "not-applied",
-    retryable: timedOut,
-    cause: ended ? undefined : scope.signal.reason,
-  });
+  return new EtcdError(
+    timedOut
+      ? `progress request timed out after ${scope.timeoutMs} ms`
+      : "the watch ended before a progress response arrived",
+    {
+      code: timedOut ? "TimedOut" : ended ? "ClientClosed" : "Aborted",
+      grpcStatus: timedOut ? Code.DEADLINE_EXCEEDED : Code.CANCELLED,
+      outcome: "not-applied",
+      retryable: timedOut,
+      cause: ended ? undefined : scope.signal.reason,
+    },
+  );
 }

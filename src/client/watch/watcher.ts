@@ -1,45 +1,45 @@
-/** What a watch stream asks of the watchers it carries, and what it is opened with. */
+/** The interface between a watch stream and its watchers, and the options of a stream. */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Coverage } from "./order.js";
 import type { Past } from "./past.js";
 
-/** A watcher, as its stream sees it. None of these throws. */
+/** The callbacks and state that a stream needs from a watcher. No method throws. */
 export interface Watcher {
-  /** The create request from where the watcher stands. */
+  /** Returns the create request for the watcher's current position. */
   createRequest(): rpc.WatchCreateRequest;
   confirmed(response: rpc.WatchResponse): void;
-  /** A whole message with events or progress. */
+  /** Receives a reassembled message with events or progress. */
   receive(response: rpc.WatchResponse, coverage: Coverage): void;
-  /** The server refused or cancelled the watcher, which has left the stream by that. */
+  /** The server rejected or cancelled the watcher, which is no longer on the stream. */
   canceled(response: rpc.WatchResponse): void;
-  /** The stream broke, or was left, and will be opened again. */
+  /** The gRPC stream broke or was abandoned, and will be reopened. */
   detached(cause: unknown): void;
-  /** The server has fallen silent; the stream is about to be opened elsewhere. */
+  /** The server stopped responding, and the stream is about to fail over. */
   stale(): void;
-  /** The stream broke and will not be opened again. */
+  /** The stream failed permanently. */
   failed(error: unknown): void;
-  /** Resolves when the reader can take more; undefined if it can take more at once. */
+  /** Returns a promise that resolves when the reader has buffer capacity, or undefined if it already has. */
   room(): Promise<void> | undefined;
-  /** The store has come at least this far, as another call saw it. */
+  /** Records that the store has reached `revision`, as observed by another call. */
   heardOf(revision: bigint): void;
-  /** The store has another past than the one that the watcher goes on from. `revision` is the store's; 0n if not known. */
+  /** The store's history differs from the one that the watcher was following. `revision` is the store's revision, or 0n if unknown. */
   uprooted(revision: bigint): void;
-  /** What was seen before the watcher came to the stream. */
+  /** The history observed before the watcher joined the stream. */
   readonly past: Past;
-  /** True from the end of a gRPC stream that carried it until the next one has confirmed it. */
+  /** True from the end of the watcher's gRPC stream until the next stream confirms the watcher. */
   readonly isReturning: boolean;
   readonly range: ReadRange;
-  /** True while a caller waits to learn how far the watcher has come. */
+  /** True while a caller is waiting for progress. */
   readonly wantsProgress: boolean;
-  /** True while it may have history to catch up with. */
+  /** True while the watcher may still be catching up on history. */
   readonly isCatchingUp: boolean;
-  /** True while the server may not have reached the watcher's start: it then answers no progress request. */
+  /** True while the server may not have reached the watcher's start revision, in which case it ignores progress requests. */
   readonly serverMayBeSilent: boolean;
 }
 
-/** A range as the wire has it. */
+/** A range in wire form, including the namespace prefix. */
 export type ReadRange = Pick<rpc.RangeRequest, "key" | "rangeEnd">;
 
-/** What a stream is opened with; watchers that differ in this cannot share one. */
+/** The options that a stream is opened with. Only watchers with the same options can share a stream. */
 export type StreamOptions = Pick<CallOptions, "target" | "requireLeader" | "metadata">;
