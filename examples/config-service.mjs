@@ -1,16 +1,15 @@
 /**
- * Configuration that programs take over while they run, with its history and a way back. A value that does not fit changes
- * nothing, whoever wrote it.
+ * Configuration with hot reload, history and rollback. A running program ignores an invalid value, whichever client wrote it.
  *
- *   npx --no -- litecd                               # in one terminal: the store
- *   node config-service.mjs run                      # in another: a program that follows its configuration
- *   node config-service.mjs set requestsMax 50       # in a third: changes one setting, and leaves the others
- *   node config-service.mjs set requestsMax many     # refused, and never written
- *   npx --no -- litectl put config/server garbage    # written by somebody else: the program keeps what it has
- *   node config-service.mjs history                  # what it was, and at which revision
- *   node config-service.mjs back REVISION            # makes it that again
+ *   npx --no -- litecd                               # terminal 1: start the server
+ *   node config-service.mjs run                      # terminal 2: run a program that reloads its configuration
+ *   node config-service.mjs set requestsMax 50       # terminal 3: change one setting
+ *   node config-service.mjs set requestsMax many     # rejected before it is written
+ *   npx --no -- litectl put config/server garbage    # bypasses validation; the program keeps its last valid value
+ *   node config-service.mjs history                  # list earlier values and their revisions
+ *   node config-service.mjs rollback REVISION        # restore an earlier value
  *
- * ETCDCTL_ENDPOINTS says where the store is, if not at 127.0.0.1:2379.
+ * Set ETCDCTL_ENDPOINTS if the server is not at 127.0.0.1:2379.
  */
 import { createClient, isEtcdError, optionsFromEnv, utf8 } from "litecd";
 
@@ -20,51 +19,51 @@ const key = "config/server";
 const defaults = /** @type {Config} */ ({ logLevel: "info", requestsMax: 100 });
 const logLevels = ["debug", "info", "error"];
 
-/** The value, if it is a configuration. Otherwise throws what is wrong, in words for whoever wrote it. @returns {Config} */
-function checked(/** @type {any} */ value) {
+/** Returns the value if it is a valid configuration, and throws a TypeError otherwise. @returns {Config} */
+function validate(/** @type {any} */ value) {
   const { logLevel, requestsMax, ...others } = Object(value);
   const [unknown] = Object.keys(others);
-  if (unknown !== undefined) throw new TypeError(`there is no setting "${unknown}", but logLevel and requestsMax`);
+  if (unknown !== undefined) throw new TypeError(`unknown setting "${unknown}": use logLevel or requestsMax`);
   if (!logLevels.includes(logLevel))
-    throw new TypeError(`logLevel is one of ${logLevels.join(", ")}, not "${logLevel}"`);
+    throw new TypeError(`logLevel must be one of ${logLevels.join(", ")}, not "${logLevel}"`);
   if (!Number.isInteger(requestsMax) || requestsMax < 1) {
-    throw new TypeError(`requestsMax is a whole number from 1 on, not "${requestsMax}"`);
+    throw new TypeError(`requestsMax must be a positive integer, not "${requestsMax}"`);
   }
   return { logLevel, requestsMax };
 }
 
-/** Checks both ways: what this program writes, and what it reads. @type {import("litecd").Codec<Config>} */
+/** Validates values on both write and read. @type {import("litecd").Codec<Config>} */
 const codec = {
-  encode: (config) => utf8.encode(JSON.stringify(checked(config))),
-  decode: (bytes) => checked(JSON.parse(utf8.decode(bytes))),
+  encode: (config) => utf8.encode(JSON.stringify(validate(config))),
+  decode: (bytes) => validate(JSON.parse(utf8.decode(bytes))),
 };
 
-const [, , command = "", ...words] = process.argv;
+const [, , command = "", ...args] = process.argv;
 const client = createClient(optionsFromEnv());
 const configs = client.as(codec);
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => void client.close());
 
-/** A program that is configured: it goes on with the last good value. */
+/** Follows the configuration, and keeps the last valid value. */
 async function run() {
   let current = defaults;
-  const take = (/** @type {import("litecd").KeyValue<Config> | undefined} */ stored) => {
+  const apply = (/** @type {import("litecd").KeyValue<Config> | undefined} */ stored) => {
     try {
-      // A value that cannot be decoded throws when it is read.
+      // Accessing `value` throws if it cannot be decoded.
       current = stored?.value ?? defaults;
-      console.log(`in force: ${JSON.stringify(current)}`);
+      console.log(`active: ${JSON.stringify(current)}`);
     } catch (error) {
-      console.log(`refused: ${reason(error)}; still in force: ${JSON.stringify(current)}`);
+      console.log(`rejected: ${formatError(error)}; still active: ${JSON.stringify(current)}`);
     }
   };
   for await (const step of configs.follow(key)) {
-    if (step.kind === "snapshot") take(step.kvs.get(key));
-    else for (const event of step.events) take(event.type === "put" ? event.kv : undefined);
+    if (step.kind === "snapshot") apply(step.kvs.get(key));
+    else for (const event of step.events) apply(event.type === "put" ? event.kv : undefined);
   }
 }
 
-/** Changes one setting, also while others change other ones. */
+/** Changes one setting without overwriting concurrent changes to the others. */
 async function set() {
-  const [name = "", text = ""] = words;
+  const [name = "", text = ""] = args;
   const value = /^\d+$/.test(text) ? Number(text) : text;
   const written = await configs.update(key, (config = defaults) => ({ ...config, [name]: value }));
   console.log(`revision ${written.modRevision}: ${JSON.stringify(written.value)}`);
@@ -72,43 +71,43 @@ async function set() {
 
 async function history() {
   for await (const change of configs.history(key)) {
-    if (change.type === "compacted") console.log("what was before is forgotten");
-    else if (change.type === "delete") console.log(`revision ${change.modRevision}: removed`);
-    else console.log(`revision ${change.kv.modRevision}: ${shown(change.kv)}`);
+    if (change.type === "compacted") console.log("earlier history was compacted");
+    else if (change.type === "delete") console.log(`revision ${change.modRevision}: deleted`);
+    else console.log(`revision ${change.kv.modRevision}: ${formatEntry(change.kv)}`);
   }
 }
 
 /** @param {import("litecd").KeyValue<Config>} stored */
-function shown(stored) {
+function formatEntry(stored) {
   try {
     return JSON.stringify(stored.value);
   } catch (error) {
-    return `no configuration: ${reason(error)}`;
+    return `invalid configuration: ${formatError(error)}`;
   }
 }
 
-/** Writes what was in force at a revision, unless somebody changes the configuration at this moment. */
-async function back() {
-  if (!/^[1-9]\d*$/.test(words[0] ?? "")) throw new Error("say to which revision: history lists them");
-  const revision = BigInt(words[0] ?? "");
+/** Restores the value from an earlier revision. Fails if the configuration changes concurrently. */
+async function rollback() {
+  if (!/^[1-9]\d*$/.test(args[0] ?? "")) throw new Error("rollback needs a revision: run history to list them");
+  const revision = BigInt(args[0] ?? "");
   const old = await configs.get(key, { revision });
-  if (old === undefined) throw new Error(`nothing was configured at revision ${revision}`);
-  const present = await configs.get(key);
-  const { header } = await configs.put(key, old.value, { ifRevision: present?.modRevision ?? 0n });
+  if (old === undefined) throw new Error(`no configuration existed at revision ${revision}`);
+  const current = await configs.get(key);
+  const { header } = await configs.put(key, old.value, { ifRevision: current?.modRevision ?? 0n });
   console.log(`revision ${header.revision}: ${JSON.stringify(old.value)}`);
 }
 
-/** The client's error names the key; what is wrong with the value is its cause. */
-function reason(/** @type {unknown} */ error) {
+/** A DecodeError's message identifies the key, and its cause describes the problem with the value. */
+function formatError(/** @type {unknown} */ error) {
   return isEtcdError(error, "Decode") ? `${error.message}: ${String(error.cause)}` : String(error);
 }
 
-const act = { run, set, history, back }[command];
+const action = { run, set, history, rollback }[command];
 try {
-  if (act === undefined) throw new Error("say what to do: run, set NAME VALUE, history, or back REVISION");
-  await act();
+  if (action === undefined) throw new Error("expected a command: run, set NAME VALUE, history or rollback REVISION");
+  await action();
 } catch (error) {
-  console.error(reason(error));
+  console.error(formatError(error));
   process.exitCode = 1;
 } finally {
   await client.close();

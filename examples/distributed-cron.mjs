@@ -1,31 +1,31 @@
 /**
- * A job that runs on time, once, however many machines are told to run it.
+ * A scheduled job that runs at most once per interval, however many machines run the scheduler.
  *
- *   npx --no -- litecd                        # in one terminal: the store
- *   node distributed-cron.mjs 2               # in others: every two seconds; start several
+ *   npx --no -- litecd                        # terminal 1: start the server
+ *   node distributed-cron.mjs 2               # other terminals: start several runners with an interval of 2 s
  *
- * Each beat of the clock has a key. The process that writes it first runs the job; all others see that it is there. The keys go
- * away with a lease. ETCDCTL_ENDPOINTS says where the store is, if not at 127.0.0.1:2379.
+ * Each tick of the schedule has a key. The process that creates the key runs the job, and the others skip that tick. A lease deletes
+ * old keys. Set ETCDCTL_ENDPOINTS if the server is not at 127.0.0.1:2379.
  */
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { createClient, isEtcdError, optionsFromEnv } from "litecd";
 
-const [, , every = "60"] = process.argv;
-const intervalMs = Number(every) * 1_000;
-if (!(intervalMs > 0)) throw new TypeError(`"${every}" is no number of seconds`);
-/** How long a beat is remembered: longer than clocks differ. */
-const rememberedSeconds = Math.ceil(intervalMs / 1_000) + 60;
+const [, , interval = "60"] = process.argv;
+const intervalMs = Number(interval) * 1_000;
+if (!(intervalMs > 0)) throw new TypeError(`invalid interval "${interval}": use a positive number of seconds`);
+/** TTL of a tick's key. It must exceed the clock skew between the machines. */
+const claimTtlSeconds = Math.ceil(intervalMs / 1_000) + 60;
 
-const me = `runner ${process.pid}`;
+const runnerId = `runner ${process.pid}`;
 const stopping = new AbortController();
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stopping.abort());
 const client = createClient(optionsFromEnv());
 
-/** True for one of all who ask. */
-async function claim(/** @type {number} */ beat) {
-  const lease = await client.leases.grant(rememberedSeconds, { keepAlive: false });
+/** Returns true for only one process per tick. */
+async function claim(/** @type {number} */ tick) {
+  const lease = await client.leases.grant(claimTtlSeconds, { keepAlive: false });
   try {
-    await client.put(`cron/report/${beat}`, me, { ifAbsent: true, lease, retry: "idempotent" });
+    await client.put(`cron/report/${tick}`, runnerId, { ifAbsent: true, lease, retry: "idempotent" });
     return true;
   } catch (error) {
     await lease.revoke();
@@ -34,16 +34,16 @@ async function claim(/** @type {number} */ beat) {
   }
 }
 
-for (let beat = Math.ceil(Date.now() / intervalMs); ; beat++) {
-  await pause(Math.max(0, beat * intervalMs - Date.now()), undefined, { signal: stopping.signal }).catch(
+for (let tick = Math.ceil(Date.now() / intervalMs); ; tick++) {
+  await sleep(Math.max(0, tick * intervalMs - Date.now()), undefined, { signal: stopping.signal }).catch(
     () => undefined,
   );
   if (stopping.signal.aborted) break;
   try {
-    if (await claim(beat)) console.log(`${me}: beat ${beat}`);
+    if (await claim(tick)) console.log(`${runnerId}: tick ${tick}`);
   } catch (error) {
-    // Whether somebody runs it is open; the next beat comes.
-    console.error(`${me}: beat ${beat} failed: ${String(error)}`);
+    // Another process may or may not have run the job. Continue with the next tick.
+    console.error(`${runnerId}: tick ${tick} failed: ${String(error)}`);
   }
 }
 await client.close();

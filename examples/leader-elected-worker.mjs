@@ -1,24 +1,24 @@
 /**
- * Work that only one process may do, and another one goes on with: the leader keeps the sum of all orders, the others stand by.
+ * A worker with leader election and failover. The leader maintains the sum of all orders, and the other processes stand by.
  *
- *   npx --no -- litecd                        # in one terminal: the store
- *   node leader-elected-worker.mjs            # in others; start several, and stop the one that leads
- *   npx --no -- litectl put orders/1 20       # orders, which change the sum
+ *   npx --no -- litecd                        # terminal 1: start the server
+ *   node leader-elected-worker.mjs            # other terminals: start several workers, then stop the leader
+ *   npx --no -- litectl put orders/1 20       # add an order, which changes the sum
  *   npx --no -- litectl get report/sum
  *
- * The sum is written in a transaction that only succeeds while this process still leads: one that was suspended, and wakes up
- * deposed, writes nothing. ETCDCTL_ENDPOINTS says where the store is, if not at 127.0.0.1:2379.
+ * The transaction that writes the sum succeeds only while this process is the leader. A process that lost its leadership while it was
+ * paused therefore writes nothing. Set ETCDCTL_ENDPOINTS if the server is not at 127.0.0.1:2379.
  */
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { createClient, op, optionsFromEnv } from "litecd";
 import { campaign } from "litecd/concurrency";
 
-const me = `worker ${process.pid}`;
+const workerId = `worker ${process.pid}`;
 const stopping = new AbortController();
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stopping.abort());
 const client = createClient(optionsFromEnv());
 
-/** Works until this process stops leading, or stops. @param {import("litecd/concurrency").Leadership} leadership */
+/** Updates the sum until leadership is lost or the process stops. @param {import("litecd/concurrency").Leadership} leadership */
 async function work(leadership) {
   const signal = AbortSignal.any([leadership.signal, stopping.signal]);
   /** @type {Map<string, number>} */
@@ -31,32 +31,32 @@ async function work(leadership) {
         else orders.delete(event.key);
       }
     }
-    const sum = [...orders.values()].reduce((before, amount) => before + amount, 0);
+    const sum = [...orders.values()].reduce((total, amount) => total + amount, 0);
     const { succeeded } = await client.txn({ if: [leadership.guard()], then: [op.put("report/sum", String(sum))] });
-    if (succeeded) console.log(`${me}: the sum is ${sum}`);
+    if (succeeded) console.log(`${workerId}: the sum is ${sum}`);
   }
 }
 
-/** Waits until this process leads, and works; rejects when that ends. */
+/** Campaigns, and then works as the leader. Rejects when the leadership ends. */
 async function lead() {
-  const leadership = await campaign(client, "elections/worker", me, { ttl: 5, signal: stopping.signal });
+  const leadership = await campaign(client, "elections/worker", workerId, { ttl: 5, signal: stopping.signal });
   try {
-    console.log(`${me} leads`);
+    console.log(`${workerId} is the leader`);
     await work(leadership);
   } finally {
     await leadership.release();
   }
 }
 
-console.log(`${me} stands by`);
+console.log(`${workerId} is on standby`);
 while (!stopping.signal.aborted) {
   try {
     await lead();
   } catch (error) {
     if (stopping.signal.aborted) break;
-    console.error(`${me}: ${String(error)}; once more`);
-    await pause(100);
+    console.error(`${workerId}: ${String(error)}; retrying`);
+    await sleep(100);
   }
 }
 await client.close();
-console.log(`${me} has resigned`);
+console.log(`${workerId} has stopped`);

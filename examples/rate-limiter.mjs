@@ -1,12 +1,13 @@
 /**
- * A limit that many servers keep together: so many requests of one caller in each window of time, whichever server is asked.
+ * A fixed-window rate limiter. Several HTTP servers share one request limit per caller.
  *
- *   npx --no -- litecd                        # in one terminal: the store
- *   node rate-limiter.mjs 5 10                # in another: five requests in ten seconds; start several, they print their ports
+ *   npx --no -- litecd                        # terminal 1: start the server
+ *   node rate-limiter.mjs 5 10                # other terminals: allow 5 requests per 10 s; each process prints its port
  *   curl -i 'http://127.0.0.1:PORT/?caller=alice'
  *
- * The count of a window is the version of its key: each put adds one, and only happens below the limit. The key's lease
- * ends with the window. ETCDCTL_ENDPOINTS says where the store is, if not at 127.0.0.1:2379.
+ * Each caller has one key per window, and the key's version is the request count. A transaction puts the key only while the version is
+ * below the limit. A lease deletes the key shortly after the window ends.
+ * Set ETCDCTL_ENDPOINTS if the server is not at 127.0.0.1:2379.
  */
 import { createServer } from "node:http";
 import { cmp, createClient, op, optionsFromEnv } from "litecd";
@@ -14,20 +15,20 @@ import { cmp, createClient, op, optionsFromEnv } from "litecd";
 const [, , limitText = "5", windowText = "10"] = process.argv;
 const limit = Number(limitText);
 const windowSeconds = Number(windowText);
-if (!(limit > 0 && windowSeconds > 0)) throw new TypeError("say how many requests in how many seconds, such as 5 10");
+if (!(limit > 0 && windowSeconds > 0)) throw new TypeError("expected a limit and a window in seconds, such as 5 10");
 const client = createClient(optionsFromEnv());
 
-/** One lease a window, for all its callers. @type {Promise<import("litecd").Lease>} */
+/** The lease of the current window, shared by all callers. @type {Promise<import("litecd").Lease>} */
 let lease;
 let leaseWindow = 0;
 
-/** Whether the caller may go on; each time this is true counts. */
+/** Counts the request and returns true, or returns false if the caller has reached the limit. */
 async function admit(/** @type {string} */ caller) {
   const window = Math.floor(Date.now() / 1_000 / windowSeconds);
   if (leaseWindow !== window) {
     leaseWindow = window;
     lease = client.leases.grant(Math.ceil(windowSeconds) + 5, { keepAlive: false });
-    // The next request asks for another one.
+    // If the grant fails, the next request tries again.
     lease.catch(() => (leaseWindow = 0));
   }
   const key = `limits/${caller}/${window}`;
@@ -39,10 +40,10 @@ async function admit(/** @type {string} */ caller) {
 }
 
 const server = createServer((request, response) => {
-  const caller = new URL(request.url ?? "/", "http://here").searchParams.get("caller") ?? "anonymous";
+  const caller = new URL(request.url ?? "/", "http://localhost").searchParams.get("caller") ?? "anonymous";
   admit(caller).then(
     (admitted) => response.writeHead(admitted ? 200 : 429).end(admitted ? "welcome\n" : "too many requests\n"),
-    // Without the store nobody can say how many there were: let them in rather than stand still.
+    // Fail open: allow the request if the cluster is unavailable.
     (error) => response.writeHead(200, { "x-limiter": String(error) }).end("welcome\n"),
   );
 });

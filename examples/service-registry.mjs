@@ -1,71 +1,72 @@
 /**
- * A registry of services: who is there, where, and in which version. A service stands in it only while its own health check
- * passes: one that falls ill leaves at once, one that dies within five seconds, and one that recovers is back.
+ * A service registry with health checks. A service is registered, with its address and version, only while its health check passes. An
+ * unhealthy service deregisters itself, and registers again when it recovers. A crashed service disappears when its 5 s lease expires.
  *
- *   npx --no -- litecd                               # in one terminal: the store
- *   node service-registry.mjs serve shop 1.4.0       # in another: a service, which says its address; start several
- *   node service-registry.mjs watch                  # in a third: who is there, and then who comes and goes
- *   node service-registry.mjs list                   # who is there
- *   node service-registry.mjs call shop              # calls all shops in turn, for as long as it runs
- *   curl -X POST http://127.0.0.1:PORT/ill           # makes a service ill; /well cures it
+ *   npx --no -- litecd                               # terminal 1: start the server
+ *   node service-registry.mjs serve shop 1.4.0       # other terminals: start several services; each prints its address
+ *   node service-registry.mjs watch                  # list the services, then print every change
+ *   node service-registry.mjs list                   # list the services once
+ *   node service-registry.mjs call shop              # call the shop services round-robin until interrupted
+ *   curl -X POST http://127.0.0.1:PORT/unhealthy     # make a service fail its health check; /healthy undoes this
  *
- * ETCDCTL_ENDPOINTS says where the store is, if not at 127.0.0.1:2379.
+ * Set ETCDCTL_ENDPOINTS if the server is not at 127.0.0.1:2379.
  */
 import { createServer } from "node:http";
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { createClient, isEtcdError, optionsFromEnv } from "litecd";
 import { endpoints, register } from "litecd/discovery";
 
-/** What a service says of itself, beside its address. @typedef {{ name: string, version: string }} About */
+/** The metadata that a service registers with its address. @typedef {{ name: string, version: string }} ServiceInfo */
 
 const [, , command, name = "", version = "1.0.0"] = process.argv;
 const stopping = new AbortController();
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stopping.abort());
-const untilNextRound = () => pause(500, undefined, { signal: stopping.signal }).catch(() => undefined);
+const waitInterval = () => sleep(500, undefined, { signal: stopping.signal }).catch(() => undefined);
 const client = createClient(optionsFromEnv());
 
-/** The service: an HTTP server on a free port that can be made ill. */
+/** Runs the service: an HTTP server on a free port, with a switch to make it unhealthy. */
 async function serve() {
-  let ill = false;
+  let unhealthy = false;
   const server = createServer((request, response) => {
-    if (request.method === "POST") ill = request.url === "/ill";
-    response.writeHead(ill ? 503 : 200).end(ill ? "I am ill\n" : `hello from ${name} ${version} (${process.pid})\n`);
+    if (request.method === "POST") unhealthy = request.url === "/unhealthy";
+    const body = unhealthy ? "unhealthy\n" : `hello from ${name} ${version} (${process.pid})\n`;
+    response.writeHead(unhealthy ? 503 : 200).end(body);
   });
   await new Promise((resolve) => server.listen(0, "127.0.0.1", () => resolve(undefined)));
   const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
   console.log(`serving at http://127.0.0.1:${port}`);
-  await registerWhileWell(`http://127.0.0.1:${port}`);
+  await registerWhileHealthy(`http://127.0.0.1:${port}`);
   server.close();
   server.closeAllConnections();
 }
 
 /** @param {string} address */
-async function registerWhileWell(address) {
+async function registerWhileHealthy(address) {
   /** @type {import("litecd/discovery").ServiceRegistration | undefined} */
   let registration;
   while (!stopping.signal.aborted) {
-    const well = await isWell(address);
+    const healthy = await isHealthy(address);
     const registered = registration !== undefined && !registration.signal.aborted;
     try {
-      if (well && !registered) {
-        // Its lease is renewed from here on, and replaced if it is lost in an outage.
+      if (healthy && !registered) {
+        // The client keeps the lease alive, and replaces it if it is lost during an outage.
         registration = await register(client, `services/${name}`, address, { ttl: 5, metadata: { name, version } });
-        console.log("well: registered");
-      } else if (!well && registered) {
+        console.log("healthy: registered");
+      } else if (!healthy && registered) {
         await registration?.close();
-        console.log("ill: withdrawn");
+        console.log("unhealthy: deregistered");
       }
     } catch (error) {
-      // Withdrawn or not, an entry that nobody renews is gone after five seconds.
-      console.error(`the registry did not answer: ${String(error)}`);
+      // If deregistration failed, the entry still expires after 5 s, because its lease is no longer renewed.
+      console.error(`failed to update the registry: ${String(error)}`);
     }
-    await untilNextRound();
+    await waitInterval();
   }
   await registration?.close();
 }
 
-/** The health check. Yours may ask a database, too; one that hangs has failed. @param {string} address */
-async function isWell(address) {
+/** The health check. A timeout counts as a failure. A real check might also query a database. @param {string} address */
+async function isHealthy(address) {
   try {
     return (await fetch(address, { signal: AbortSignal.timeout(1_000) })).ok;
   } catch {
@@ -73,18 +74,18 @@ async function isWell(address) {
   }
 }
 
-/** All services, or those of the name that was given: at once, and again after each change. */
+/** Yields the endpoints of the named service, or of all services, now and after each change. */
 const services = () => endpoints(client, name ? `services/${name}` : "services", { signal: stopping.signal });
 
 /** @param {import("litecd/discovery").ServiceEndpoint} service */
 function describe({ addr, metadata }) {
-  const about = /** @type {About} */ (metadata);
-  return `${about.name} ${about.version} at ${addr}`;
+  const info = /** @type {ServiceInfo} */ (metadata);
+  return `${info.name} ${info.version} at ${addr}`;
 }
 
 async function list() {
-  for await (const present of services()) {
-    console.log(present.map(describe).join("\n") || "nobody is there");
+  for await (const instances of services()) {
+    console.log(instances.map(describe).join("\n") || "no services are registered");
     break;
   }
 }
@@ -92,42 +93,42 @@ async function list() {
 async function watch() {
   /** @type {string[]} */
   let before = [];
-  for await (const present of services()) {
-    const now = present.map(describe);
-    for (const one of now) if (!before.includes(one)) console.log(`+ ${one}`);
-    for (const one of before) if (!now.includes(one)) console.log(`- ${one}`);
+  for await (const instances of services()) {
+    const now = instances.map(describe);
+    for (const entry of now) if (!before.includes(entry)) console.log(`+ ${entry}`);
+    for (const entry of before) if (!now.includes(entry)) console.log(`- ${entry}`);
     before = now;
   }
 }
 
-/** A client that always knows whom it can call. */
+/** Calls the service round-robin, with a list of endpoints that a watch keeps up to date. */
 async function call() {
   /** @type {readonly import("litecd/discovery").ServiceEndpoint[]} */
   let known = [];
   const follow = async () => {
-    for await (const present of services()) known = present;
+    for await (const instances of services()) known = instances;
   };
-  const ask = async () => {
-    for (let turn = 0; !stopping.signal.aborted; turn += 1) {
-      const service = known[turn % known.length];
-      // One that has just died may be in the list for a moment: the next call goes to another.
-      const answer = service && (await fetch(service.addr).then((response) => response.text(), String));
-      console.log(answer?.trimEnd() ?? `no ${name} is there`);
-      await untilNextRound();
+  const sendRequests = async () => {
+    for (let round = 0; !stopping.signal.aborted; round += 1) {
+      const service = known[round % known.length];
+      // A crashed instance stays in the list until its lease expires, so a call can fail.
+      const body = service && (await fetch(service.addr).then((response) => response.text(), String));
+      console.log(body?.trimEnd() ?? `no ${name} instance is registered`);
+      await waitInterval();
     }
   };
-  await Promise.all([follow(), ask()]);
+  await Promise.all([follow(), sendRequests()]);
 }
 
 const run = { serve, list, watch, call }[command ?? ""];
 try {
   if (run !== undefined && (name !== "" || run === list || run === watch)) await run();
   else {
-    console.error("say what to do: serve NAME [VERSION], call NAME, list [NAME], or watch [NAME]");
+    console.error("expected a command: serve NAME [VERSION], call NAME, list [NAME] or watch [NAME]");
     process.exitCode = 2;
   }
 } catch (error) {
-  // What was stopped by a signal has ended as it should.
+  // "Aborted" means a normal shutdown by SIGINT or SIGTERM.
   if (!isEtcdError(error, "Aborted")) throw error;
 } finally {
   await client.close();

@@ -1,15 +1,15 @@
-/** What the recipes test: a counter in etcd that many processes may raise at once. */
+/** The code under test: a counter in etcd that many processes can increment concurrently. */
 import { cmp, op } from "litecd";
 
 /**
- * Raises a counter and resolves with its new value. Each attempt is a transaction that only succeeds if nobody else was
- * faster; a caller that was too late tries again with the new value.
+ * Increments a counter and resolves with its new value. Uses compare-and-swap, and retries if another client changed the
+ * counter first.
  *
  * @param {import("litecd").EtcdClient} client
  * @param {string} name
  * @returns {Promise<number>}
  */
-export async function raise(client, name) {
+export async function increment(client, name) {
   for (;;) {
     const current = await client.get(name);
     const next = Number(current?.value ?? 0) + 1;

@@ -1,4 +1,4 @@
-/** The job runner keeps its word: a worker and the leader of the cluster are killed in the middle, and the books are compared. */
+/** Kills a worker and the cluster's leader while jobs run, and checks that every job has exactly one result. */
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
@@ -27,26 +27,26 @@ function start(...args: string[]): Program {
 }
 
 const jobs = (name: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${name}-${at + 1}`);
-const did = (worker: Program): number => worker.lines.filter((line) => / did: /.test(line)).length;
+const doneBy = (worker: Program): number => worker.lines.filter((line) => / finished: /.test(line)).length;
 
 it("loses no job and records none twice when a worker and the cluster's leader are killed", async () => {
   const workers = [start("work"), start("work"), start("work")] as const;
-  await Promise.all(workers.map((worker) => worker.says(/is ready$/)));
+  await Promise.all(workers.map((worker) => worker.logs(/is ready$/)));
   const early = jobs("early", 12);
   const late = jobs("late", 5);
   expect(await start("add", ...early).ended()).toBe(0);
-  await Promise.all(workers.map((worker) => worker.says(/ did: /)));
+  await Promise.all(workers.map((worker) => worker.logs(/ finished: /)));
 
   await workers[0].kill();
   const leader = await settled(cluster);
   const adding = start("add", ...late);
-  await adding.says(/^queued/);
+  await adding.logs(/^queued/);
   await leader.end("SIGKILL");
-  const doneBefore = did(workers[1]) + did(workers[2]);
+  const doneBefore = doneBy(workers[1]) + doneBy(workers[2]);
 
   expect(await adding.ended()).toBe(0);
   await expect.poll(() => client.count({ prefix: "jobs/queue/" }), { timeout: 30_000 }).toBe(0);
-  expect(did(workers[1]) + did(workers[2])).toBeGreaterThan(doneBefore);
+  expect(doneBy(workers[1]) + doneBy(workers[2])).toBeGreaterThan(doneBefore);
   const { kvs } = await client.list({ prefix: "results/" });
   const done = kvs.map(({ value }) => value.replace(/ \(worker \d+\)$/, "").toLowerCase());
   expect(done.toSorted()).toEqual([...early, ...late].toSorted());

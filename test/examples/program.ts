@@ -1,11 +1,11 @@
-/** An example as a process, as a user starts it: what it prints is waited for, and it ends by a signal. */
+/** Runs an example as a child process and collects its output. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 
 const waitMsMax = 15_000;
 
-/** Its starter stops it. */
+/** A running example. The caller must stop it. */
 export class Program {
   readonly lines: string[] = [];
   private readonly process: ChildProcess;
@@ -19,34 +19,34 @@ export class Program {
       stdio: ["ignore", "pipe", "pipe"],
     });
     for (const output of [this.process.stdout, this.process.stderr]) {
-      if (output) createInterface(output).on("line", (line) => this.hear(line));
+      if (output) createInterface(output).on("line", (line) => this.onLine(line));
     }
     this.exited = new Promise((resolve) => this.process.once("close", (status, signal) => resolve(status ?? signal)));
   }
 
-  /** Resolves with the first line from the given one on that matches; rejects with all lines if none comes. */
-  async says(pattern: RegExp, from = 0): Promise<string> {
+  /** Resolves with the first matching line at or after index `from`. On timeout, rejects with the whole output. */
+  async logs(pattern: RegExp, from = 0): Promise<string> {
     const deadline = performance.now() + waitMsMax;
     for (;;) {
-      const line = this.lines.slice(from).find((one) => pattern.test(one));
+      const line = this.lines.slice(from).find((text) => pattern.test(text));
       if (line !== undefined) return line;
       const leftMs = deadline - performance.now();
-      if (leftMs <= 0) throw new Error(`nothing like ${String(pattern)} was said:\n${this.lines.join("\n")}`);
-      await this.news(leftMs);
+      if (leftMs <= 0) throw new Error(`no output matched ${String(pattern)}:\n${this.lines.join("\n")}`);
+      await this.waitForLine(leftMs);
     }
   }
 
-  /** Resolves with the exit code of a program that ends by itself. */
+  /** Waits for the program to exit, and resolves with its exit code. */
   ended(): Promise<number | NodeJS.Signals | null> {
     return this.exited;
   }
 
-  /** SIGSTOP and SIGCONT: a process that is suspended, and wakes up. */
+  /** Suspends or resumes the process. */
   signal(signal: "SIGSTOP" | "SIGCONT"): void {
     this.process.kill(signal);
   }
 
-  /** Asks it to end; resolves with its exit code. */
+  /** Sends SIGTERM and resolves with the exit code. */
   stop(): Promise<number | NodeJS.Signals | null> {
     this.process.kill("SIGTERM");
     return this.exited;
@@ -57,14 +57,14 @@ export class Program {
     return this.exited;
   }
 
-  private hear(line: string): void {
+  private onLine(line: string): void {
     this.lines.push(line);
     for (const listener of this.listeners.splice(0)) listener();
   }
 
-  private news(withinMs: number): Promise<void> {
+  private waitForLine(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, withinMs);
+      const timer = setTimeout(resolve, timeoutMs);
       this.listeners.push(() => {
         clearTimeout(timer);
         resolve();

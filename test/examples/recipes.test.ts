@@ -1,4 +1,4 @@
-/** The recipes for test suites, run as their users run them: in this process, and against an etcd that runs already. */
+/** Runs the example test suites as a user would, with an in-process server and against an existing etcd. */
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -16,21 +16,21 @@ const recipes = {
 } as const;
 const names = ["vitest", "jest"] as const;
 
-/** What the runner said; rejects if a test failed. What this run is told about itself is not handed on. */
+/** Resolves with the runner's output, and rejects if a test fails. Does not pass on the outer test runner's variables. */
 async function run(name: keyof typeof recipes, endpoint: string): Promise<string> {
-  const own = Object.entries(process.env).filter(([key]) => !/^(VITEST|NODE_ENV|JEST)/.test(key));
-  const env = { ...Object.fromEntries(own), ETCD_ENDPOINT: endpoint, NO_COLOR: "1" };
+  const inherited = Object.entries(process.env).filter(([key]) => !/^(VITEST|NODE_ENV|JEST)/.test(key));
+  const env = { ...Object.fromEntries(inherited), ETCD_ENDPOINT: endpoint, NO_COLOR: "1" };
   const options = { cwd: root, env, timeout: 60_000 };
   const { stdout, stderr } = await promisify(execFile)(process.execPath, [...recipes[name].args], options);
   return stdout + stderr;
 }
 
-describe("the recipe", () => {
-  it.each(names)("for %s passes with a server of its own", async (name) => {
+describe("the example test suite", () => {
+  it.each(names)("for %s passes with an in-process server", async (name) => {
     expect(await run(name, "")).toMatch(recipes[name].passed);
   });
 
-  it.each(names)("for %s passes against an etcd that runs already", async (name) => {
+  it.each(names)("for %s passes against an existing etcd", async (name) => {
     const etcd = await startRealEtcd();
     try {
       expect(await run(name, etcd.endpoint)).toMatch(recipes[name].passed);

@@ -1,7 +1,7 @@
-/** litecd in jest, with tests that are ES modules: for those, jest needs `node --experimental-vm-modules`. */
+/** Tests with litecd and jest. They are ES modules, so jest needs `node --experimental-vm-modules`. */
 import { afterAll, beforeAll, beforeEach, expect, it } from "@jest/globals";
 import { startTestServer } from "litecd/testing";
-import { raise } from "../counter.js";
+import { increment } from "../counter.js";
 
 /** @type {import("litecd/testing").TestServer} */
 let server;
@@ -12,14 +12,14 @@ beforeAll(async () => {
 beforeEach(() => server.reset());
 afterAll(() => server.close());
 
-it("counts from one", async () => {
+it("starts at 1", async () => {
   const client = server.client();
-  expect(await raise(client, "visits")).toBe(1);
-  expect(await raise(client, "visits")).toBe(2);
+  expect(await increment(client, "visits")).toBe(1);
+  expect(await increment(client, "visits")).toBe(2);
 });
 
-it("loses nothing when many count at once", async () => {
+it("loses no concurrent increments", async () => {
   const clients = Array.from({ length: 5 }, () => server.client());
-  const counted = await Promise.all(clients.map((client) => raise(client, "visits")));
-  expect(counted.toSorted((a, b) => a - b)).toEqual([1, 2, 3, 4, 5]);
+  const results = await Promise.all(clients.map((client) => increment(client, "visits")));
+  expect(results.toSorted((a, b) => a - b)).toEqual([1, 2, 3, 4, 5]);
 });

@@ -1,2 +1,2 @@
-/** Nothing is transformed: the tests are ES modules as they stand. */
+/** The tests are native ES modules and need no transform. */
 export default { testEnvironment: "node", transform: {} };

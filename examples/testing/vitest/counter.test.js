@@ -1,33 +1,33 @@
-/** litecd in vitest: one server a file, empty again before each test. */
+/** Tests with litecd and vitest. Each file has its own server, which is reset before each test. */
 import { startTestServer } from "litecd/testing";
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
-import { raise } from "../counter.js";
+import { increment } from "../counter.js";
 
 /** @type {import("litecd/testing").TestServer} */
 let server;
 
 beforeAll(async () => {
-  // In this process; or set ETCD_ENDPOINT to run the same tests against an etcd that runs already.
+  // Starts an in-process server. Set ETCD_ENDPOINT to run the same tests against an existing etcd.
   server = await startTestServer({ endpoint: process.env.ETCD_ENDPOINT, faults: true });
 });
 beforeEach(() => server.reset());
 afterAll(() => server.close());
 
-it("counts from one", async () => {
+it("starts at 1", async () => {
   const client = server.client();
-  expect(await raise(client, "visits")).toBe(1);
-  expect(await raise(client, "visits")).toBe(2);
+  expect(await increment(client, "visits")).toBe(1);
+  expect(await increment(client, "visits")).toBe(2);
 });
 
-it("loses nothing when many count at once", async () => {
+it("loses no concurrent increments", async () => {
   const clients = Array.from({ length: 5 }, () => server.client());
-  const counted = await Promise.all(clients.map((client) => raise(client, "visits")));
-  expect(counted.toSorted((a, b) => a - b)).toEqual([1, 2, 3, 4, 5]);
+  const results = await Promise.all(clients.map((client) => increment(client, "visits")));
+  expect(results.toSorted((a, b) => a - b)).toEqual([1, 2, 3, 4, 5]);
 });
 
-it("says so when a connection breaks in the middle, and does not count twice", async () => {
+it("reports an unknown outcome if a response is lost, and applies the write only once", async () => {
   const client = server.client();
-  await raise(client, "visits");
+  await increment(client, "visits");
   server.fault.loseReplies();
   await expect(client.put("visits", "2", { timeoutMs: 2_000 })).rejects.toMatchObject({ outcome: "unknown" });
   server.fault.heal();

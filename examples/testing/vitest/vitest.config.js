@@ -1,4 +1,4 @@
-/** The recipe needs no settings of its own; this keeps it apart from the tests of litecd itself. */
+/** litecd needs no special settings. This file only separates the example from litecd's own tests. */
 import { defineConfig } from "vitest/config";
 
 export default defineConfig({ test: { include: ["*.test.js"] } });
