@@ -1,7 +1,7 @@
-/** `litecd` and `litectl` in one file that runs without Node. It is the program that it is called as. */
+/** Entry point of the standalone binary. Runs `litectl` or `litecd`, depending on the name it was invoked by. */
 import { basename } from "node:path";
 
-// Loaded when they are needed: each would slow down the start of the other.
+// Import dynamically, so that neither program slows down the other's startup.
 if (/ctl/i.test(basename(process.argv0))) {
   void import("../cli/main.js");
 } else {

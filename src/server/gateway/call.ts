@@ -1,6 +1,6 @@
 /**
- * One call through the gateway. To the gRPC server it looks like a stream of HTTP/2 with messages in frames; on the
- * other side it takes JSON, and sends it as an HTTP response or as the messages of a WebSocket.
+ * A single JSON gateway call. It presents an HTTP/2-like stream of gRPC frames to the gRPC server, and exchanges JSON with the client over
+ * HTTP or a WebSocket.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
@@ -18,10 +18,10 @@ import { JsonProblem, JsonSplitter, parseJson, TooLong } from "./json-text.js";
 import { decodeToJson, encodeJson, LongMessage, type Piece } from "./messages.js";
 import { errorBody, httpStatusOf, streamErrorBody } from "./requests.js";
 
-/** Called when a piece has left, or with the error that prevented it. */
+/** Called when a chunk has been written, or with the write error. */
 type Written = (error?: Error | null) => void;
 
-/** Where answers go. */
+/** The destination of a call's responses. */
 export interface Outlet {
   message(piece: Piece, sent: Written): void;
   end(status: WireStatus, sent: () => void): void;
@@ -31,22 +31,22 @@ export interface ExchangeOptions {
   readonly method: JsonMethod;
   readonly entrance: Entrance;
   readonly outlet: Outlet;
-  /** Starts the call: with requests in a stream at once, any other when its request has arrived. */
+  /** Starts the gRPC call: immediately for bidirectional streams, otherwise once the request has arrived. */
   readonly enter: (stream: CallStream) => void;
-  /** More of the request can be taken. */
+  /** Called when the call is ready for more request data. */
   readonly onReady: () => void;
-  /** How long a request may take to arrive, unless the call takes a stream of them. */
+  /** Maximum time to receive the request, in ms. Does not apply to bidirectional streams. */
   readonly requestMsMax: number;
 }
 
-/** How much longer a message may be in JSON than in protobuf: bytes grow by a third, names by more. */
+/** Allowed size ratio of JSON to protobuf. Base64 adds a third to bytes fields, and field names add more. */
 export const jsonFactor = 2;
-/** Longer answers are translated and written in pieces. */
+/** Larger responses are converted and written in chunks. */
 const longMessageBytes = 256 * 1024;
-/** With more than this waiting to be written, the call has to wait. */
+/** Buffered response bytes at which backpressure starts. */
 const waitingBytesMax = 16 * 1024;
 
-/** The frame of an answer, or a part of one. */
+/** A response frame, or part of one. */
 interface Answer {
   readonly bytes: Buffer;
   readonly sent: Sent | undefined;
@@ -57,12 +57,12 @@ export class Exchange implements CallStream {
   private readonly splitter: JsonSplitter;
   private readonly cancelLate: (() => void) | undefined;
   private entered = false;
-  /** Bytes of an incomplete message, as they are counted for the connection. */
+  /** Bytes of an incomplete message that are charged to the connection. */
   private countedBytes = 0;
-  /** The answer whose frame is arriving in pieces. */
+  /** The response whose frame is being written in several parts. */
   private pieced: { readonly message: LongMessage; readonly bytes: number; readonly leftBytes: number } | undefined;
   private listener: StreamListener | undefined;
-  /** Frames of the request that the call has not taken. */
+  /** Request frames not yet delivered to the call. */
   private requests: Buffer[] = [];
   private hasAll = false;
   private hasToldEnd = false;
@@ -91,9 +91,9 @@ export class Exchange implements CallStream {
     return this.needsDrain;
   }
 
-  /** Takes a part of the request. False when the call is busy with what it has: wait for `onReady`. */
+  /** Accepts a chunk of the request body. Returns false under backpressure; wait for `onReady` before sending more. */
   receive(chunk: Buffer): boolean {
-    if (this.isSatisfied) return true; // as in etcd, what follows the only request of a call is ignored
+    if (this.isSatisfied) return true; // like etcd, ignore data after a call's single request
     try {
       for (const text of this.splitter.push(chunk)) {
         this.deliver(text);
@@ -107,16 +107,16 @@ export class Exchange implements CallStream {
     }
   }
 
-  /** The whole request has arrived. */
+  /** Called at the end of the request body. */
   receivedAll(): void {
     if (this.isSatisfied) return;
     if (this.splitter.leftBytes > 0) return this.refuse(new JsonProblem("unexpected EOF"));
-    if (this.options.method.kind !== "duplex") return this.deliver("{}"); // without a body the message is empty
+    if (this.options.method.kind !== "duplex") return this.deliver("{}"); // no body means an empty message
     this.hasAll = true;
     this.passOn();
   }
 
-  /** The caller is gone, or has its answer. */
+  /** Releases the call after the client has disconnected or received its response. */
   destroy(): void {
     if (this.over) return;
     this.over = true;
@@ -164,13 +164,13 @@ export class Exchange implements CallStream {
     this.writeNext();
   }
 
-  /** Ends the call for a reason that lies outside of its handler. */
+  /** Fails the call with an error that did not come from its handler. */
   private refuse(error: unknown): void {
     this.conclude(this.statusOf(error));
     this.destroy();
   }
 
-  /** Gives the call what has arrived of the request, as fast as it takes it. */
+  /** Delivers buffered request frames to the call until it pauses. */
   private passOn(): void {
     const { listener } = this;
     if (listener === undefined) return;
@@ -184,7 +184,7 @@ export class Exchange implements CallStream {
     listener.onEnd(undefined);
   }
 
-  /** Writes the next answer, or the status if there is none left. */
+  /** Writes the next response, or the final status if no responses remain. */
   private writeNext(): void {
     if (this.isWriting || this.over) return;
     const next = this.answers.shift();
@@ -212,9 +212,9 @@ export class Exchange implements CallStream {
         const { value, done } = pieces.next();
         if (done === true) return written();
         this.options.outlet.message(value, (error) => {
-          // Writes to a dead socket fail without any I/O, so going on would keep its close event from ever arriving.
+          // Writes to a dead socket fail without any I/O, so continuing would starve its close event.
           if (error) this.destroy();
-          // A caller that reads quickly must not keep all others waiting.
+          // Yield between chunks so that a fast reader cannot starve other clients.
           if (value.isLast) writeNext();
           else setImmediate(writeNext);
         });
@@ -226,12 +226,12 @@ export class Exchange implements CallStream {
     writeNext();
   }
 
-  /** Whether nothing more of the request is wanted. */
+  /** Whether further request data is ignored. */
   private get isSatisfied(): boolean {
     return this.over || this.concluded || (this.entered && this.options.method.kind !== "duplex");
   }
 
-  /** A frame, or a part of one, in JSON; nothing for a header whose message follows. */
+  /** Converts a frame, or part of one, to JSON chunks. Yields nothing for a frame header whose message follows separately. */
   private *piecesOf(bytes: Buffer): Generator<Piece, void> {
     const { response } = this.options.method;
     if (this.pieced !== undefined) {
@@ -244,7 +244,7 @@ export class Exchange implements CallStream {
     const whole = { isFirst: true, isLast: true };
     const message = bytes.subarray(frameHeaderBytes);
     if (message.length < length) {
-      invariant(message.length === 0, "a frame comes whole, or its header alone", { length });
+      invariant(message.length === 0, "a frame is written either whole or as a header alone", { length });
       this.pieced = { message: new LongMessage(response), bytes: length, leftBytes: length };
     } else if (length > longMessageBytes) yield* new LongMessage(response).pieces(message, whole);
     else yield { json: decodeToJson(response, message), ...whole };
@@ -276,7 +276,7 @@ export class Exchange implements CallStream {
     this.enter();
   }
 
-  /** Counts the bytes of an incomplete message. Throws a WireError when the connection has too many under way. */
+  /** Charges an incomplete message to the connection. Throws a WireError if the connection exceeds its buffer limit. */
   private count(bytes: number): void {
     const more = bytes - this.countedBytes;
     this.countedBytes = bytes;
@@ -295,7 +295,7 @@ export class Exchange implements CallStream {
     if (error instanceof JsonProblem) return { code: Code.INVALID_ARGUMENT, message: error.message };
     const { entrance } = this.options;
     if (error instanceof InvariantError) entrance.onFatal(error);
-    entrance.logger.error("a call of the gateway failed without a status", { error });
+    entrance.logger.error("gateway call failed with an unexpected error", { error });
     return { code: Code.UNKNOWN, message: error instanceof Error ? error.message : String(error) };
   }
 }
@@ -306,14 +306,14 @@ function statusIn(fields: readonly string[]): WireStatus {
 }
 
 const jsonType = { "Content-Type": "application/json" };
-/** Clients may see by this header that the call was made, and not refused before. */
+/** Clients can use this header to check that the request reached the gRPC server. */
 const calledType = { ...jsonType, "Grpc-Metadata-Content-Type": "application/grpc" };
 
 export function httpOutlet(kind: JsonMethod["kind"], response: ServerResponse): Outlet {
   return kind === "unary" ? new SingleOutlet(response) : new LineOutlet(response);
 }
 
-/** Answers with one object. */
+/** Writes a unary response as a single JSON object. */
 class SingleOutlet implements Outlet {
   private readonly response: ServerResponse;
   private answer = "{}";
@@ -350,7 +350,7 @@ class SingleOutlet implements Outlet {
   }
 }
 
-/** Answers with a line for each message, which leaves at once. */
+/** Writes a streaming response as newline-delimited JSON, sending each message immediately. */
 class LineOutlet implements Outlet {
   private readonly response: ServerResponse;
 
@@ -374,23 +374,23 @@ class LineOutlet implements Outlet {
   }
 }
 
-/** A token may travel as the subprotocol after this one, since pages in browsers cannot set headers for WebSockets. */
+/** Browsers cannot set WebSocket headers, so a token may be sent as the subprotocol that follows this one. */
 const tokenProtocol = "Bearer";
-/** Most parts that a message may come in: each costs memory of its own, however short it is. */
+/** Maximum buffered chunks per message. Each chunk has a fixed memory cost, however small it is. */
 const bufferedChunksMax = 16 * 1024;
-/** While more than this waits to be read, pings are not answered: the data shows already that the server is there. */
+/** Pings get no pong while this many bytes await sending, since the pending data already shows that the server is alive. */
 const unreadBytesMax = 64 * 1024;
 
 export interface Handshake {
   readonly request: IncomingMessage;
   readonly socket: Duplex;
-  /** Bytes that came right after the request. */
+  /** Bytes received after the upgrade request's headers. */
   readonly head: Buffer;
 }
 
 export type AcceptSocket = (handshake: Handshake, accepted: (socket: WebSocket) => void) => void;
 
-/** Prepares the upgrade of requests to WebSockets. Rejects if the optional package `ws` is not installed. */
+/** Returns a function that upgrades requests to WebSockets. Rejects if the optional package `ws` is not installed. */
 export async function loadWebSockets(messageBytesMax: number): Promise<AcceptSocket> {
   const { WebSocketServer } = await import("ws");
   const server = new WebSocketServer({
@@ -403,7 +403,7 @@ export async function loadWebSockets(messageBytesMax: number): Promise<AcceptSoc
   });
   return ({ request, socket, head }, accepted) =>
     server.handleUpgrade(request, socket, head, (webSocket) => {
-      webSocket.on("error", () => undefined); // the library closes it then, which is reported as well
+      webSocket.on("error", () => undefined); // ws closes the socket and emits "close"
       webSocket.on("ping", (data) => {
         if (webSocket.bufferedAmount < unreadBytesMax) webSocket.pong(data);
       });
@@ -411,7 +411,7 @@ export async function loadWebSockets(messageBytesMax: number): Promise<AcceptSoc
     });
 }
 
-/** Answers over a WebSocket: a message for each message of the call, and one for its failure. */
+/** Returns a writer that sends each response, and any final error, as one WebSocket message. */
 export function socketOutlet(kind: JsonMethod["kind"], socket: WebSocket): Outlet {
   const streaming = kind !== "unary";
   return {

@@ -1,8 +1,7 @@
 /**
- * The JSON gateway: requests and WebSockets for `/v3/…` become calls of the gRPC server. etcd's gateway is a client of
- * its own server, over a connection. This one has no connection: it makes up a stream that carries gRPC's frames. So
- * rights, refusals, deadlines, counts and limits are those of every call, and only the form of requests and answers is
- * decided here.
+ * The JSON gateway: turns HTTP and WebSocket requests for `/v3/…` into gRPC calls. etcd's gateway connects to its own server as a client;
+ * this gateway passes the server an in-process stream of gRPC frames. Permissions, errors, deadlines, metrics and limits therefore match
+ * those of any other call, and only the encoding is handled here.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -28,7 +27,7 @@ import { callHeaders, errorBody, gatewayPaths } from "./requests.js";
 
 export interface GatewayOptions {
   readonly rpc: RpcServer;
-  /** How long a request may take to arrive, unless its call takes a stream of them. 5 min by default, as for its header. */
+  /** Maximum time to receive a request, in ms, except on bidirectional streams. Defaults to 5 min, like the header timeout. */
   readonly requestMsMax?: number;
 }
 
@@ -42,7 +41,7 @@ const notFound: WireStatus = { code: Code.NOT_FOUND, message: "Not Found" };
 
 export class Gateway {
   private readonly options: GatewayOptions;
-  /** By connection: the calls of one share a limit on what they make the server keep. */
+  /** Per-connection state. Calls on the same connection share a limit on buffered bytes. */
   private readonly entrances = new WeakMap<Socket, Entrance>();
   private webSockets: Promise<AcceptSocket> | undefined;
 
@@ -50,7 +49,7 @@ export class Gateway {
     this.options = options;
   }
 
-  /** Answers a request for a path of the gateway. */
+  /** Serves an HTTP request for a gateway path. */
   serve(request: IncomingMessage, response: ServerResponse, path: string): void {
     const target = targetAt(path);
     if (target === undefined) return reply(response, 404, notFound);
@@ -73,14 +72,14 @@ export class Gateway {
     request.on("end", () => exchange.receivedAll());
   }
 
-  /** Opens a WebSocket and serves one call on it. Rejects if the optional package `ws` is not there. */
+  /** Upgrades to a WebSocket and serves one call on it. Rejects if the optional package `ws` is not installed. */
   async accept(handshake: Handshake, path: string): Promise<void> {
     const { request } = handshake;
     this.webSockets ??= loadWebSockets(this.entranceOf(request).messageBytesMax * jsonFactor);
     (await this.webSockets)(handshake, (socket) => this.serveSocket(request, socket, path));
   }
 
-  /** Serves one call on a WebSocket, whose messages together are what the body of an HTTP request is. */
+  /** Serves one call on a WebSocket. The concatenated messages are treated like an HTTP request body. */
   private serveSocket(request: IncomingMessage, socket: WebSocket, path: string): void {
     const target = targetAt(path);
     if (target === undefined) return socketOutlet("unary", socket).end(notFound, () => undefined);
@@ -98,7 +97,7 @@ export class Gateway {
   private common({ grpcPath, method }: Target, request: IncomingMessage) {
     const entrance = this.entranceOf(request);
     const enter = (stream: CallStream): void => {
-      // Once the call has begun, the connection may be idle for as long as it takes.
+      // Disable the idle timeout once the call has started.
       request.socket.setTimeout(0);
       this.options.rpc.enter({ stream, ...callHeaders(grpcPath, request.rawHeaders) }, entrance);
     };
@@ -120,11 +119,11 @@ function targetAt(path: string): Target | undefined {
   const grpcPath = gatewayPaths.get(path);
   if (grpcPath === undefined) return undefined;
   const method = methods[grpcPath];
-  invariant(method !== undefined, "every path of the gateway leads to a method", { path, grpcPath });
+  invariant(method !== undefined, "every gateway path maps to a gRPC method", { path, grpcPath });
   return { grpcPath, method };
 }
 
-/** Answers a request that never becomes a call. */
+/** Sends an error for a request that is rejected before it becomes a call. */
 function reply(response: ServerResponse, httpStatus: number, status: WireStatus): void {
   const body = errorBody(status);
   response.writeHead(httpStatus, {

@@ -1,11 +1,11 @@
 /**
- * JSON text to values, as strictly as protobuf's mapping wants it: numbers keep every digit, because a lease's id has
- * more than JavaScript's numbers do; a name that comes twice is an error; and no name means anything to JavaScript.
- * JSON.parse can do none of this. A stream of JSON objects is cut into its texts here, too.
+ * A JSON parser that is as strict as the protobuf JSON mapping requires. Unlike `JSON.parse`, it preserves every digit of a number (lease
+ * IDs exceed JavaScript's precision), rejects duplicate names, and returns Maps so that no name is special. Also splits a byte stream into
+ * JSON objects.
  */
 import { isUtf8 } from "node:buffer";
 
-/** A number as it was written. */
+/** A JSON number, stored as its source text. */
 export class JsonNumber {
   readonly text: string;
 
@@ -17,28 +17,28 @@ export class JsonNumber {
 export type JsonObject = ReadonlyMap<string, JsonValue>;
 export type JsonValue = string | boolean | null | JsonNumber | readonly JsonValue[] | JsonObject;
 
-/** Thrown for a text that is not valid; the message says what is wrong, and where. */
+/** Thrown for invalid input. The message describes the error and its location. */
 export class JsonProblem extends Error {
   override readonly name = "JsonProblem";
 }
 
-/** Thrown for an object that is longer than allowed. */
+/** Thrown for an object that exceeds the size limit. */
 export class TooLong extends Error {
   override readonly name = "TooLong";
 
   constructor(bytesMax: number) {
-    super(`litecd: a message in JSON is longer than ${bytesMax} bytes`);
+    super(`litecd: JSON message is larger than ${bytesMax} bytes`);
   }
 }
 
-/** Levels of objects and arrays. A message whose fields are nested deeper than about two thirds of it is refused later. */
+/** Maximum nesting of objects and arrays. Messages nested deeper than about two thirds of this are rejected later. */
 export const jsonDepthMax = 200;
 
 const literals = { t: ["true", true], f: ["false", false], n: ["null", null] } as const;
 const numberAt = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const blankAt = /[ \t\r\n]*/y;
 
-/** The value of a whole text. Throws a JsonProblem. */
+/** Parses a complete JSON text. Throws a `JsonProblem` if it is invalid. */
 export function parseJson(text: string): JsonValue {
   const parser = new Parser(text);
   const value = parser.value(0);
@@ -49,7 +49,7 @@ export function parseJson(text: string): JsonValue {
 class Parser {
   private readonly text: string;
   private at = 0;
-  /** Where the next backslash is, so that the text is not searched again for every string. */
+  /** Position of the next backslash, cached to avoid a search for every string. */
   private backslash = -1;
 
   constructor(text: string) {
@@ -76,7 +76,7 @@ class Parser {
   }
 
   end(): void {
-    if (this.next() !== "") throw this.unexpected("the end");
+    if (this.next() !== "") throw this.unexpected("end of input");
   }
 
   private object(depth: number): JsonObject {
@@ -84,7 +84,7 @@ class Parser {
     this.at += 1;
     if (this.took("}")) return members;
     do {
-      if (this.next() !== '"') throw this.unexpected("a name in quotes");
+      if (this.next() !== '"') throw this.unexpected("a quoted name");
       const name = this.string();
       if (members.has(name)) throw new JsonProblem(`duplicate field ${shown(name)}`);
       if (!this.took(":")) throw this.unexpected('":"');
@@ -111,22 +111,22 @@ class Parser {
     if (quote !== -1 && quote < this.backslash) {
       this.at = quote + 1;
       const plain = this.text.slice(from + 1, quote);
-      if (hasControls(plain)) throw new JsonProblem("a string in JSON holds a control character: write it as \\u00XX");
+      if (hasControls(plain)) throw new JsonProblem("control character in JSON string: escape it as \\u00XX");
       return plain;
     }
     while (quote !== -1 && this.isEscaped(quote)) quote = this.text.indexOf('"', quote + 1);
-    if (quote === -1) throw new JsonProblem("a string in JSON does not end");
+    if (quote === -1) throw new JsonProblem("unterminated JSON string");
     this.at = quote + 1;
     try {
       return JSON.parse(this.text.slice(from, quote + 1)) as string;
     } catch (cause) {
-      throw new JsonProblem(`a string in JSON has a bad escape or a control character, near character ${from}`, {
+      throw new JsonProblem(`invalid escape or control character in JSON string near character ${from}`, {
         cause,
       });
     }
   }
 
-  /** Whether an odd number of backslashes stands before a place. */
+  /** Whether an odd number of backslashes precedes the position. */
   private isEscaped(place: number): boolean {
     let before = place - 1;
     while (this.text.charCodeAt(before) === 0x5c) before -= 1;
@@ -147,7 +147,7 @@ class Parser {
     return new JsonNumber(found);
   }
 
-  /** The next character that is not blank, "" at the end. */
+  /** Skips whitespace and returns the next character, or "" at the end of input. */
   private next(): string {
     blankAt.lastIndex = this.at;
     blankAt.exec(this.text);
@@ -163,14 +163,14 @@ class Parser {
 
   private unexpected(wanted: string): JsonProblem {
     const found = this.text.charAt(this.at);
-    const what = found === "" ? "the end" : shown(found);
+    const what = found === "" ? "end of input" : shown(found);
     return new JsonProblem(`invalid JSON at character ${this.at + 1}: expected ${wanted}, found ${what}`);
   }
 }
 
 const shownCharactersMax = 40;
 
-/** A caller's text as an error quotes it: its beginning, without characters that a terminal would act on. */
+/** Quotes client input for an error message, truncating it and escaping terminal control characters. */
 export function shown(text: string): string {
   const quoted = JSON.stringify(text.slice(0, shownCharactersMax));
   return quoted.replace(/[\p{Cc}\p{Zl}\p{Zp}]/gu, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, "0")}`);
@@ -181,7 +181,7 @@ function indexOrEnd(text: string, sign: string, from: number): number {
   return at === -1 ? text.length : at;
 }
 
-/** Whether a text has control characters, which all come before the blank. */
+/** Whether the text contains a control character (below U+0020). */
 function hasControls(text: string): boolean {
   return /[^ -\uffff]/.test(text);
 }
@@ -190,34 +190,30 @@ const quote = 0x22;
 const backslash = 0x5c;
 const openBrace = 0x7b;
 
-/**
- * Cuts a stream of bytes into the JSON objects that it holds. Each byte is looked at once, however the stream is cut on
- * its way.
- */
+/** Splits a byte stream into JSON objects. Each byte is scanned once, regardless of chunk boundaries. */
 export class JsonSplitter {
   private readonly bytesMax: number;
-  /** The beginning of an object that is not complete. It grows by doubling, since bytes may arrive one by one. */
+  /** Buffer for an incomplete object. It grows by doubling, since bytes may arrive one at a time. */
   private kept: Buffer = Buffer.alloc(0);
   private keptBytes = 0;
   private depth = 0;
   private inString = false;
-  /** How many bytes of the next chunk belong to a backslash at the end of the last one. */
+  /** Bytes to skip in the next chunk because the previous chunk ended with a backslash. */
   private escapedBytes = 0;
 
-  /** `bytesMax` limits each object. */
+  /** `bytesMax` is the size limit per object. */
   constructor(bytesMax: number) {
     this.bytesMax = bytesMax;
   }
 
-  /** Bytes of the object that is not complete. */
+  /** Buffered bytes of the incomplete object. */
   get leftBytes(): number {
     return this.keptBytes;
   }
 
   /**
-   * The objects that end within these bytes. The generator must be read to its end if more bytes are to follow; what
-   * comes after an object is only looked at when the next one is asked for. Throws a JsonProblem or TooLong, after
-   * which no more can be pushed.
+   * Yields the objects that end in this chunk. Data after an object is not scanned until the next object is requested, so exhaust the
+   * generator before pushing more. Throws `JsonProblem` or `TooLong`, after which the splitter is unusable.
    */
   *push(chunk: Buffer): Generator<string, void> {
     let from = this.depth > 0 ? 0 : objectAt(chunk, 0);
@@ -226,8 +222,7 @@ export class JsonSplitter {
     let quoteAt = -1;
     while (at < chunk.length) {
       if (this.inString) {
-        // Buffer's search is the fastest way through long strings. Each character is searched for once, however many of
-        // the other come before it.
+        // `Buffer.indexOf` is the fastest way through long strings. Both positions are cached to keep the scan linear.
         if (escapeAt < at) escapeAt = byteOrEnd(chunk, backslash, at);
         if (quoteAt < at) quoteAt = byteOrEnd(chunk, quote, at);
         this.inString = escapeAt < quoteAt || quoteAt === chunk.length;
@@ -263,7 +258,7 @@ export class JsonSplitter {
     this.keptBytes = length;
   }
 
-  /** Whether an object ends with this byte, which is outside of a string. */
+  /** Processes a byte outside a string and returns whether it ends the top-level object. */
   private endsWith(byte: number): boolean {
     if (byte === quote) this.inString = true;
     else if (byte === openBrace || byte === 0x5b) this.depth += 1;
@@ -272,9 +267,9 @@ export class JsonSplitter {
   }
 }
 
-/** Invalid UTF-8 is refused and not replaced, or two different names could become the same. */
+/** Decodes UTF-8. Invalid sequences are rejected, because replacing them could make two different names equal. */
 function textOf(bytes: Buffer): string {
-  if (!isUtf8(bytes)) throw new JsonProblem("invalid JSON: it is not UTF-8");
+  if (!isUtf8(bytes)) throw new JsonProblem("invalid JSON: not valid UTF-8");
   return bytes.toString();
 }
 
@@ -283,7 +278,7 @@ function byteOrEnd(chunk: Buffer, byte: number, from: number): number {
   return at === -1 ? chunk.length : at;
 }
 
-/** Where the next object begins, or the end. */
+/** Returns the offset of the next object, or the length of the chunk if there is none. */
 function objectAt(chunk: Buffer, from: number): number {
   let at = from;
   while (isBlank(chunk[at])) at += 1;

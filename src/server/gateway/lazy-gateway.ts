@@ -1,7 +1,4 @@
-/**
- * The way into the JSON gateway: decides which requests are for it and who may use it. The gateway itself is loaded by
- * the first request.
- */
+/** Entry point of the JSON gateway: recognizes gateway requests, checks access and loads the gateway on the first request. */
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import { type AccessRules, errorReply, type Reply, send, socketRefusal } from "../http/handler.js";
@@ -12,7 +9,7 @@ import type { Gateway, GatewayOptions } from "./gateway.js";
 export interface LazyGatewayOptions extends GatewayOptions {
   readonly logger: Logger;
   readonly access: AccessRules;
-  /** Whether a request comes with the name of a certificate, which would count over gRPC but is ignored here. */
+  /** Whether the request has a client certificate whose CommonName would authenticate it over gRPC. The gateway cannot use that name. */
   readonly isNamed: (request: IncomingMessage) => boolean;
 }
 
@@ -39,7 +36,7 @@ export class LazyGateway implements Upgrades {
     return pathIn(request) !== undefined && /^websocket$/i.test(request.headers.upgrade ?? "");
   }
 
-  /** Takes a request for a WebSocket, after checking the rules of access. */
+  /** Checks the access rules and then serves a WebSocket upgrade request. */
   upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
     const path = pathIn(request) ?? "";
     socket.on("error", () => socket.destroy());
@@ -75,24 +72,24 @@ export class LazyGateway implements Upgrades {
   }
 
   private failed(error: unknown): Reply {
-    this.options.logger.error("the gateway failed", { error });
+    this.options.logger.error("gateway request failed", { error });
     return errorReply(500, "Internal Server Error");
   }
 }
 
-/** The path of a request for the gateway, with `/v3beta/` as `/v3/`; undefined for other requests. */
+/** Returns the gateway path of a request, with `/v3beta/` mapped to `/v3/`, or undefined for other requests. */
 function pathIn({ url = "" }: IncomingMessage): string | undefined {
   const [path = ""] = url.split("?");
   return /^\/v3(?:beta)?\//.test(path) ? path.replace(/^\/v3beta\//, "/v3/") : undefined;
 }
 
-const socketsMissing = errorReply(501, "WebSockets need the package ws, which is not installed: npm install ws");
+const socketsMissing = errorReply(501, "WebSockets require the ws package, which is not installed: npm install ws");
 
 function isMissing(error: unknown): boolean {
   return error instanceof Error && "code" in error && error.code === "ERR_MODULE_NOT_FOUND";
 }
 
-/** Answers on a connection that Node's HTTP server has given away. */
+/** Writes an HTTP error response to a raw socket that Node's HTTP server released for an upgrade. */
 function refuse(socket: Socket, { httpStatus, body, headers }: Reply): void {
   const all = { ...headers, "Content-Length": String(Buffer.byteLength(body)), Connection: "close" };
   const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}`);

@@ -1,4 +1,4 @@
-/** The gateway's side of HTTP: paths and headers of requests, and statuses and bodies of failures. */
+/** HTTP mapping of the JSON gateway: request paths and headers, and the status codes and bodies of errors. */
 import { STATUS_CODES } from "node:http";
 import { Code, type WireStatus } from "../../../proto/status.js";
 import type { Head } from "../../http2/headers.js";
@@ -11,7 +11,7 @@ const auth = "/etcdserverpb.Auth";
 const lock = "/v3lockpb.Lock";
 const election = "/v3electionpb.Election";
 
-/** gRPC's path by the gateway's. As in etcd, some methods of leases have a second path under `/v3/kv/`. */
+/** Maps gateway paths to gRPC paths. As in etcd, some lease methods have a second path under `/v3/kv/`. */
 export const gatewayPaths: ReadonlyMap<string, string> = new Map([
   ["/v3/kv/range", `${kv}/Range`],
   ["/v3/kv/put", `${kv}/Put`],
@@ -85,17 +85,17 @@ const httpStatuses: Readonly<Record<number, number>> = {
   [Code.UNAVAILABLE]: 503,
 };
 
-/** The HTTP status of a failed call. */
+/** Returns the HTTP status for a gRPC status code. */
 export function httpStatusOf(code: number): number {
   return httpStatuses[code] ?? 500;
 }
 
-/** The body of a failed call with one answer. Clients of etcd 3.4 read `error`, those of 3.6 the rest. */
+/** Returns the body of a failed unary call. etcd 3.4 clients read `error`; 3.6 clients read the other fields. */
 export function errorBody({ code, message }: WireStatus): string {
   return JSON.stringify({ error: message, code, message });
 }
 
-/** The last line of a stream that failed, for clients of etcd 3.4 and 3.6. */
+/** Returns the last line of a failed stream, with the fields for both etcd 3.4 and 3.6 clients. */
 export function streamErrorBody({ code, message }: WireStatus): string {
   const httpCode = httpStatusOf(code);
   const former = { grpc_code: code, http_code: httpCode, http_status: STATUS_CODES[httpCode] ?? "" };
@@ -105,12 +105,12 @@ export function streamErrorBody({ code, message }: WireStatus): string {
 const prefix = "grpc-metadata-";
 /** A WebSocket's subprotocols may hold a token: `Bearer, <token>`. */
 const tokenProtocol = /^Bearer\s*,\s*([^\s,]+)/;
-/** Headers of gRPC's protocol and of its clients, which callers of the gateway must not set. */
+/** Headers reserved for the gRPC protocol and its clients, which gateway clients may not set. */
 const reserved = /^(?::|grpc-|content-type$|te$|user-agent$)/;
 
 /**
- * The headers of a call to `grpcPath`. `Authorization` and `Grpc-Metadata-<key>` come along, `Grpc-Timeout` is the call's
- * deadline. Nothing else of the request reaches a handler.
+ * Builds the gRPC headers for a call to `grpcPath`. `Authorization` and `Grpc-Metadata-<key>` become metadata, and `Grpc-Timeout` sets the
+ * deadline. No other request header reaches the handler.
  */
 export function callHeaders(grpcPath: string, rawHeaders: readonly string[]): Head {
   const pairs: [string, string][] = [];

@@ -1,4 +1,4 @@
-/** One call on one HTTP/2 stream: what the handler may know of it, what it receives, what it sends, how it ends. */
+/** A gRPC call on one HTTP/2 stream: the handler's context, incoming and outgoing messages, the deadline and the final status. */
 
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { InvariantError } from "../../base/invariant.js";
@@ -22,35 +22,36 @@ import type { MethodCounts } from "./metrics.js";
 import type { CallHost, Method } from "./types.js";
 
 /**
- * What a call needs of its stream. Calls over gRPC have one of HTTP/2; the JSON gateway has an object of its own in its
- * place, so that its calls pass the same checks and are counted and limited in the same way.
+ * The stream operations that a call uses. gRPC calls have an HTTP/2 stream; the JSON gateway supplies its own implementation, so that its
+ * calls get the same checks, metrics and limits.
  */
 export type CallStream = Pick<
   Stream,
   "isOver" | "isBehind" | "listen" | "pause" | "resume" | "respond" | "write" | "end"
 >;
 
-/** A stream and the headers that it began with. */
+/** A new stream and its request headers. */
 export interface Arrival extends Head {
   readonly stream: CallStream;
 }
 
-/** Takes what the caller sends. */
+/** Consumes the client's messages. */
 export interface Receiver {
-  /** A whole message. May throw a WireError, which ends the call. */
+  /** Handles a complete message. Throwing a WireError fails the call. */
   message(bytes: Uint8Array): void;
-  /** The caller has closed its side, perhaps in the middle of a message. */
+  /** Called when the client half-closes the stream, possibly in the middle of a message. */
   end(where: "between messages" | "within a message"): void;
-  /** The call was ended early. */
+  /** Called when the call is aborted. */
   abort(reason: WireError): void;
 }
 
-/** Shorter answers are not counted: the number of calls limits them. */
+/** Smaller responses are not charged to the connection, because the limit on concurrent calls already bounds them. */
 const longAnswerBytes = 4 * 1024;
 
 /**
- * How much later than its caller's deadline a call is ended. etcd's Go client takes DEADLINE_EXCEEDED for a passing failure as long as its own
- * timer has not fired, and sends a write again that may have been applied. That timer may be late on a busy machine, and its clock slower.
+ * Extra time after the client's deadline before the server ends a call. Until its own timer fires, etcd's Go client treats
+ * DEADLINE_EXCEEDED as transient and retries a write that may have been applied. That timer can be late on a busy machine, and the client's
+ * clock can run slower.
  */
 const graceMs = (timeoutMs: number): number => 50 + timeoutMs / 1000;
 
@@ -66,13 +67,13 @@ export class Call implements CallContext, StreamListener {
   private controller: AbortController | undefined;
   private abortReason: WireError | undefined;
   private cancelDeadline: (() => void) | undefined;
-  /** Bytes that count as unfinished for this call, and how many of them are a request that waits for its turn. */
+  /** Request bytes charged to the connection for this call. `waitingBytes` is the part that belongs to a queued request. */
   private keptBytes = 0;
   private waitingBytes = 0;
   private hasTurn = false;
   private whenDrained: (() => void) | undefined;
   private responding = false;
-  /** The handler takes no more requests for now. */
+  /** Whether the handler has paused delivery of requests. */
   private isHeld = false;
   private over = false;
 
@@ -92,12 +93,12 @@ export class Call implements CallContext, StreamListener {
     host.callStarted(this);
   }
 
-  /** Whether the call has its status, or its caller is gone. */
+  /** Whether the call has a final status or the client has disconnected. */
   get finished(): boolean {
     return this.over;
   }
 
-  /** Whether the call may go on for ever. */
+  /** Whether this is a streaming call, which may run indefinitely. */
   get streaming(): boolean {
     return this.method.kind !== "unary";
   }
@@ -107,7 +108,7 @@ export class Call implements CallContext, StreamListener {
     return this.knownMetadata;
   }
 
-  /** The first value of a metadata key, without building all of the metadata for a key that is absent. */
+  /** Returns the first value of a metadata key. Avoids building the metadata map if the key is absent. */
   firstMetadata(key: string): string | undefined {
     return this.arrival.headers[key] === undefined ? undefined : this.metadata.get(key)?.[0];
   }
@@ -116,7 +117,7 @@ export class Call implements CallContext, StreamListener {
     return this.arrival.headers["user-agent"] ?? "";
   }
 
-  /** Made when it is first asked for, since most handlers never do. */
+  /** Created lazily, since most handlers never use it. */
   get signal(): AbortSignal {
     if (this.controller === undefined) {
       this.controller = new AbortController();
@@ -137,7 +138,7 @@ export class Call implements CallContext, StreamListener {
     return this.host.certificateName;
   }
 
-  /** Starts to deliver what the caller sends, and the clock of its deadline. */
+  /** Starts delivering the client's messages to `receiver`, and starts the deadline timer. */
   receive(receiver: Receiver): void {
     this.receiver = receiver;
     const { stream, headers } = this.arrival;
@@ -178,7 +179,7 @@ export class Call implements CallContext, StreamListener {
     if (!this.isHeld) this.arrival.stream.resume();
   }
 
-  /** Sends one of several messages. False when the caller is slow to read: wait for {@link drained} before the next. */
+  /** Sends one message of a stream. Returns false under backpressure: await {@link drained} before sending the next. */
   send<Message>(codec: Codec<Message>, message: Message): boolean {
     if (this.gone) return true;
     const frame = this.frame(codec, message);
@@ -195,7 +196,7 @@ export class Call implements CallContext, StreamListener {
     return frame.map((piece) => this.arrival.stream.write(piece, this.whenSent(piece))).at(-1) ?? true;
   }
 
-  /** Resolves when more can be sent, or when the call is over. */
+  /** Resolves when more can be sent or the call has ended. */
   drained(): Promise<void> {
     if (this.over || !this.arrival.stream.isBehind) return Promise.resolve();
     return new Promise((resolve) => {
@@ -203,9 +204,9 @@ export class Call implements CallContext, StreamListener {
     });
   }
 
-  /** Sends the only message, and ends the call with success. */
+  /** Sends the single response and ends the call with OK. */
   finishWith<Message>(codec: Codec<Message>, message: Message): void {
-    if (this.gone) return; // the call counts as cancelled when the stream reports its end
+    if (this.gone) return; // counted as cancelled when the stream closes
     const frame = this.frame(codec, message);
     this.respond();
     this.settle(okStatus);
@@ -226,7 +227,7 @@ export class Call implements CallContext, StreamListener {
     stream.end(statusFields(okStatus));
   }
 
-  /** Ends the call with a status. A call that is over stays as it ended. */
+  /** Ends the call with a status. Does nothing if the call has already ended. */
   finish(wireStatus: WireStatus): void {
     if (this.over) return;
     this.settle(wireStatus);
@@ -235,38 +236,35 @@ export class Call implements CallContext, StreamListener {
     else stream.respond([...responseFields, ...statusFields(wireStatus)], "end of stream");
   }
 
-  /**
-   * Ends the call with an error: a WireError is sent as it is, anything else is a fault of the server and becomes
-   * UNKNOWN.
-   */
+  /** Ends the call with an error. A WireError is sent unchanged; any other error is a server bug and becomes UNKNOWN. */
   fail(error: unknown): void {
     if (error instanceof WireError) return this.finish(error);
     if (error instanceof InvariantError) this.host.onFatal(error);
-    this.host.logger.error("a call failed without a status", { ...this.counts.labels, error: describe(error) });
+    this.host.logger.error("gRPC call failed with an unexpected error", {
+      ...this.counts.labels,
+      error: describe(error),
+    });
     this.finish(unknownStatus(error));
   }
 
-  /** Ends the call early and tells the handler. */
+  /** Ends the call early and notifies the handler. */
   abort(wireStatus: WireStatus): void {
     if (this.over) return;
     this.finish(wireStatus);
     this.tellAborted(wireStatus);
   }
 
-  /** The handler begins; the returned function must be called when it has ended. */
+  /** Counts a handler as running. Call the returned function when the handler finishes. */
   work(): () => void {
     return this.host.load.work();
   }
 
-  /** Whether the caller has so many unread answers that it must wait for another. */
+  /** Whether the client has too many unread responses for another request to be handled. */
   get mustWait(): boolean {
     return this.host.load.full;
   }
 
-  /**
-   * Keeps a request of so many bytes waiting until the caller has read its answers. Rejects if too many bytes wait
-   * already.
-   */
+  /** Queues a request of `requestBytes` bytes until the client has read its responses. Rejects if too many bytes are queued. */
   async turn(requestBytes: number): Promise<void> {
     const { load } = this.host;
     this.waitingBytes = requestBytes;
@@ -303,7 +301,7 @@ export class Call implements CallContext, StreamListener {
     if (more !== 0) this.host.load.keep(more);
   }
 
-  /** Counts a part of an answer until it has left or its stream is gone. */
+  /** Charges response bytes to the connection and returns the callback that releases them once they are sent or dropped. */
   private whenSent({ length }: Uint8Array): (() => void) | undefined {
     if (length < longAnswerBytes) return undefined;
     this.host.load.sending(length);
@@ -345,7 +343,7 @@ export class Call implements CallContext, StreamListener {
 
   private startDeadline(timeoutMs: number): void {
     if (timeoutMs >= timerMsMax) return;
-    // Nothing has begun, so whoever repeats this call does no harm.
+    // The deadline expired before any work started, so a retry is safe.
     if (timeoutMs <= 0) return this.abort(status.ContextDeadlineExceeded);
     const endMs = timeoutMs + graceMs(timeoutMs);
     this.cancelDeadline = this.host.clock.after(endMs, () => this.abort(status.ContextDeadlineExceeded));

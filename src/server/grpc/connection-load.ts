@@ -1,23 +1,23 @@
 /**
- * What one connection may make the server keep in memory: beginnings of messages, requests that wait, and answers that
- * the caller does not read. Without a limit a caller could fill the memory before it has even logged in. Requests over
- * the limit fail; while too many answers are unread or too many handlers are at work, new requests wait.
+ * Per-connection memory limits for partial messages, queued requests and unread responses. Without them, a client could exhaust memory
+ * before authenticating. Requests over the byte limit fail. New requests wait while too many responses are unread or too many handlers are
+ * running.
  */
 import { Code, WireError } from "../../../proto/status.js";
 
 export interface LoadLimits {
-  /** Bytes of unfinished messages and of waiting requests; a call that brings more than this fails. */
+  /** Maximum bytes of partial messages and queued requests. A call that exceeds it fails. */
   readonly unfinishedBytesMax: number;
-  /** Bytes of answers that have not left; while there are more than this, new requests wait. */
+  /** Maximum bytes of unsent responses. Above it, new requests wait. */
   readonly unsentBytesMax: number;
 }
 
-/** Far above what clients have under way at a time, most of which is on the wire and not here. */
+/** Far above what clients normally have in flight, most of which is in the network rather than in these buffers. */
 export const defaultLoadLimits: LoadLimits = { unfinishedBytesMax: 256 << 20, unsentBytesMax: 128 << 20 };
 
 /**
- * Handlers at a time. Those of cancelled calls count until they have ended, so that cancelling is no way around the
- * limit on calls.
+ * Maximum concurrent handlers. Handlers of cancelled calls count until they finish, so that cancelling cannot bypass the limit on
+ * concurrent calls.
  */
 const handlersMax = 10_000;
 
@@ -28,25 +28,25 @@ export class Load {
   private waiting: (() => void)[] = [];
   private over = false;
   private atWork = 0;
-  /** Calls that begin when handlers have ended, in their order. */
+  /** Calls waiting for a handler slot, in arrival order. */
   private readonly calls = new Set<() => void>();
 
   constructor(limits: LoadLimits) {
     this.limits = limits;
   }
 
-  /** Whether so many handlers are at work that further calls have to wait. */
+  /** Whether the handler limit is reached, so that new calls must wait. */
   get busy(): boolean {
     return this.atWork >= handlersMax;
   }
 
-  /** Begins a call when it is no longer {@link busy}. Returns how to call that off. */
+  /** Queues `begin` until the connection is not {@link busy}. Returns a function that cancels the wait. */
   whenFree(begin: () => void): () => void {
     this.calls.add(begin);
     return () => void this.calls.delete(begin);
   }
 
-  /** A handler begins; call what is returned when it has ended. */
+  /** Counts a handler as running. Call the returned function when the handler finishes. */
   work(): () => void {
     this.atWork += 1;
     return () => {
@@ -59,35 +59,32 @@ export class Load {
     };
   }
 
-  /**
-   * Counts bytes of a request that are kept, or as a negative number no longer are. Throws a WireError when there are
-   * too many.
-   */
+  /** Charges buffered request bytes, or releases them if `bytes` is negative. Throws a WireError above the limit. */
   keep(bytes: number): void {
     this.unfinishedBytes += bytes;
     if (bytes > 0 && this.unfinishedBytes > this.limits.unfinishedBytesMax) {
-      const message = `litecd: this connection has more than ${this.limits.unfinishedBytesMax} bytes of requests under way`;
+      const message = `litecd: this connection has more than ${this.limits.unfinishedBytesMax} bytes of requests in flight`;
       throw new WireError({ code: Code.RESOURCE_EXHAUSTED, message });
     }
   }
 
-  /** Counts an answer on its way out. */
+  /** Charges the bytes of an unsent response. */
   sending(bytes: number): void {
     this.unsentBytes += bytes;
   }
 
-  /** An answer has left, or never will. */
+  /** Releases the bytes of a response that was sent or dropped. */
   sent(bytes: number): void {
     this.unsentBytes -= bytes;
     this.next();
   }
 
-  /** Whether requests have to wait. */
+  /** Whether unsent responses exceed the limit, so that new requests must wait. */
   get full(): boolean {
     return !this.over && this.unsentBytes > this.limits.unsentBytesMax;
   }
 
-  /** Resolves when it is a waiting request's turn. When its answer is made, {@link next} must be called. */
+  /** Resolves when a queued request may proceed. The caller must call {@link next} after producing the response. */
   room(): Promise<void> {
     return new Promise((resolve) => {
       if (this.full) this.waiting.push(resolve);
@@ -95,12 +92,12 @@ export class Load {
     });
   }
 
-  /** Lets one more waiting request go on. The answers to all of them at once would fill the memory. */
+  /** Resumes one queued request. Resuming all at once could exhaust memory with their responses. */
   next(): void {
     if (!this.full) this.waiting.shift()?.();
   }
 
-  /** The connection is gone: nothing waits for it. */
+  /** Releases all waiters when the connection closes. */
   close(): void {
     this.over = true;
     this.calls.clear();

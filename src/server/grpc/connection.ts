@@ -1,4 +1,4 @@
-/** One HTTP/2 connection of a client: its calls, pings in both directions, its end. */
+/** A client's HTTP/2 connection: its calls, keepalive pings in both directions, and shutdown. */
 import type { Socket } from "node:net";
 import { status } from "../../../proto/status.js";
 import { remoteOf } from "../../base/sockets.js";
@@ -18,15 +18,15 @@ import type { LeaderWatch } from "./server.js";
 import type { CallHost } from "./types.js";
 
 export interface KeepaliveLimits {
-  /** A client that pings more often is disconnected. */
+  /** Minimum interval between client pings, in ms. A client that pings more often is disconnected. */
   readonly clientMinTimeMs: number;
-  /** How long a connection may be idle before the server pings; 0 means that it never does. */
+  /** Idle time before the server sends a ping, in ms. 0 disables server pings. */
   readonly intervalMs: number;
-  /** How long the server's ping may stay unanswered. */
+  /** Maximum wait for a ping acknowledgement, in ms. */
   readonly timeoutMs: number;
 }
 
-/** What all connections of a server have in common. */
+/** Settings shared by all connections of a server. */
 export interface ConnectionOptions {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -40,24 +40,21 @@ export interface ConnectionOptions {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** What a connection reports to the server. */
+/** Callbacks from a connection to the server. */
 export interface ConnectionEvents {
   readonly onRequest: (connection: Connection, stream: Stream, head: Head) => void;
   readonly onClose: (connection: Connection) => void;
 }
 
-/** Flow control of one call and of the whole connection. HTTP/2's default of 64 KiB would slow down large values. */
+/** Flow control windows per stream and per connection. HTTP/2's default of 64 KiB would slow down large values. */
 const streamWindowBytes = 1 << 20;
 const connectionWindowBytes = 4 << 20;
-/** All headers of a request together, however many. Compressed, they may be a thousandth of that on the wire. */
+/** Maximum decompressed size of a request's headers. On the wire they can be a thousand times smaller. */
 const headerListBytesMax = 64 * 1024;
-/**
- * Streams at a time where the flag says "unlimited": they cost some 60 MB, and no client has nearly as many on a
- * connection.
- */
+/** Cap on concurrent streams, even if the flag is "unlimited". This many use about 60 MB, far more streams than any client opens. */
 const streamsMax = 10_000;
 
-/** Where calls come from, and what they share. */
+/** Base class for a source of calls. Holds the state that its calls share. */
 class CallSource implements CallHost {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -131,7 +128,7 @@ export class Connection extends CallSource {
     this.idleSinceMs = this.clock.monotonicMs();
   }
 
-  /** Takes no new calls, and ends streams, which would never end by themselves. Other calls may finish. */
+  /** Stops accepting calls and aborts streaming calls, which would otherwise never end. Unary calls may finish. */
   drain(): void {
     this.http2.close();
     for (const call of this.calls) if (call.streaming) call.abort(status.Stopped);
@@ -143,7 +140,7 @@ export class Connection extends CallSource {
 
   private requested(stream: Stream, head: Head): void {
     if (!this.load.busy) return this.events.onRequest(this, stream, head);
-    // Whoever shares the connection with a caller that has cancelled thousands of calls must not lose any for it.
+    // Queue the call instead of failing it: another user of this connection may have cancelled thousands of calls.
     const forget = this.load.whenFree(() => {
       stream.resume();
       this.events.onRequest(this, stream, head);
@@ -159,12 +156,12 @@ export class Connection extends CallSource {
       sentFrames: this.http2.messageFramesSent,
     };
     if (this.pings.ping(facts) === "fine") return;
-    this.logger.warn("a client pings too often and is sent away", { remote: this.remote });
+    this.logger.warn("disconnecting client: too many pings", { remote: this.remote });
     this.http2.sendAway(errorCode.enhanceYourCalm, "too_many_pings");
   }
 
   private closed(failure: string | undefined): void {
-    if (failure !== undefined) this.logger.debug("a client connection broke", { remote: this.remote, error: failure });
+    if (failure !== undefined) this.logger.debug("client connection failed", { remote: this.remote, error: failure });
     this.cancelKeepalive?.();
     this.output.close();
     this.load.close();
@@ -195,10 +192,7 @@ export class Connection extends CallSource {
     this.awaitAnswer(this.movedBytes(), mark);
   }
 
-  /**
-   * Cuts the connection if the answer is late and nothing moves: on a slow line the answer waits behind what is being
-   * sent.
-   */
+  /** Closes the connection if the ping times out and no data has moved. On a slow link, the ping can be queued behind other data. */
   private awaitAnswer(movedBytes: number, mark: string | undefined): void {
     const { timeoutMs } = this.options.keepalive;
     if (timeoutMs <= 0) return;
@@ -215,16 +209,13 @@ export class Connection extends CallSource {
   }
 }
 
-/**
- * Stands in for the connection where a caller comes in another way than over gRPC: its calls share a load and its
- * address.
- */
+/** Represents a connection that does not use gRPC (the JSON gateway). Its calls share memory limits and a remote address. */
 export class Entrance extends CallSource {
   private readonly inUse: Set<Entrance>;
 
-  /** It is in `inUse` while it has calls. */
+  /** The instance is a member of `inUse` while it has active calls. */
   constructor(options: ConnectionOptions, remote: string, inUse: Set<Entrance>) {
-    // As in etcd, the name in a caller's certificate only counts over gRPC.
+    // As in etcd, client certificates authenticate only over gRPC.
     super(options, { remote, certificateName: undefined });
     this.inUse = inUse;
   }
@@ -239,31 +230,31 @@ export class Entrance extends CallSource {
     if (this.calls.size === 0) this.inUse.delete(this);
   }
 
-  /** Ends streams, which would never end by themselves. Other calls may finish. */
+  /** Aborts streaming calls, which would otherwise never end. Unary calls may finish. */
   drain(): void {
     for (const call of this.calls) if (call.streaming) call.abort(status.Stopped);
   }
 
-  /** The caller is gone. */
+  /** Call when the client disconnects. */
   close(): void {
     this.load.close();
   }
 }
 
-/** Pings above the allowed rate that have no consequence. */
+/** Number of too-frequent pings that are tolerated. */
 const strikesMax = 2;
-/** Time that must pass between pings while there is no call. */
+/** Minimum interval between client pings while no call is active. */
 const idleMinTimeMs = 2 * 3_600_000;
 
-/** The state of the connection when a ping comes. */
+/** The state of the connection when a ping arrives. */
 export interface PingFacts {
   readonly nowMs: number;
   readonly activeCalls: number;
-  /** Frames with headers or data that the server has sent so far. */
+  /** Number of HEADERS and DATA frames that the server has sent. */
   readonly sentFrames: number;
 }
 
-/** Limits how often a client may ping, by the rules of grpc-go's server. */
+/** Limits the rate of client pings, using the rules of the grpc-go server. */
 export class PingGuard {
   private readonly minTimeMs: number;
   private lastPingMs = -Infinity;
@@ -275,9 +266,8 @@ export class PingGuard {
   }
 
   /**
-   * Judges a ping. "too many" means that the connection is to be closed. A ping is always fine if the client was sent
-   * something since the last one, be it a part of a long answer: Go's clients measure the line with pings while they
-   * receive.
+   * Records a ping. Returns "too many" if the connection must be closed. A ping is always allowed if the server has sent anything since the
+   * previous one, even part of a response, because Go clients use pings to estimate bandwidth while receiving.
    */
   ping({ nowMs, activeCalls, sentFrames }: PingFacts): "fine" | "too many" {
     const sinceMs = nowMs - this.lastPingMs;

@@ -1,7 +1,7 @@
 /**
- * Delays calls that require a leader (`hasleader: true`) during an election. An etcd follower keeps naming a dead leader until its
- * election timeout, so clients that reconnect to it are accepted. A litecd follower forgets that leader at once, and "no leader" would
- * end the watches of etcd's Go client for good, also as the response to the login that precedes them.
+ * Delays calls that require a leader (`hasleader: true`) during an election. An etcd follower keeps reporting a dead leader until its
+ * election timeout, so it accepts clients that reconnect. A litecd follower drops that leader immediately, and a "no leader" error would
+ * permanently end the watches of etcd's Go client, even as the response to the preceding Authenticate call.
  */
 import { metadataOf, timeoutMsOf } from "../../grpc/frames.js";
 import type { Clock } from "../runtime/clock.js";
@@ -10,7 +10,7 @@ import type { Arrival } from "./call.js";
 export interface ElectionHoldOptions {
   readonly clock: Clock;
   readonly electionTimeoutMs: number;
-  /** Whether this member lost its leader less than an election timeout ago and knows no new one. Without it, no call is held. */
+  /** Whether this member lost its leader less than an election timeout ago and has no new leader. If unset, no call is delayed. */
   readonly isElecting?: (() => boolean) | undefined;
 }
 
@@ -21,10 +21,10 @@ interface HeldCall {
 
 const pollMs = 5;
 
-/** A paused stream reports nothing but its closing. */
+/** No-op callbacks for a paused stream, which only reports its close event. */
 export const pausedListener = { onData: () => undefined, onEnd: () => undefined, onDrain: () => undefined };
 
-/** Held streams are paused, so flow control and the limit on streams bound their memory. */
+/** Held streams are paused, so flow control and the stream limit bound their memory use. */
 export class ElectionHold {
   private readonly options: ElectionHoldOptions;
   private readonly calls = new Set<HeldCall>();
@@ -41,8 +41,8 @@ export class ElectionHold {
   }
 
   /**
-   * Calls `begin` when the election is over, unless the caller leaves first. A call waits for at most half of its timeout: "no leader"
-   * proves that a write was not applied, and an expired deadline does not.
+   * Calls `begin` when the election ends, unless the client disconnects first. A call waits for at most half of its timeout, because "no
+   * leader" proves that a write was not applied, whereas an expired deadline does not.
    */
   hold({ stream, headers }: Arrival, begin: () => void): void {
     const { clock, electionTimeoutMs } = this.options;
@@ -60,7 +60,7 @@ export class ElectionHold {
     this.cancelPoll ??= clock.after(pollMs, () => this.poll());
   }
 
-  /** Lets all held calls begin. */
+  /** Starts all held calls. */
   releaseAll(): void {
     this.release(Infinity);
   }

@@ -1,4 +1,4 @@
-/** Runs a method's handler on a call: one answer, a stream of answers, or streams both ways. */
+/** Runs a method's handler for a unary, server-streaming or bidirectional call. */
 import { Code, WireError } from "../../../proto/status.js";
 import { type Codec, decodeMessage, decodeProblem, okStatus } from "../../grpc/frames.js";
 import { Encoded } from "../api/types.js";
@@ -6,13 +6,10 @@ import type { Call, Receiver } from "./call.js";
 import { Inbox } from "./inbox.js";
 import type { DuplexMethod, Method, ServerStreamMethod, UnaryMethod } from "./types.js";
 
-/** Throws a WireError when the call may not proceed (no leader, bad metadata). A stream has no request yet. */
+/** Throws a WireError if the call may not proceed (no leader, invalid metadata). `request` is undefined for streaming calls. */
 export type Admit = (call: Call, request: unknown) => void;
 
-/**
- * Starts to serve a call. As in etcd, a call with one answer is admitted when its request has been read, a stream at
- * once.
- */
+/** Starts serving a call. As in etcd, a unary call is admitted after its request is read, and a streaming call immediately. */
 export function serve(method: Method, call: Call, admit: Admit): void {
   switch (method.kind) {
     case "unary":
@@ -52,7 +49,7 @@ class UnaryReceiver implements Receiver {
   }
 
   message(bytes: Uint8Array): void {
-    if (this.received) return; // further ones are ignored
+    if (this.received) return; // ignore extra requests
     this.received = true;
     const request = decode(this.method.request, bytes, "grpc: error unmarshalling request");
     this.admit(this.call, request);
@@ -66,7 +63,7 @@ class UnaryReceiver implements Receiver {
   }
 
   abort(): void {
-    // The handler listens to the call's signal; there is nothing else to stop.
+    // The handler observes the call's abort signal; there is nothing else to stop.
   }
 }
 
@@ -115,7 +112,7 @@ class ServerStreamReceiver implements Receiver {
   }
 
   abort(): void {
-    // The handler listens to the call's signal; there is nothing else to stop.
+    // The handler observes the call's abort signal; there is nothing else to stop.
   }
 }
 
@@ -144,10 +141,7 @@ class DuplexReceiver implements Receiver {
   }
 }
 
-/**
- * Sends what the handler yields, no faster than the caller reads. When the call ends early, the handler's iterator is
- * ended.
- */
+/** Sends the responses that the handler yields, with backpressure. Closes the handler's iterator if the call ends early. */
 async function pump(codec: Codec<unknown>, call: Call, start: () => AsyncIterable<unknown>): Promise<void> {
   const done = call.work();
   try {

@@ -1,12 +1,12 @@
-/** The requests of a stream, in order, for one reader. When the reader is slow, the caller has to wait. */
+/** A single-consumer queue for the requests of a stream. Applies backpressure to the client when the consumer is slow. */
 
-/** What the inbox asks of the call: to stop delivering, and to deliver again. */
+/** Pauses and resumes delivery of a call's requests. */
 export interface FlowControl {
   pause(): void;
   resume(): void;
 }
 
-/** Requests held for the reader before the caller has to wait. */
+/** Maximum buffered requests before the call is paused. */
 const heldMax = 64;
 
 type Result<Request> = IteratorResult<Request, undefined>;
@@ -16,10 +16,7 @@ interface Waiter<Request> {
   reject(reason: unknown): void;
 }
 
-/**
- * Ends when the caller closes its side, after all that was received. When the call is aborted it fails at once, with
- * the reason.
- */
+/** Iteration ends after the last request once the client half-closes. If the call is aborted, it throws the reason immediately. */
 export class Inbox<Request> implements AsyncIterableIterator<Request, undefined> {
   private readonly flowControl: FlowControl;
   private held: Request[] = [];
@@ -41,13 +38,13 @@ export class Inbox<Request> implements AsyncIterableIterator<Request, undefined>
     this.flowControl.pause();
   }
 
-  /** The caller has closed its side. */
+  /** Called when the client half-closes the stream. */
   end(): void {
     this.ended = true;
     this.settle((waiter) => waiter.resolve({ value: undefined, done: true }));
   }
 
-  /** The call was aborted: the reader gets the reason. */
+  /** Called when the call is aborted. The consumer's `next` rejects with `reason`. */
   fail(reason: unknown): void {
     this.failure ??= { reason };
     this.held = [];
@@ -65,7 +62,7 @@ export class Inbox<Request> implements AsyncIterableIterator<Request, undefined>
     return new Promise((resolve, reject) => (this.waiter = { resolve, reject }));
   }
 
-  /** The reader leaves: what still comes is dropped. */
+  /** Called when the consumer stops iterating. Later requests are dropped. */
   return(): Promise<Result<Request>> {
     this.ended = true;
     this.held = [];

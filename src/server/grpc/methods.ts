@@ -1,4 +1,4 @@
-/** Every method that the server offers over gRPC, by path. */
+/** The table of all gRPC methods that the server offers, keyed by path. */
 import { ElectionDefinition } from "../../../proto/gen/etcd/election.js";
 import { HealthDefinition } from "../../../proto/gen/etcd/health.js";
 import { LockDefinition } from "../../../proto/gen/etcd/lock.js";

@@ -1,11 +1,11 @@
-/** Metrics of gRPC: calls and messages by method and status, bytes, and the API versions of clients. */
+/** gRPC metrics: calls and messages by method and status code, bytes transferred, and client API versions. */
 import { Code } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import type { Metrics } from "../metrics/definitions.js";
 import { type Collectable, Counter, type Family, Histogram, type Labels, type Sample } from "../metrics/instruments.js";
 import { type Method, splitPath } from "./types.js";
 
-/** Status codes by number, as metrics spell them. */
+/** Label values for status codes, indexed by code. */
 const codeWords: readonly string[] = Object.keys(Code).map(codeWord);
 
 /** `INVALID_ARGUMENT` -> `InvalidArgument`. */
@@ -21,17 +21,17 @@ type ReadSamples = (counts: MethodCounts) => readonly Sample[];
 
 const kindWords = { unary: "unary", serverStream: "server_stream", duplex: "bidi_stream" } as const;
 
-/** Buckets of a call's duration in seconds. */
+/** Histogram buckets for call duration, in seconds. */
 const handlingBounds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
-/** Counts of one method: plain fields, since every call touches them. */
+/** Counters for one method. They are plain fields because every call updates them. */
 export class MethodCounts {
   started = 0;
   received = 0;
   sent = 0;
-  /** By status code. */
+  /** Completed calls, indexed by status code. */
   readonly handled: number[] = codeWords.map(() => 0);
-  /** Seconds from the start of a call to its end; only with `--metrics extensive`. */
+  /** Call duration in seconds. Recorded only with `--metrics extensive`. */
   readonly handlingSeconds: Histogram | undefined;
   readonly labels: Labels;
 
@@ -44,7 +44,7 @@ export class MethodCounts {
 
 export type MetricsLevel = "basic" | "extensive";
 
-/** Metrics of all methods. Each exists from the start, at zero, because alerts cannot compare with a missing value. */
+/** Metrics for all methods. Every series starts at zero, because alerts cannot compare against a missing series. */
 export class CallMetrics {
   readonly sentBytes: Counter;
   readonly receivedBytes: Counter;
@@ -62,24 +62,21 @@ export class CallMetrics {
     this.register(metrics);
   }
 
-  /** The counts of a method. */
+  /** Returns the counters for a method. */
   of(method: Method): MethodCounts {
     const counts = this.counts.get(method);
-    invariant(counts !== undefined, "every method is counted", { path: method.path });
+    invariant(counts !== undefined, "every method has counters", { path: method.path });
     return counts;
   }
 
-  /**
-   * Counts a request by the API version that the client names. Clients may write anything there, so the number of
-   * versions is limited.
-   */
+  /** Counts a request by the API version that the client reports. The value is arbitrary, so the label's cardinality is capped. */
   countRequest(type: "unary" | "stream", version = "unknown"): void {
     const kept = this.requestsBy.get(`${type} ${version}`);
     if (kept !== undefined) kept.inc();
     else this.firstRequest(type, this.requestsBy.size < versionsMax ? version : "unknown").inc();
   }
 
-  /** A stream broke while the server received from it. */
+  /** Counts a failure to receive from a watch or keep-alive stream. */
   countReceiveFailure(method: Method): void {
     const api = streamNames.get(method.path);
     if (api !== undefined) this.streamFailures.labels({ Type: "receive", API: api }).inc();
@@ -95,13 +92,18 @@ export class CallMetrics {
     const add = (name: string, help: string, read: ReadSamples, labels = methodLabels): void => {
       metrics.add({ name, help, type: "counter", labels, instrument: this.collect(read) });
     };
-    add("grpc_server_started_total", "Calls begun.", (counts) => one(counts, counts.started));
-    add("grpc_server_msg_received_total", "Messages received.", (counts) => one(counts, counts.received));
-    add("grpc_server_msg_sent_total", "Messages sent.", (counts) => one(counts, counts.sent));
-    add("grpc_server_handled_total", "Calls ended, by status.", handledSamples, ["grpc_code", ...methodLabels]);
+    add("grpc_server_started_total", "Total number of RPCs started.", (counts) => one(counts, counts.started));
+    add("grpc_server_msg_received_total", "Total number of gRPC messages received.", (counts) =>
+      one(counts, counts.received),
+    );
+    add("grpc_server_msg_sent_total", "Total number of gRPC messages sent.", (counts) => one(counts, counts.sent));
+    add("grpc_server_handled_total", "Total number of RPCs completed, by status code.", handledSamples, [
+      "grpc_code",
+      ...methodLabels,
+    ]);
     metrics.add({
       name: "grpc_server_handling_seconds",
-      help: "Time from the start of a call to its end.",
+      help: "Latency of RPCs. Recorded only with --metrics extensive.",
       type: "histogram",
       labels: methodLabels,
       instrument: this.collect((counts) => counts.handlingSeconds?.samples(counts.labels) ?? []),
@@ -113,10 +115,10 @@ export class CallMetrics {
   }
 }
 
-/** Versions of clients that are counted separately, both types together. */
+/** Maximum number of distinct (type, version) label pairs. */
 const versionsMax = 100;
 
-/** The names of streams in the metric of their failures. */
+/** Values of the `API` label in the stream failure metric. */
 const streamNames: ReadonlyMap<string, string> = new Map([
   ["/etcdserverpb.Watch/Watch", "watch"],
   ["/etcdserverpb.Lease/LeaseKeepAlive", "lease-keepalive"],

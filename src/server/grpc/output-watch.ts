@@ -1,13 +1,13 @@
 /**
- * Whether a client takes what it is sent. Node tells when a whole write has left, and the system takes in megabytes at a
- * time: on a slow line minutes may pass without either. So the system itself is asked how much it still holds.
+ * Detects clients that have stopped reading. Node reports only completed writes, and the kernel accepts megabytes at a time, so on a slow
+ * link minutes can pass with no visible progress. The kernel's send queue is therefore checked as well.
  */
 import { existsSync, readFileSync, readlinkSync } from "node:fs";
 import type { Socket } from "node:net";
 import type { ServerConnection } from "../../http2/server.js";
 import type { Clock } from "../runtime/clock.js";
 
-/** A client that takes nothing of what waits for it for so long counts as gone, whatever the state of its socket. */
+/** A client that reads none of its pending data for this long is disconnected, whatever the state of its socket. */
 const stalledMsMax = 30_000;
 const lookMs = 15_000;
 
@@ -20,7 +20,7 @@ export class OutputWatch {
   private lastMark: string | undefined;
   private lastMoveMs: number;
 
-  /** Cuts the connection when nothing of what waits has moved for too long. To be closed with it. */
+  /** Starts monitoring, and destroys the connection if its output stalls. Call `close` when the connection closes. */
   constructor(socket: Socket, http2: ServerConnection, clock: Clock) {
     this.socket = socket;
     this.http2 = http2;
@@ -33,13 +33,13 @@ export class OutputWatch {
     this.cancel?.();
   }
 
-  /** Whether something waits for the client. What the system holds only counts when the connection is to be closed. */
+  /** Whether data is pending for the client. The kernel's send queue counts only while the connection is closing. */
   get hasRest(): boolean {
     if (this.http2.waitingBytes > 0) return true;
     return this.http2.hasEnded && (heldBytes(this.socket, this.clock) ?? 0) > 0;
   }
 
-  /** Changes when the client takes something, even if no write is done with it. */
+  /** A value that changes whenever the client reads data, even if no write completes. */
   get mark(): string {
     return `${handleOf(this.socket)?.writeQueueSize} ${heldBytes(this.socket, this.clock)}`;
   }
@@ -52,7 +52,7 @@ export class OutputWatch {
     const nowMs = this.clock.monotonicMs();
     const { takenBytes } = this.http2;
     const isQuiet = this.hasRest && takenBytes === this.lastTakenBytes;
-    // To ask the system costs time, so only those are looked at closely that seem to stand still.
+    // Querying the kernel is expensive, so do it only for connections that appear stalled.
     const mark = isQuiet ? this.mark : undefined;
     const stands = mark !== undefined && mark === this.lastMark;
     if (!isQuiet || (this.lastMark !== undefined && !stands)) this.lastMoveMs = nowMs;
@@ -63,11 +63,11 @@ export class OutputWatch {
   }
 }
 
-/** What Node's sockets know and do not tell. Without it a stalled client is still noticed, and so may be a slow one. */
+/** Undocumented fields of Node's socket handle. Without them a stalled client is still detected, but a slow one may be mistaken for it. */
 interface Handle {
-  /** The number by which the system knows the socket. */
+  /** The socket's file descriptor. */
   readonly fd: number;
-  /** Bytes that the system has not taken yet. */
+  /** Bytes that the kernel has not yet accepted. */
   readonly writeQueueSize: number;
 }
 
@@ -75,10 +75,7 @@ function handleOf(socket: Socket): Handle | undefined {
   return (Reflect.get(socket, "_handle") as Handle | null) ?? undefined;
 }
 
-/**
- * Bytes that the system still holds for the other side of a TCP connection, because that has not acknowledged them.
- * Undefined where the system does not tell: on others than Linux, and for sockets in the file system.
- */
+/** Returns the unacknowledged bytes in the kernel's TCP send queue. Returns undefined for Unix sockets and on systems other than Linux. */
 function heldBytes(socket: Socket, clock: Clock): number | undefined {
   const { fd } = handleOf(socket) ?? {};
   if (process.platform !== "linux" || fd === undefined || fd < 0) return undefined;
@@ -86,29 +83,28 @@ function heldBytes(socket: Socket, clock: Clock): number | undefined {
     const [, inode = ""] = /^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/self/fd/${fd}`)) ?? [];
     return heldIn(tableNow(clock), inode);
   } catch {
-    // The socket is gone by now, or this process may not look.
+    // The socket has closed, or /proc is not accessible.
     return undefined;
   }
 }
 
-/**
- * For so long a table serves all connections. It has a line for each on the machine, and thousands of them take tens of
- * milliseconds.
- */
+/** Cache TTL for the kernel's TCP table. It has a line per socket on the machine, and thousands of lines take tens of ms to read. */
 const tableMsMax = 1_000;
 let table: { readonly atMs: number; readonly text: string } | undefined;
 
 function tableNow(clock: Clock): string {
   const atMs = clock.monotonicMs();
   if (table === undefined || Math.abs(atMs - table.atMs) >= tableMsMax) {
-    // A machine without IPv6 has only the first.
+    // tcp6 does not exist on a machine without IPv6.
     const files = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].filter((file) => existsSync(file));
     table = { atMs, text: files.map((file) => readFileSync(file, "latin1")).join("") };
   }
   return table.text;
 }
 
-/** The line has number, addresses, state, "unacknowledged:unread" in hexadecimal, timer, resent, user, timeout, inode. */
+/**
+ * Returns a socket's tx_queue. Columns: slot, two addresses, state, "tx_queue:rx_queue" in hex, timer, retransmits, uid, timeout, inode.
+ */
 function heldIn(text: string, inode: string): number | undefined {
   for (let at = text.indexOf(` ${inode} `); at >= 0; at = text.indexOf(` ${inode} `, at + 1)) {
     const [, , , , queues = "", , , , , found] = text

@@ -1,8 +1,7 @@
 /**
- * gRPC for clients, over connections that another part accepted. It stands on the HTTP/2 of this project and not on a
- * gRPC library, because clients compare the texts of errors and count pings: the server of grpc-js has texts of its own
- * for unknown methods, for messages that are too long and for bytes that are no message. Here every text, limit and
- * ping is as etcd's clients know them.
+ * The client-facing gRPC server, which serves connections accepted by the listeners. It is built on litecd's own HTTP/2 code rather than a
+ * gRPC library, because clients depend on etcd's exact error texts, limits and ping behaviour. The grpc-js server has different texts for
+ * unknown methods, oversized messages and malformed messages.
  */
 import type { Socket } from "node:net";
 import type { MemberListRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -31,58 +30,55 @@ import { CallMetrics, type MetricsLevel } from "./metrics.js";
 import { type CallHost, type Method, splitPath } from "./types.js";
 
 export interface RpcLimits {
-  /** `--max-request-bytes`. A message may be 512 KiB longer before gRPC itself refuses it. */
+  /** `--max-request-bytes`. The gRPC layer itself accepts messages up to 512 KiB larger. */
   readonly requestBytesMax: number;
   readonly concurrentStreamsMax: number;
   readonly keepalive: KeepaliveLimits;
-  /** What one connection may make the server keep; by default more than any honest client needs. */
+  /** Per-connection memory limits. The defaults exceed the needs of any well-behaved client. */
   readonly load?: LoadLimits;
 }
 
 export interface RpcServerOptions {
-  /** By path. */
+  /** The methods, keyed by path. */
   readonly methods: ReadonlyMap<string, Method>;
   readonly metrics: Metrics;
   readonly metricsLevel: MetricsLevel;
   readonly logger: Logger;
   readonly clock: Clock;
   readonly limits: RpcLimits;
-  /** Streams that ask for a leader end after three of these without one. */
+  /** Streams that require a leader are ended after three election timeouts without one. */
   readonly electionTimeoutMs: number;
   readonly hasLeader: () => boolean;
   /** Whether the leader was lost less than an election timeout ago. Calls that require a leader then wait instead of failing. */
   readonly isElecting?: (() => boolean) | undefined;
-  /** Whether this member is a learner, which refuses most calls. */
+  /** Whether this member is a learner, which rejects most calls. */
   readonly isLearner: () => boolean;
   /** Whether this member is paused for lack of disk space. */
   readonly isPaused?: (() => boolean) | undefined;
-  /** Takes requests of plain HTTP on encrypted connections. Without it, and in clear, such requests are refused. */
+  /** Handles non-gRPC HTTP requests on TLS connections. They are rejected if this is unset or the connection is plaintext. */
   readonly onOther?: ((request: OtherRequest) => void) | undefined;
-  /** An invariant is broken: the process must end. */
+  /** Called when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
-/** A request of plain HTTP from a client that has agreed on HTTP/2 during its TLS handshake. */
+/** A non-gRPC HTTP request from a client that negotiated HTTP/2 in the TLS handshake. */
 export interface OtherRequest extends Head {
   readonly stream: Stream;
   readonly socket: Socket;
 }
 
 export interface RpcServer {
-  /**
-   * Takes over a connection that speaks HTTP/2 from its first byte on. The name is that of the client's verified
-   * certificate.
-   */
+  /** Takes over an HTTP/2 connection. `certificateName` is the name in the client's verified certificate. */
   accept(socket: Socket, certificateName?: string): void;
-  /** Another way in, for a caller at `remote` that does not speak gRPC itself. Close it when the caller is gone. */
+  /** Creates a virtual connection for a non-gRPC client at `remote`. Close it when the client disconnects. */
   entrance(remote: string): Entrance;
-  /** Serves a call of such a caller, on a stream that speaks gRPC in its place. */
+  /** Serves a call on a virtual connection. The stream translates between the client's protocol and gRPC. */
   enter(arrival: Arrival, entrance: Entrance): void;
-  /** Tells clients to leave, ends streams with "server stopped", and lets other calls finish for at most `graceMs`. */
+  /** Sends GOAWAY, ends streaming calls with "server stopped", and gives unary calls up to `graceMs` to finish. */
   close(graceMs: number): Promise<void>;
 }
 
-/** How much longer than the longest request a message may be before gRPC refuses it. */
+/** Allowance above the maximum request size before the gRPC layer rejects a message. */
 const messageOverheadBytes = 512 * 1024;
 
 export function createRpcServer(options: RpcServerOptions): RpcServer {
@@ -98,7 +94,7 @@ class Http2RpcServer implements RpcServer {
   private readonly connectionOptions: ConnectionOptions;
   private readonly options: RpcServerOptions;
   private readonly connections = new Set<Connection>();
-  /** Entrances with calls under way. */
+  /** Virtual connections with calls in flight. */
   private readonly entrances = new Set<Entrance>();
   private closing = false;
   private allGone: (() => void) | undefined;
@@ -160,7 +156,7 @@ class Http2RpcServer implements RpcServer {
   private arrived(connection: Connection, stream: Stream, head: Head): void {
     const { onOther } = this.options;
     const { socket } = connection;
-    // Browsers and curl choose HTTP/2 during the TLS handshake, and then send plain HTTP over it.
+    // Browsers and curl negotiate HTTP/2 in the TLS handshake and then send ordinary HTTP requests.
     if (onOther !== undefined && isEncrypted(socket) && !this.closing && !mayBeGrpc(head.headers)) {
       return onOther({ ...head, stream, socket });
     }
@@ -179,13 +175,13 @@ class Http2RpcServer implements RpcServer {
 
   private start(arrival: Arrival, host: CallHost, method: Method): void {
     const { stream } = arrival;
-    // A client may call before it hears that this server stops. Such a call is served, unless it would never end by itself.
+    // A call can arrive before the client receives GOAWAY. Serve it unless it is a stream, which would never end.
     if (this.closing && method.kind !== "unary") return refuse(stream, { httpStatus: 200, status: status.Stopped });
     const call = new Call(arrival, host, method);
     serve(method, call, (admitted, request) => this.admit(method, admitted, request));
   }
 
-  /** Why a request is refused whatever its method is, in etcd's order and words. */
+  /** Validates the headers common to all methods, with etcd's order and error texts. Returns the rejection, if any. */
   private refusalOf(headers: FieldMap): Refusal | undefined {
     const contentType = headers["content-type"] ?? "";
     if (!isGrpcContentType(contentType)) {
@@ -206,7 +202,7 @@ class Http2RpcServer implements RpcServer {
     return problem === undefined ? undefined : { httpStatus: 200, status: problem };
   }
 
-  /** The status for a path that is no method. */
+  /** Returns the status for an unknown method path. */
   private unknown(path: string): WireStatus {
     const parts = splitPath(path);
     if (parts === undefined) {
@@ -218,7 +214,7 @@ class Http2RpcServer implements RpcServer {
     return { code: Code.UNIMPLEMENTED, message };
   }
 
-  /** The checks that all methods share, in etcd's order. Throws a WireError if the call may not proceed. */
+  /** Runs the checks common to all methods, in etcd's order. Throws a WireError if the call may not proceed. */
   private admit(method: Method, call: Call, request: unknown): void {
     if (this.options.isLearner() && !learnerServes(method, request)) throw new WireError(status.NotSupportedForLearner);
     const version = call.firstMetadata("client-api-version");
@@ -232,12 +228,12 @@ class Http2RpcServer implements RpcServer {
   }
 }
 
-/** A header as texts of errors show it. It comes as one character a byte. */
+/** Quotes a header value for an error message. The value has one character per byte (latin1). */
 function quoted(header: string): string {
   return goQuote(Buffer.from(header, "latin1"));
 }
 
-/** What is wrong with a `grpc-timeout`, in the words of gRPC for Go; undefined if nothing is. */
+/** Returns grpc-go's error text for an invalid `grpc-timeout`, or undefined if it is valid. */
 function timeoutProblem(timeout: string | undefined): string | undefined {
   if (timeout === undefined || timeoutMsOf(timeout) !== undefined) return undefined;
   if (timeout.length < 2) return `transport: timeout string is too short: ${quoted(timeout)}`;
@@ -246,7 +242,7 @@ function timeoutProblem(timeout: string | undefined): string | undefined {
   return `strconv.ParseUint: parsing ${quoted(timeout.slice(0, -1))}: invalid syntax`;
 }
 
-/** etcd decides in the same way. Content types that only resemble gRPC's are refused later. */
+/** Uses the same test as etcd. Content types that only resemble gRPC's are rejected later. */
 function mayBeGrpc(headers: FieldMap): boolean {
   return headers["content-type"]?.includes("application/grpc") === true;
 }
@@ -256,7 +252,7 @@ interface Refusal {
   readonly status: WireStatus;
 }
 
-/** Answers a request that never becomes a call. */
+/** Sends an error for a request that is rejected before it becomes a call. */
 function refuse(stream: CallStream, { httpStatus, status: wireStatus }: Refusal): void {
   const [name = "", , ...rest] = responseFields;
   stream.respond([name, String(httpStatus), ...rest, ...statusFields(wireStatus)], "end of stream");
@@ -269,10 +265,10 @@ export interface LeaderWatchOptions {
   readonly isPaused?: (() => boolean) | undefined;
 }
 
-/** So many times in a row, an election timeout apart, there must be no leader before the streams end. */
+/** Number of consecutive checks without a leader, one election timeout apart, before streams are ended. */
 const leaderlessMax = 3;
 
-/** Ends streams that asked for a leader (`hasleader: true`) once there has been none for a while. */
+/** Ends streams that require a leader (`hasleader: true`) when the member has had no leader for several election timeouts. */
 export class LeaderWatch {
   private readonly options: LeaderWatchOptions;
   private readonly calls = new Set<Call>();
@@ -309,22 +305,22 @@ export class LeaderWatch {
   }
 }
 
-/** Whether a learner serves a request, by path. It refuses all other methods, since it may be far behind. */
+/** Requests that a learner serves, keyed by path. It rejects all others, since it may be far behind. */
 const servedByLearners = new Map<string, (request: unknown) => boolean>([
-  // The request is of this type, because this method's codec has decoded it.
+  // The cast is safe because this method's codec decoded the request.
   ["/etcdserverpb.KV/Range", (request) => (request as RangeRequest).serializable],
   ["/etcdserverpb.Maintenance/Status", () => true],
   ["/etcdserverpb.Maintenance/Snapshot", () => true],
 ]);
 
-/** Whether a learner serves a request. `request` is undefined for a stream, of which nothing has been read yet. */
+/** Whether a learner serves a request. `request` is undefined for streaming calls. */
 export function learnerServes(method: Method, request: unknown): boolean {
   return servedByLearners.get(method.path)?.(request) ?? false;
 }
 
 /**
- * A paused member's error for etcd's Go client, which gives up writes, watches and leases on "no leader". After this exact text it
- * repeats any request at its next endpoint, even a write: send it only before the handler has run, or to end a stream.
+ * The error that a paused member sends to etcd's Go client, which abandons writes, watches and leases on "no leader". This exact text makes
+ * the client retry any request, even a write, at its next endpoint. Send it only before the handler runs, or to end a stream.
  */
 const tryAnotherMember: WireStatus = { code: Code.UNAVAILABLE, message: "there is no connection available" };
 
@@ -332,7 +328,7 @@ function isFromGoClient(call: Call): boolean {
   return call.userAgent.includes("grpc-go/");
 }
 
-/** Requests that a member serves from its own state, by path. The casts hold because each method's codec has decoded the request. */
+/** Requests that a member serves from local state, keyed by path. The casts are safe because each method's codec decoded the request. */
 const servedLocally = new Map<string, (request: unknown) => boolean>([
   ["/etcdserverpb.KV/Range", (request) => (request as RangeRequest).serializable],
   ["/etcdserverpb.Cluster/MemberList", (request) => !(request as MemberListRequest).linearizable],
@@ -343,7 +339,7 @@ const servedLocally = new Map<string, (request: unknown) => boolean>([
   ["/etcdserverpb.Maintenance/HashKV", () => true],
 ]);
 
-/** Whether a paused member serves a request of the Go client. gRPC's own services, such as health checks, always work. */
+/** Whether a paused member serves a request from the Go client. gRPC's own services, such as health checks, are always served. */
 function pausedMemberServes({ path }: Method, request: unknown): boolean {
   return path.startsWith("/grpc.") || (servedLocally.get(path)?.(request) ?? false);
 }

@@ -1,4 +1,4 @@
-/** A method as gRPC sees it: a path, two codecs, a handler, and which sides stream. */
+/** gRPC method descriptors: a path, request and response codecs, a handler and a streaming mode. */
 import type { Codec } from "../../grpc/frames.js";
 import type { Duplex, Encoded, ServerStream, Unary } from "../api/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -17,7 +17,7 @@ interface Shape<Request, Response> {
 export interface UnaryMethod<Request = unknown, Response = unknown> extends Shape<Request, Response> {
   readonly kind: "unary";
   readonly handler: Unary<Request, Response>;
-  /** The same answers, of which long ones are already encoded. */
+  /** Variant of `handler` that returns large responses already encoded. */
   readonly encoded?: Unary<Request, Response | Encoded>;
 }
 
@@ -29,13 +29,13 @@ export interface ServerStreamMethod<Request = unknown, Response = unknown> exten
 export interface DuplexMethod<Request = unknown, Response = unknown> extends Shape<Request, Response> {
   readonly kind: "duplex";
   readonly handler: Duplex<Request, Response>;
-  /** The same answers, of which those for several callers are already encoded. */
+  /** Variant of `handler` that yields responses shared by several clients already encoded. */
   readonly encoded?: Duplex<Request, Response | Encoded>;
 }
 
 export type Method = UnaryMethod | ServerStreamMethod | DuplexMethod;
 
-/** A method as it is generated, with its path. */
+/** A generated method definition with its path. */
 interface Definition<Request, Response> {
   readonly path: string;
   readonly requestType: Codec<Request>;
@@ -43,9 +43,8 @@ interface Definition<Request, Response> {
 }
 
 /**
- * Makes a method with one request and one response. Like {@link serverStream} and {@link duplex} it checks that codecs
- * and handler agree, and then forgets the types: the table holds methods of all kinds, and what a codec decoded only
- * goes to its own handler.
+ * Creates a unary method. Like {@link serverStream} and {@link duplex}, it type-checks the handler against the codecs and then erases the
+ * types so that all methods fit in one table. This is safe because a decoded request only reaches its own handler.
  */
 export function unary<Req, Res>(
   { path, requestType: request, responseType: response }: Definition<Req, Res>,
@@ -56,7 +55,7 @@ export function unary<Req, Res>(
   return (encoded === undefined ? method : { ...method, encoded }) as unknown as UnaryMethod;
 }
 
-/** Makes a method with one request and a stream of responses. */
+/** Creates a server-streaming method. */
 export function serverStream<Req, Res>(
   { path, requestType: request, responseType: response }: Definition<Req, Res>,
   handler: ServerStream<Req, Res>,
@@ -65,7 +64,7 @@ export function serverStream<Req, Res>(
   return method as unknown as ServerStreamMethod;
 }
 
-/** Makes a method with a stream in each direction. */
+/** Creates a bidirectional streaming method. */
 export function duplex<Req, Res>(
   { path, requestType: request, responseType: response }: Definition<Req, Res>,
   handler: Duplex<Req, Res>,
@@ -75,26 +74,26 @@ export function duplex<Req, Res>(
   return (encoded === undefined ? method : { ...method, encoded }) as unknown as DuplexMethod;
 }
 
-/** `/etcdserverpb.KV/Put` -> service `etcdserverpb.KV`, method `Put`; undefined for a path of another form. */
+/** Splits `/etcdserverpb.KV/Put` into service `etcdserverpb.KV` and method `Put`. Returns undefined for a malformed path. */
 export function splitPath(path: string): { readonly service: string; readonly name: string } | undefined {
   const slash = path.lastIndexOf("/");
   if (!path.startsWith("/") || slash < 1) return undefined;
   return { service: path.slice(1, slash), name: path.slice(slash + 1) };
 }
 
-/** What a call needs of the server and of the connection that it came in on. */
+/** The parts of the server and the connection that a call depends on. */
 export interface CallHost {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: CallMetrics;
-  /** Longest message that a caller may send. */
+  /** Maximum size of a request message. */
   readonly messageBytesMax: number;
   readonly remote: string;
   readonly certificateName: string | undefined;
-  /** What the calls of this connection keep in memory. */
+  /** Memory accounting for the connection's calls. */
   readonly load: Load;
   callStarted(call: Call): void;
   callEnded(call: Call): void;
-  /** An invariant is broken: the process must end. */
+  /** Called when an invariant is violated. The process must exit. */
   onFatal(error: unknown): void;
 }

@@ -1,4 +1,4 @@
-/** Plain HTTP: /version, /health, /livez, /readyz, /metrics and /debug/, and who may ask. */
+/** The plain HTTP endpoints (/version, /health, /livez, /readyz, /metrics, /debug/) and their host and CORS checks. */
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { isEncrypted } from "../../base/sockets.js";
 import { litecdVersion } from "../../base/versions.js";
@@ -7,11 +7,11 @@ import type { Logger } from "../runtime/logger.js";
 import { openFilesMax } from "../runtime/process.js";
 import { type CheckKind, checksOf, type HttpHealth, healthVerdict, runChecks } from "./health-checks.js";
 
-/** Versions as /version shows them: plain x.y.z, because clients parse them. */
+/** The versions reported by /version, as plain x.y.z because clients parse them. */
 export interface HttpVersions {
   readonly server: string;
   storage(): string;
-  /** Undefined until the cluster has agreed on one. */
+  /** Returns undefined until the cluster has agreed on a version. */
   cluster(): string | undefined;
 }
 
@@ -21,25 +21,22 @@ export interface HttpHandlerOptions {
   readonly versions: HttpVersions;
   readonly access: AccessRules;
   readonly logger: Logger;
-  /**
-   * Answers a request if it is for the JSON gateway, and returns whether it is. Undefined with
-   * `--enable-grpc-gateway=false`.
-   */
+  /** Serves a JSON gateway request and returns true, or returns false for other requests. Unset with `--enable-grpc-gateway=false`. */
   readonly gateway?: ((request: IncomingMessage, response: ServerResponse) => boolean) | undefined;
-  /** "metrics" is for `--listen-metrics-urls`: metrics and health, without access rules. */
+  /** "metrics" is for `--listen-metrics-urls`: only metrics and health endpoints, without access rules. */
   readonly paths: "all" | "metrics";
-  /** Whether profiles are served, where `paths` is "all". */
+  /** Whether to serve profiles. Applies only if `paths` is "all". */
   readonly debug?: boolean;
-  /** The state of Raft in /debug/vars. */
+  /** Returns the Raft status for /debug/vars. */
   readonly raftStatus?: () => object;
 }
 
-/** A request as the endpoints see it. */
+/** The parsed request that is passed to an endpoint. */
 export interface Ask {
   readonly method: string;
   readonly path: string;
   readonly query: URLSearchParams;
-  /** Aborts when the client goes away. */
+  /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
 }
 
@@ -52,7 +49,7 @@ export function createHttpHandler(options: HttpHandlerOptions): RequestListener 
   };
 }
 
-/** These endpoints and no others, for everybody. */
+/** Returns a listener that serves only these endpoints, without access rules. */
 export function serveEndpoints(endpoints: ReadonlyMap<string, Endpoint>, logger: Logger): RequestListener {
   const options = { logger, paths: "metrics", access: { corsOrigins: [], hostWhitelist: [] } } as const;
   return (request, response) => void answer({ endpoints, options }, request, response);
@@ -72,7 +69,7 @@ async function answer({ endpoints, options }: Routing, request: IncomingMessage,
     const reply = refusal ?? (await route(endpoints, askOf(request, gone.signal)));
     if (!response.destroyed) send(response, reply);
   } catch (error) {
-    options.logger.error("an HTTP request failed", { path: request.url ?? "", error });
+    options.logger.error("HTTP request failed", { path: request.url ?? "", error });
     if (response.headersSent) response.destroy();
     else send(response, errorReply(500, "Internal Server Error"));
   }
@@ -87,7 +84,7 @@ function route(endpoints: Routing["endpoints"], ask: Ask): Promise<Reply> | Repl
   return endpoints.get(ask.path)?.(ask) ?? notFound;
 }
 
-/** Endpoints for monitoring. */
+/** Returns the metrics and health endpoints. */
 function observing(options: HttpHandlerOptions): [string, Endpoint][] {
   return [
     ["/metrics", () => metricsReply(options)],
@@ -97,7 +94,7 @@ function observing(options: HttpHandlerOptions): [string, Endpoint][] {
   ];
 }
 
-/** All other endpoints. */
+/** Returns the version and debug endpoints. */
 function describing({ versions, debug, raftStatus }: HttpHandlerOptions): [string, Endpoint][] {
   return [
     ["/version", onlyGet(() => versionReply(versions))],
@@ -111,7 +108,7 @@ export function onlyGet(endpoint: Endpoint): Endpoint {
 }
 
 async function metricsReply({ metrics }: HttpHandlerOptions): Promise<Reply> {
-  // The metrics library is loaded by the first scrape, not by the start.
+  // Load the metrics library on the first scrape rather than at startup.
   const { renderMetrics } = await import("../metrics/text.js");
   const type = { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" };
   return textReply(await renderMetrics(metrics.all()), type);
@@ -142,7 +139,7 @@ async function healthReply({ query, signal }: Ask, { health, metrics, logger }: 
   return errorReply(503, body);
 }
 
-/** /livez and /readyz run all of their checks, /livez/<check> and /readyz/<check> one of them. */
+/** /livez and /readyz run all of their checks; /livez/<check> and /readyz/<check> run a single check. */
 function checkEndpoints(kind: CheckKind, options: HttpHandlerOptions): [string, Endpoint][] {
   const single = checksOf[kind].map(({ name }): [string, Endpoint] => [
     `/${kind}/${name}`,
@@ -171,13 +168,13 @@ async function checkReply(kind: CheckKind, { ask, names }: CheckAsk, options: Ht
   return textReply(`${ask.query.has("verbose") ? lines.join("") : ""}ok\n`, { "X-Content-Type-Options": "nosniff" });
 }
 
-/** Who may ask: by the host name of the request, and browsers by their origin. */
+/** Access rules based on the request's Host header and, for browsers, its Origin. */
 export interface AccessRules {
-  /** Origins that browsers may call from; none or `*` is every one. */
+  /** Origins allowed by CORS. An empty list or `*` allows all. */
   readonly corsOrigins: readonly string[];
   /**
-   * Host names that requests in clear may use; none or `*` is every one. A web page can make its own name lead to this
-   * server's address, and so pass the browser's rules; the name in its requests gives it away.
+   * Host names allowed in plaintext requests. An empty list or `*` allows all. This prevents DNS rebinding, where a web page points its own
+   * name at this server to bypass the browser's same-origin policy.
    */
   readonly hostWhitelist: readonly string[];
 }
@@ -186,7 +183,7 @@ function isOpen(list: readonly string[]): boolean {
   return list.length === 0 || list.includes("*");
 }
 
-/** The answer to a request that goes no further (wrong host, or OPTIONS), or undefined. Sets the CORS headers. */
+/** Applies the access rules and sets the CORS headers. Returns a reply for a disallowed host or an OPTIONS request, otherwise undefined. */
 export function control(rules: AccessRules, request: IncomingMessage, response: ServerResponse): Reply | undefined {
   const refusal = hostRefusal(rules, request);
   if (refusal !== undefined) return refusal;
@@ -200,23 +197,23 @@ export function control(rules: AccessRules, request: IncomingMessage, response: 
 }
 
 /**
- * Why a WebSocket is refused, or undefined. Browsers let every page open one and only name the page's origin, so that
- * the server has to refuse pages that may not call.
+ * Returns the error reply for a disallowed WebSocket, or undefined. Browsers do not apply CORS to WebSockets, so the server must check the
+ * Origin header itself.
  */
 export function socketRefusal(rules: AccessRules, request: IncomingMessage): Reply | undefined {
   const { origin } = request.headers;
   const refusal = hostRefusal(rules, request);
   if (refusal !== undefined || origin === undefined || allowedOrigin(rules.corsOrigins, origin) !== undefined)
     return refusal;
-  return errorReply(403, `pages of ${JSON.stringify(origin)} may not call: name the origin with --cors`);
+  return errorReply(403, `origin ${JSON.stringify(origin)} is not allowed: add it to --cors`);
 }
 
 function hostRefusal({ hostWhitelist }: AccessRules, request: IncomingMessage): Reply | undefined {
   const host = hostname(request.headers.host ?? "");
-  // Over TLS the name needs no check: the browser has compared it with the certificate.
+  // With TLS, the browser has already verified the host name against the certificate.
   if (isEncrypted(request.socket) || isOpen(hostWhitelist) || hostWhitelist.includes(host)) return undefined;
-  const why = `requests for the host ${JSON.stringify(host)} are not served in clear`;
-  return errorReply(421, `${why}: use https, or name the host with --host-whitelist`);
+  const why = `host ${JSON.stringify(host)} is not allowed over plaintext HTTP`;
+  return errorReply(421, `${why}: use https, or add the host to --host-whitelist`);
 }
 
 function allowedOrigin(origins: readonly string[], asked: string | undefined): string | undefined {
@@ -224,12 +221,12 @@ function allowedOrigin(origins: readonly string[], asked: string | undefined): s
   return asked !== undefined && origins.includes(asked) ? asked : undefined;
 }
 
-/** The host of a Host header, without its port and without the brackets of an IPv6 address. */
+/** Returns the host in a Host header, without the port or IPv6 brackets. */
 function hostname(host: string): string {
   return /^\[([^\]]*)\](?::\d+)?$/.exec(host)?.[1] ?? host.replace(/:\d+$/, "");
 }
 
-/** What `--enable-pprof` adds. */
+/** Returns the endpoints enabled by `--enable-pprof`. */
 export function profileEndpoints(): [string, Endpoint][] {
   return [
     ["/debug/pprof/", () => textReply(profilesIndex)],
@@ -239,12 +236,12 @@ export function profileEndpoints(): [string, Endpoint][] {
 }
 
 const profilesIndex = `Profiles of this process, for Chrome's developer tools (Performance, Memory):
-/debug/pprof/profile?seconds=30  processor time by function
-/debug/pprof/heap?seconds=30     memory in use, by the function that allocated it in this time
-/debug/vars                      command line and memory
+/debug/pprof/profile?seconds=30  CPU time by function
+/debug/pprof/heap?seconds=30     live memory allocated during the period, by function
+/debug/vars                      command line and memory statistics
 `;
 
-/** /debug/vars, which needs no `--enable-pprof`: numbers of this process as etcd names them, one a line as Go writes them. */
+/** Serves /debug/vars with etcd's variable names, one per line like Go's expvar. Does not require `--enable-pprof`. */
 export function variables(raftStatus: (() => object) | undefined): Reply {
   const values = {
     cmdline: withoutSecrets(process.argv),
@@ -258,7 +255,7 @@ export function variables(raftStatus: (() => object) | undefined): Reply {
   return textReply(`{\n${lines.join(",\n")}\n}\n`, { "Content-Type": "application/json; charset=utf-8" });
 }
 
-/** Memory under Node's names, and as far as possible under Go's, for tools that read those. */
+/** Returns memory statistics under Node's names and, where possible, also under Go's names for tools that expect them. */
 function memoryStats(): Readonly<Record<string, number>> {
   const usage = process.memoryUsage();
   const { rss, heapTotal, heapUsed, external } = usage;
@@ -266,11 +263,11 @@ function memoryStats(): Readonly<Record<string, number>> {
   return { Alloc: heapUsed + external, Sys: rss, ...heap, ...usage };
 }
 
-/** Flags with secrets. The server may be a part of another program, so that these are not only its own flags. */
+/** Matches flags whose values are secret. The server may be embedded, so this also covers the host application's flags. */
 const secretFlag =
   /^(?!--?initial-cluster-token)(--?[\w-]*(?:password|passwd|secret|user|credentials?|api-?key|token))(=|$)/i;
 
-/** The command line, without the values of flags that hold secrets, and without names and passwords in URLs. */
+/** Returns the command line with secret flag values and URL credentials redacted. */
 export function withoutSecrets(words: readonly string[]): readonly string[] {
   return words.map((word, at) => {
     const [, flag, equals] = secretFlag.exec(word) ?? [];
@@ -280,7 +277,7 @@ export function withoutSecrets(words: readonly string[]): readonly string[] {
   });
 }
 
-/** A whole answer. */
+/** A complete HTTP response. */
 export interface Reply {
   readonly httpStatus: number;
   readonly body: string;
@@ -289,7 +286,7 @@ export interface Reply {
 
 const plainText = "text/plain; charset=utf-8";
 
-/** Text as Go's http.Error sends it: with a newline, and a header that keeps browsers from guessing its type. */
+/** Returns an error reply in the format of Go's http.Error: a trailing newline and a header that disables content sniffing. */
 export function errorReply(httpStatus: number, text: string, headers: Readonly<Record<string, string>> = {}): Reply {
   const always = { "Content-Type": plainText, "X-Content-Type-Options": "nosniff" };
   return { httpStatus, body: `${text}\n`, headers: { ...headers, ...always } };
@@ -306,7 +303,7 @@ export function jsonReply(httpStatus: number, value: unknown): Reply {
 export const notFound: Reply = errorReply(404, "404 page not found");
 export const methodNotAllowed: Reply = errorReply(405, "Method Not Allowed", { Allow: "GET" });
 
-/** Sends an answer. Node leaves out the body of an answer to HEAD. */
+/** Sends a reply. Node omits the body for HEAD requests. */
 export function send(response: ServerResponse, reply: Reply): void {
   const length = { "Content-Length": String(Buffer.byteLength(reply.body)) };
   response.writeHead(reply.httpStatus, { ...reply.headers, ...length });

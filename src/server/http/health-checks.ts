@@ -1,15 +1,15 @@
-/** What /health, /livez and /readyz check, as in etcd. */
+/** The checks behind /health, /livez and /readyz, which match etcd's. */
 
 import { type DiskShortage, describeShortage } from "../../base/disk-shortage.js";
 import type { Metrics } from "../metrics/definitions.js";
 
-/** What the checks need to know of the member. */
+/** The member state that the checks use. */
 export interface HttpHealth {
-  /** Types of the active alarms of any member, one for each alarm. */
+  /** Returns the type of each active alarm in the cluster. */
   alarms(): readonly string[];
   hasLeader(): boolean;
   isLearner(): boolean;
-  /** Whether a disk of the member is low on space, and whether the member has paused for that reason. */
+  /** Reports whether one of the member's disks is low on space, and whether the member is paused as a result. */
   disk?(): { readonly diskShortage?: DiskShortage | undefined; readonly paused?: boolean };
   /** Resolves when the member can serve a linearizable read. Rejects with the error that a client would see. */
   linearizableRead(signal: AbortSignal): Promise<void>;
@@ -17,7 +17,7 @@ export interface HttpHealth {
   serializableRead(): Promise<void>;
 }
 
-/** Undefined if all is well, otherwise the reason why not. */
+/** The reason why a check failed, or undefined if it passed. */
 export type Verdict = string | undefined;
 
 export interface HealthQuestion {
@@ -27,7 +27,7 @@ export interface HealthQuestion {
   readonly signal: AbortSignal;
 }
 
-/** /health: alarms, then the disk, then the leader, then a read; the first that fails is the reason. */
+/** Runs the /health checks in order (alarms, disk, leader, a read) and returns the first failure. */
 export async function healthVerdict(health: HttpHealth, question: HealthQuestion): Promise<Verdict> {
   const alarm = health.alarms().find((type) => !question.excludedAlarms.includes(type));
   if (alarm !== undefined) return `ALARM ${knownAlarms.has(alarm) ? alarm : "UNKNOWN"}`;
@@ -75,7 +75,7 @@ const nonLearner: Check = {
   run: async (health) => (health.isLearner() ? "the member is a learner" : undefined),
 };
 
-/** A member that fails /livez should be restarted; while it fails /readyz, it should get no traffic. */
+/** A member that fails /livez should be restarted. A member that fails /readyz should receive no traffic. */
 export const checksOf = {
   livez: [serializableRead],
   readyz: [dataCorruption, serializableRead, linearizableRead, nonLearner],
@@ -94,7 +94,7 @@ export interface CheckRun {
   readonly signal: AbortSignal;
 }
 
-/** Runs checks one after the other, and counts their results in the metrics. */
+/** Runs checks sequentially and records their results in the metrics. */
 export async function runChecks(health: HttpHealth, run: CheckRun, metrics: Metrics): Promise<readonly CheckResult[]> {
   const results: CheckResult[] = [];
   for (const check of run.checks) {

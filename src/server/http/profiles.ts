@@ -1,6 +1,6 @@
 /**
- * Profiles of this process in the formats that Chrome's developer tools open, behind `--enable-pprof`. They cover the
- * main thread, which has the network, Raft and the watchers. Loaded by the first request for one.
+ * CPU and heap profiles for `--enable-pprof`, in Chrome DevTools formats. They cover the main thread, which runs networking, Raft and
+ * watchers. This module is loaded on the first profile request.
  */
 import { Session } from "node:inspector/promises";
 import { sleep } from "../../base/abort.js";
@@ -8,19 +8,19 @@ import { errorReply, type Reply, textReply } from "./handler.js";
 
 export interface ProfileAsk {
   readonly query: URLSearchParams;
-  /** Aborts when the client goes away. */
+  /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
 }
 
 const secondsDefault = 30;
 const secondsMax = 300;
-/** Bytes between two samples of allocations; Node's own default. */
+/** Bytes between allocation samples (Node's default). */
 const heapSampleBytes = 32_768;
 
-/** Only one profile is taken at a time: two would measure each other. */
+/** Only one profile runs at a time, because concurrent profiles would measure each other. */
 let underWay = false;
 
-/** Processor time by function, over ?seconds=30. */
+/** Records CPU time by function for `?seconds=N` (default 30). */
 export function cpuProfile(ask: ProfileAsk): Promise<Reply> {
   return profile(ask, "cpu.cpuprofile", async (session, recorded) => {
     await session.post("Profiler.enable");
@@ -31,12 +31,12 @@ export function cpuProfile(ask: ProfileAsk): Promise<Reply> {
 }
 
 /**
- * Memory that was allocated within ?seconds=30 and is still in use at the end, by function. Much cheaper than a heap
- * snapshot.
+ * Records memory that is allocated during `?seconds=N` (default 30) and still live at the end, by function. This is much cheaper than a
+ * heap snapshot.
  */
 export async function heapProfile(ask: ProfileAsk): Promise<Reply> {
   if (process.versions["bun"] !== undefined)
-    return errorReply(501, "the single file takes no profiles of memory: run litecd on Node");
+    return errorReply(501, "the standalone binary does not support heap profiles: run litecd on Node");
   return profile(ask, "heap.heapprofile", async (session, recorded) => {
     await session.post("HeapProfiler.startSampling", { samplingInterval: heapSampleBytes });
     await recorded();
@@ -49,9 +49,9 @@ type Recording = (session: Session, recorded: () => Promise<void>) => Promise<un
 async function profile({ query, signal }: ProfileAsk, fileName: string, record: Recording): Promise<Reply> {
   const seconds = Number(query.get("seconds") ?? secondsDefault);
   if (!(seconds > 0 && seconds <= secondsMax)) {
-    return errorReply(400, `seconds must be a number above 0 and up to ${secondsMax}`);
+    return errorReply(400, `seconds must be greater than 0 and at most ${secondsMax}`);
   }
-  if (underWay) return errorReply(503, "another profile is being taken; try again when it is done");
+  if (underWay) return errorReply(503, "another profile is in progress; try again when it has finished");
   underWay = true;
   const session = new Session();
   try {

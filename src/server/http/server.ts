@@ -1,4 +1,4 @@
-/** HTTP/1 over connections that another part accepted, and the same handlers over HTTP/2. */
+/** An HTTP/1 server for connections accepted by the listeners, and an adapter that runs the same handlers over HTTP/2. */
 import {
   createServer,
   type IncomingMessage,
@@ -14,31 +14,30 @@ import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
 
 export interface HttpServer {
-  /** Takes over a connection that speaks HTTP/1 from its first byte on. */
+  /** Takes over an HTTP/1 connection. */
   accept(socket: Socket): void;
-  /** Ends connections without a request at once, the others with their answer. */
+  /** Closes idle connections immediately, and the others after their current response. */
   close(): void;
 }
 
 export interface HttpServerOptions {
   /**
-   * A connection without any traffic for this long is cut, and so is one on which the header of a request takes longer
-   * to arrive, even if bytes keep coming. 5 min by default, as in etcd.
+   * Timeout in ms for an idle connection, and for receiving a request's headers even if bytes keep arriving. Defaults to 5 min, as in etcd.
    */
   readonly headerMsMax?: number;
-  /** Without it, requests to change the protocol are served like any other. */
+  /** Handles protocol upgrades. If unset, upgrade requests are served as ordinary requests. */
   readonly upgrades?: Upgrades | undefined;
 }
 
-/** Handles requests to change the protocol. */
+/** Handles protocol upgrade requests. */
 export interface Upgrades {
-  /** Whether to change the protocol; if not, the request is served as usual. */
+  /** Whether to upgrade. If false, the request is served as an ordinary request. */
   acceptsUpgrade(request: IncomingMessage): boolean;
-  /** Takes over the connection of an accepted request. */
+  /** Takes over the connection of an accepted upgrade request. */
   upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void;
 }
 
-/** Requests of a connection that may wait for the answer to the one before; a connection with more is cut. */
+/** Maximum pipelined requests per connection. A connection that exceeds it is closed. */
 const waitingMax = 100;
 const headerMsMaxDefault = 300_000;
 
@@ -48,10 +47,10 @@ export function createHttpServer(handler: RequestListener, options: HttpServerOp
 
 class InjectedHttpServer implements HttpServer {
   private readonly server: Server;
-  /** By connection: the request under way, and those that wait for its answer, since they may depend on what it does. */
+  /** Per connection: the active request, followed by pipelined requests. They run in order, since each may depend on the last. */
   private readonly requests = new Map<Socket, (() => void)[]>();
   private readonly headerMsMax: number;
-  /** Connections that are waiting for the header of a request, and the timer that cuts them. */
+  /** Header timeout timers of the connections that are waiting for a request. */
   private readonly waits = new Map<Socket, NodeJS.Timeout>();
   private closing = false;
 
@@ -66,7 +65,7 @@ class InjectedHttpServer implements HttpServer {
     });
     this.server.timeout = headerMsMax;
     this.server.keepAliveTimeout = headerMsMax;
-    // Without a listener Node serves such requests like all others.
+    // Without an "upgrade" listener, Node serves upgrade requests as ordinary requests.
     if (upgrades === undefined) return;
     this.server.on("upgrade", (request: IncomingMessage, socket: Socket, head: Buffer) => {
       clearTimeout(this.waits.get(socket));
@@ -74,7 +73,7 @@ class InjectedHttpServer implements HttpServer {
         this.requests.delete(socket);
         return upgrades.upgrade(request, socket, head);
       }
-      // Only on a Node without `shouldUpgradeCallback`, such as Node 20.
+      // Reached only on Node versions without `shouldUpgradeCallback`, such as Node 20.
       this.awaitRequest(socket);
       socket.unshift(withoutUpgrade(request, head));
       this.server.emit("connection", socket);
@@ -104,7 +103,7 @@ class InjectedHttpServer implements HttpServer {
   private asked(socket: Socket, serve: () => void): void {
     clearTimeout(this.waits.get(socket));
     const requests = this.requests.get(socket);
-    if (requests === undefined) return; // the connection is gone
+    if (requests === undefined) return; // the connection has closed
     requests.push(serve);
     if (requests.length === 1) serve();
     else if (requests.length > waitingMax) socket.destroy();
@@ -119,7 +118,7 @@ class InjectedHttpServer implements HttpServer {
     else requests[0]();
   }
 
-  /** Cuts the connection if no header arrives in time. Node's own limit only works for servers that listen themselves. */
+  /** Closes the connection if no request headers arrive in time. Node's own timeout works only on servers that call `listen`. */
   private awaitRequest(socket: Socket): void {
     this.waits.set(
       socket,
@@ -128,13 +127,12 @@ class InjectedHttpServer implements HttpServer {
   }
 }
 
-/** The headers by which a client asks for another protocol. */
+/** Headers that request a protocol upgrade. */
 const upgradeHeader = /^(?:upgrade|http2-settings)$/i;
 
 /**
- * The bytes of a request without the headers that ask for another protocol, to be parsed again: once a listener for
- * upgrades is set, Node serves no such request by itself. `curl --http2` sends one, asks for a protocol that is not
- * spoken in clear here, and gets its answer over HTTP/1.
+ * Serializes a request without its upgrade headers so that it can be parsed again. Once an "upgrade" listener is set, Node does not serve
+ * such requests itself. For example, `curl --http2` requests an h2c upgrade, which is unsupported, and gets an HTTP/1 response.
  */
 export function withoutUpgrade({ method, url, httpVersion, rawHeaders }: IncomingMessage, head: Buffer): Buffer {
   const lines = [`${method} ${url} HTTP/${httpVersion}`];
@@ -152,13 +150,13 @@ function withoutUpgradeOptions(options: string): string {
   return kept.join(",").trim();
 }
 
-/** A request of plain HTTP over HTTP/2, which browsers and curl choose during a TLS handshake. */
+/** A non-gRPC request over HTTP/2, which browsers and curl negotiate in the TLS handshake. */
 export interface Http2Request extends Head {
   readonly stream: Stream;
   readonly socket: Socket;
 }
 
-/** Serves a request with a handler for HTTP/1. Request and response have what handlers of this server use of Node's. */
+/** Serves an HTTP/2 request with an HTTP/1 handler. The adapters implement only the parts of Node's API that litecd's handlers use. */
 export function serveOverHttp2(handler: RequestListener, { stream, socket, headers, rawHeaders }: Http2Request): void {
   const request = new RequestOverHttp2(stream, { headers, rawHeaders }, socket);
   const response = new ResponseOverHttp2(stream, headers[":method"] === "HEAD" ? "head alone" : "body");
@@ -210,7 +208,7 @@ class ResponseOverHttp2 extends Writable {
     super();
     this.stream = stream;
     this.parts = parts;
-    // The client may leave before it has the answer.
+    // The client may disconnect before the response is sent.
     this.on("error", () => undefined);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Ports for gRPC and HTTP/1 together, in clear and with TLS: opens them, and gives each connection to the server for
- * the protocol that its first bytes speak.
+ * Opens the listeners that serve gRPC and HTTP/1 on shared ports, in plaintext or with TLS. Each connection is routed by the protocol
+ * detected in its first bytes.
  */
 import {
   type Accept,
@@ -14,36 +14,36 @@ import {
   type Takers,
 } from "./port.js";
 
-/** One URL and who takes its connections; those that speak anything else are reset. */
+/** A URL to listen on and its handler for each protocol. Connections that use another protocol are reset. */
 export interface ListenRequest extends Takers {
   readonly url: string;
-  /** Connections are accepted at once, but not served before {@link Listeners.serve}. */
+  /** Accept connections immediately, but do not serve them until {@link Listeners.serve} is called. */
   readonly hold?: true;
 }
 
 export interface ListenOptions {
-  /** How long a connection may stay silent before its first bytes. 5 min by default, as etcd's HTTP. */
+  /** Maximum wait for a connection's first bytes, in ms. Defaults to 5 min, like etcd's HTTP server. */
   readonly firstBytesTimeoutMs?: number;
-  /** How long a port with nothing but TLS waits for a handshake to begin. 10 s by default. */
+  /** Maximum wait for the handshake to start on a TLS-only port, in ms. Defaults to 10 s. */
   readonly handshakeTimeoutMs?: number;
-  /** Needed for URLs that ask for TLS. */
+  /** Performs TLS handshakes. Required for https and unixs URLs. */
   readonly secure?: Secure | undefined;
-  /** Other processes may listen on the same TCP ports. Needs a Node that can share them. */
+  /** Lets other processes listen on the same TCP ports (SO_REUSEPORT). Requires a Node version that supports it. */
   readonly reusePort?: boolean;
-  /** A client spoke in clear where only TLS is served, or the other way round. `remote` is `address:port`. */
+  /** Called when a client uses plaintext on a TLS-only port, or vice versa. `remote` is `address:port`. */
   readonly onMismatch?: (remote: string, reason: string) => void;
-  /** Which connections there is room for; by default for all. */
+  /** Admission control for new connections. By default, all are admitted. */
   readonly admit?: Admit;
 }
 
 export interface Listeners {
-  /** In the order of the requests, with the ports that the system chose where a request said 0. */
+  /** The bound URLs in request order, with port 0 replaced by the assigned port. */
   readonly urls: readonly string[];
-  /** Serves the connections that were held, and those to come. */
+  /** Starts serving held and future connections. */
   serve(): void;
   /**
-   * Stops listening, waits until the connections have ended and cuts those left after `drainMs`. Each taker ends its own
-   * connections; those that no taker has got yet are cut at once.
+   * Stops listening and waits for connections to close, destroying any that remain after `drainMs`. Handlers must close their own
+   * connections. Connections not yet passed to a handler are destroyed immediately.
    */
   close(drainMs: number): Promise<void>;
 }
@@ -51,7 +51,7 @@ export interface Listeners {
 const firstBytesTimeoutMsDefault = 300_000;
 const handshakeTimeoutMsDefault = 10_000;
 
-/** Opens all ports or none. The caller closes them. Rejects with a ListenError or the system's error. */
+/** Opens all ports, or none if any fails. The caller must close them. Rejects with a ListenError or a system error. */
 export async function openListeners(
   requests: readonly ListenRequest[],
   options: ListenOptions = {},
@@ -78,7 +78,7 @@ export async function openListeners(
   };
 }
 
-/** Groups requests by port: one may be named twice, once in clear and once with TLS, and serves both. */
+/** Groups requests by address. An address may appear twice, once for plaintext and once for TLS, and then serves both. */
 function byPlace(requests: readonly ListenRequest[]): readonly (readonly ListenRequest[])[] {
   const groups: ListenRequest[][] = [];
   for (const request of requests) {
@@ -99,12 +99,12 @@ function placeOf(url: string): string {
 
 function portFor(group: readonly ListenRequest[], options: ListenOptions): Port {
   const [first] = group;
-  if (first === undefined) throw new ListenError("there is nothing to listen on");
+  if (first === undefined) throw new ListenError("no URLs to listen on");
   const clear = group.find(({ url }) => !isSecure(url));
   const secured = group.find(({ url }) => isSecure(url));
   const { secure } = options;
   if (secured !== undefined && secure === undefined) {
-    throw new ListenError(`cannot listen on ${secured.url}: no certificate and key are given`);
+    throw new ListenError(`cannot listen on ${secured.url}: no certificate and key are configured`);
   }
   return new Port({
     where: sharing(listenOptionsOf(first.url), options.reusePort === true),
@@ -118,7 +118,7 @@ function portFor(group: readonly ListenRequest[], options: ListenOptions): Port 
   });
 }
 
-/** The URLs that clients use, and who takes the connections of each kind. */
+/** The client-facing URLs and the handler for each kind of connection. */
 export interface ClientPlan {
   readonly clientUrls: readonly string[];
   readonly clientHttpUrls: readonly string[];
@@ -129,8 +129,8 @@ export interface ClientPlan {
 }
 
 /**
- * What to listen on: gRPC and HTTP share the client URLs unless HTTP has URLs of its own; metrics URLs serve metrics
- * and health alone.
+ * Returns the listeners to open. gRPC and HTTP share the client URLs unless HTTP has its own. Metrics URLs serve only the metrics and
+ * health endpoints.
  */
 export function clientRequests(plan: ClientPlan): readonly ListenRequest[] {
   const { grpc, http, metrics } = plan;

@@ -1,7 +1,4 @@
-/**
- * One listening socket for gRPC and HTTP/1, in clear and with TLS: decides by the first bytes of a connection who gets
- * it.
- */
+/** A listening socket that multiplexes gRPC and HTTP/1, in plaintext and with TLS, based on each connection's first bytes. */
 import { once } from "node:events";
 import { lstatSync, unlinkSync } from "node:fs";
 import { connect, createServer, isIPv6, type ListenOptions, type Server, type Socket } from "node:net";
@@ -10,25 +7,25 @@ import { socketPathProblem } from "../../base/socket-path.js";
 import { remoteOf } from "../../base/sockets.js";
 import { hostInUrl } from "../../base/zones.js";
 
-/** What is known of a client besides what it sends. */
+/** The client's identity as established by TLS. */
 export interface ClientIdentity {
-  /** Common name in its certificate, if one was required. */
+  /** The Common Name of the client certificate, if a certificate was required. */
   readonly certificateName: string | undefined;
 }
 
-/** Takes over a connection, its errors and its end included. */
+/** Takes over a connection, including handling its errors and closing it. */
 export type Accept = (socket: Socket, caller: ClientIdentity) => void;
 
-/** A connection after its handshake. */
+/** A connection that has completed its TLS handshake. */
 export interface SecuredConnection {
-  /** Speaks in clear here and is encrypted outside. */
+  /** The TLS socket, which reads and writes decrypted data. */
   readonly socket: TLSSocket;
-  /** The connection that it lies on. */
+  /** The underlying socket. */
   readonly plain: Socket;
   readonly commonName: string | undefined;
 }
 
-/** Does the TLS handshake on connections, and cuts those on which it fails. Each port has its own. */
+/** Creates a port's TLS acceptor, which performs handshakes and closes the connections that fail them. */
 export type Secure = (
   protocols: readonly AlpnProtocol[],
   onSecured: (connection: SecuredConnection) => void,
@@ -36,7 +33,7 @@ export type Secure = (
 
 export type AlpnProtocol = "h2" | "http/1.1";
 
-/** Who takes the connections of each protocol; connections that speak anything else are cut. */
+/** The connection handler for each protocol. Connections that use another protocol are closed. */
 export interface Takers {
   readonly http1?: Accept | undefined;
   readonly http2?: Accept | undefined;
@@ -44,37 +41,34 @@ export interface Takers {
 
 export interface PortOptions {
   readonly where: ListenOptions;
-  /** Who takes connections in clear, and who those with TLS; at least one is given. */
+  /** Handlers for plaintext connections. At least one of this field and `secured` must be set. */
   readonly clear: Takers | undefined;
   readonly secured: (Takers & { readonly secure: Secure }) | undefined;
   readonly hold: boolean;
   readonly firstBytesTimeoutMs: number;
-  /** A port that only takes TLS waits no longer than this for its first byte. */
+  /** Maximum wait for the first byte on a TLS-only port, in ms. */
   readonly handshakeTimeoutMs: number;
-  /** A client spoke in clear where only TLS is served, or the other way round. */
+  /** Called when a client uses plaintext on a TLS-only port, or vice versa. */
   readonly onMismatch: (remote: string, reason: string) => void;
   readonly admit: Admit;
 }
 
 /**
- * Decides about a connection that has just been accepted. One that only "visits" is served over HTTP/1, and is cut after
- * {@link visitMs}: so questions about health are answered when there is no room for more clients.
+ * Admission control for a new connection. "stays" admits it normally. "visits" admits it for HTTP/1 only and closes it after
+ * {@link visitMs}, so that health checks still work at the connection limit.
  */
 export type Admit = (socket: Socket) => "stays" | "visits" | "refused";
 
-/** Long enough for any answer of the HTTP handlers, metrics included. */
+/** Lifetime of a temporary connection. Long enough for any HTTP endpoint, including /metrics. */
 const visitMs = 5000;
 
-/** Who gets connections in clear, and who begins the handshake of those with TLS. */
+/** The handlers for plaintext connections, and the function that starts a TLS handshake. */
 interface Route {
   readonly clear: Takers | undefined;
   readonly shakeHands: ((plain: Socket) => void) | undefined;
 }
 
-/**
- * Of every connection that is accepted: small messages leave at once, and the system finds out about clients that are
- * gone.
- */
+/** Options for accepted sockets: TCP_NODELAY for low latency, and TCP keepalive to detect dead clients. */
 export const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 } as const;
 
 const unnamed: ClientIdentity = { certificateName: undefined };
@@ -83,7 +77,7 @@ export class Port {
   private readonly options: PortOptions;
   private readonly server: Server;
   private readonly routes: Readonly<Record<"stays" | "visits", Route>>;
-  /** Connections that no taker has got yet. */
+  /** Connections not yet passed to a handler. */
   private readonly undecided = new Map<Socket, Route>();
   private readonly connections = new Set<Socket>();
   private state: "held" | "serving";
@@ -102,12 +96,12 @@ export class Port {
     this.server = createServer(socketOptions, (socket) => this.accept(socket));
   }
 
-  /** The URL with the port that the system chose, if it was asked to choose one. */
+  /** Returns the URL with port 0 replaced by the assigned port. */
   bound(url: string): string {
     return boundUrl(url, this.server);
   }
 
-  /** `siblings` as for {@link listenAt}. */
+  /** Starts listening. See {@link listenAt} for `siblings`. */
   async open(siblings: readonly ListenOptions[]): Promise<void> {
     await listenAt(this.server, this.options.where, siblings);
   }
@@ -148,7 +142,7 @@ export class Port {
       this.undecided.delete(socket);
     });
     if (this.state === "serving") this.take(socket, route);
-    // A client that goes away is noticed when its connection is read.
+    // A disconnect is detected later, when the connection is read.
     else socket.once("error", () => socket.destroy());
   }
 
@@ -161,19 +155,19 @@ export class Port {
   }
 
   private takeTls(socket: Socket, { clear, shakeHands }: Route): void {
-    // It stays undecided until the handshake is done.
+    // The connection stays in `undecided` until the handshake completes.
     if (shakeHands !== undefined) return shakeHands(socket);
-    this.mismatch(socket, "it speaks TLS, and this port does not");
-    // The HTTP/1 server answers that this is no request, which TLS clients know how to report.
+    this.mismatch(socket, "the client uses TLS, but this port is plaintext");
+    // The HTTP/1 server replies with a 400 error, which TLS clients report clearly.
     this.hand(socket, clear?.http1);
   }
 
   private takeClear(socket: Socket, { clear }: Route, protocol: "http1" | "http2"): void {
     if (clear !== undefined) return this.hand(socket, clear[protocol]);
-    this.mismatch(socket, "it speaks in clear, and this port speaks TLS");
+    this.mismatch(socket, "the client uses plaintext, but this port requires TLS");
     if (protocol === "http1") {
       socket.on("error", () => socket.destroy());
-      // Even if it goes on sending.
+      // Close the connection even if the client keeps sending.
       cutAfter(socket, this.options.handshakeTimeoutMs);
       socket.resume().end(refusal);
     } else reset(socket);
@@ -194,7 +188,7 @@ export class Port {
       else taker(socket, { certificateName: commonName });
     };
     if (protocol === "http1") return take();
-    // A client may agree on HTTP/2 and speak something else.
+    // A client may negotiate HTTP/2 and then send something else.
     detectProtocol(socket, this.options.firstBytesTimeoutMs, (spoken) => {
       if (spoken === "http2") take();
       else socket.destroy();
@@ -211,7 +205,7 @@ const refusal = [
   "Content-Type: text/plain; charset=utf-8",
   "Connection: close",
   "",
-  "This port speaks TLS: use https.\n",
+  "This port requires TLS: use https.\n",
 ].join("\r\n");
 
 function protocolsOf(takers: Takers): readonly AlpnProtocol[] {
@@ -221,14 +215,14 @@ function protocolsOf(takers: Takers): readonly AlpnProtocol[] {
   ];
 }
 
-/** Cuts a connection after a time, whatever it does. */
+/** Destroys a connection after a delay, regardless of activity. */
 function cutAfter(socket: Socket, delayMs: number): void {
   const cut = setTimeout(() => socket.destroy(), delayMs);
   socket.once("close", () => clearTimeout(cut));
 }
 
 function reset(socket: Socket): void {
-  // Only TCP has a reset; a socket in the file system is just closed.
+  // Only TCP supports a reset; a Unix socket is simply closed.
   if (socket.remoteAddress === undefined) socket.destroy();
   else socket.resetAndDestroy();
 }
@@ -238,16 +232,16 @@ export class ListenError extends Error {
   override readonly name = "ListenError";
 }
 
-/** Whether a URL asks for TLS. */
+/** Whether a URL's scheme uses TLS. */
 export function isSecure(url: string): boolean {
   return /^(https|unixs):/.test(url);
 }
 
 /**
- * Listens, replacing a socket file that a killed process left behind. Rejects with the system's error.
+ * Starts listening, replacing any stale Unix socket file. Rejects with the system error.
  *
- * As in etcd, a wildcard host means both IPv4 and IPv6, or IPv4 on a machine without IPv6. `siblings` are the other addresses that
- * the caller listens on: `0.0.0.0` leaves IPv6 to a sibling with an IPv6 address and the same port.
+ * As in etcd, a wildcard host means both IPv4 and IPv6, or only IPv4 on a machine without IPv6. `siblings` are the caller's other listen
+ * addresses: `0.0.0.0` binds only IPv4 if a sibling uses the same port with an IPv6 address.
  */
 export async function listenAt(
   server: Server,
@@ -262,7 +256,7 @@ export async function listenAt(
   try {
     await bind(server, { ...where, host: "::" });
   } catch (error) {
-    // Systems report missing IPv6 with various codes. Any other cause, except a port that is taken for IPv6 only, recurs with IPv4.
+    // The error code for missing IPv6 varies by system. Other errors will recur with IPv4, except a port in use on IPv6 only.
     if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") throw error;
     await bind(server, { ...where, host: "0.0.0.0" });
   }
@@ -277,7 +271,7 @@ async function bind(server: Server, where: ListenOptions): Promise<void> {
   await once(server.listen(where), "listening");
 }
 
-/** Listen options of a URL (`http://host:port` or `unix://path`, with TLS or without). Throws {@link ListenError}. */
+/** Parses a URL (`http://host:port`, `unix://path` or their TLS forms) into listen options. Throws {@link ListenError}. */
 export function listenOptionsOf(url: string): ListenOptions {
   const [, scheme = "", rest = ""] = /^([a-z]+):\/\/(.*)$/.exec(url) ?? [];
   switch (scheme) {
@@ -288,7 +282,7 @@ export function listenOptionsOf(url: string): ListenOptions {
     case "https":
       return hostAndPort(url, rest);
     default:
-      throw new ListenError(`cannot listen on ${url}: its scheme is none of http, https, unix, unixs`);
+      throw new ListenError(`cannot listen on ${url}: the scheme must be http, https, unix or unixs`);
   }
 }
 
@@ -296,34 +290,34 @@ function hostAndPort(url: string, rest: string): ListenOptions {
   const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/]+)):(\d+)$/.exec(rest) ?? [];
   const host = ipv6 ?? name;
   if (host === undefined || port === undefined)
-    throw new ListenError(`cannot listen on ${url}: it is not scheme://host:port`);
-  // "localhost" may mean an address of IPv4 or of IPv6. Clients must find the server by either name, so it means this one.
+    throw new ListenError(`cannot listen on ${url}: expected scheme://host:port`);
+  // "localhost" may resolve to IPv4 or IPv6. Bind 127.0.0.1 so that clients can use either that address or the name.
   return { host: host === "localhost" ? "127.0.0.1" : hostInUrl(host), port: Number(port) };
 }
 
-/** The same place, on a TCP port that other processes may listen on too. Node's types do not have this option. */
+/** Adds `reusePort` to TCP listen options if requested. Node's type definitions lack this option. */
 export function sharing<Place extends object>(place: Place, reusePort: boolean): Place {
   return reusePort && !("path" in place) ? { ...place, reusePort } : place;
 }
 
-/** The URL with the port that the system chose, if the URL says 0. */
+/** Returns the URL with port 0 replaced by the assigned port. */
 export function boundUrl(url: string, server: Server): string {
   const address = server.address();
   if (address === null || typeof address === "string") return url;
   return url.replace(/:0\/?$/, `:${address.port}`);
 }
 
-/** The first bytes of every HTTP/2 client; no HTTP/1 request begins with them. */
+/** The start of the HTTP/2 connection preface. No HTTP/1 request begins with it. */
 const preface = Buffer.from("PRI * HTTP/2.0\r\n");
 
-/** A TLS record that holds a handshake begins with this byte; no HTTP method does. */
+/** The first byte of a TLS handshake record. No HTTP method begins with it. */
 const handshakeByte = 0x16;
 
 export type Protocol = "tls" | "http1" | "http2";
 
 /**
- * Calls back once, as soon as the bytes decide; the socket is then as if nothing had been read. A connection that
- * ends, fails or stays silent for `timeoutMs` is destroyed without a call.
+ * Calls `decided` once the first bytes identify the protocol, after pushing them back onto the socket. If the connection ends, fails or is
+ * idle for `timeoutMs`, it is destroyed and `decided` is not called.
  */
 export function detectProtocol(socket: Socket, timeoutMs: number, decided: (protocol: Protocol) => void): void {
   let received: Buffer = Buffer.alloc(0);
@@ -339,12 +333,12 @@ export function detectProtocol(socket: Socket, timeoutMs: number, decided: (prot
     socket.unshift(received);
     decided(protocol);
   };
-  // An error before the first request needs no report: the client has gone away.
+  // An error before the first request only means that the client disconnected, so it is not logged.
   socket.on("readable", look).on("end", giveUp).on("error", giveUp).on("timeout", giveUp);
   socket.setTimeout(timeoutMs);
 }
 
-/** The protocol that begins with these bytes; undefined while there are too few to tell. */
+/** Returns the protocol that starts with these bytes, or undefined if more bytes are needed. */
 export function protocolOf(bytes: Uint8Array): Protocol | undefined {
   if (bytes[0] === handshakeByte) return "tls";
   const length = Math.min(bytes.length, preface.length);
@@ -353,26 +347,25 @@ export function protocolOf(bytes: Uint8Array): Protocol | undefined {
 }
 
 /**
- * Throws for the URL of a socket whose path is too long. The system would cut the path: clients would not find the
- * socket, and its file would keep the next start from listening.
+ * Throws if a Unix socket URL's path is too long. The OS would truncate it, so clients would not find the socket and the leftover file
+ * would block the next start.
  */
 export function assertSocketPathFits(url: string): void {
   const path = /^unixs?:\/\/(.*)$/s.exec(url)?.[1] ?? "";
   const problem = socketPathProblem(path);
   if (problem === undefined) return;
-  throw Object.assign(new Error(`cannot listen on ${url}: ${problem}; name a shorter one`), { code: "ENAMETOOLONG" });
+  throw Object.assign(new Error(`cannot listen on ${url}: ${problem}; use a shorter path`), { code: "ENAMETOOLONG" });
 }
 
 /**
- * Removes the file of a socket whose process was killed. Rejects with EADDRINUSE if another process listens there,
- * since it would never get a connection again (etcd removes the file in any case), and if there is a file with content:
- * a URL is easily mistyped.
+ * Removes a stale Unix socket file. Rejects with EADDRINUSE if another process is listening on it, since that process would become
+ * unreachable (etcd removes the file regardless). Also rejects if the path is a non-empty file, in case the URL was mistyped.
  */
 export async function clearSocketFile(path: string): Promise<void> {
   const found = lstatSync(path, { throwIfNoEntry: false });
   if (found === undefined || found.isDirectory()) return;
-  if (!found.isSocket() && found.size > 0) throw inUse(path, "it is a file, and not empty");
-  if (found.isSocket() && (await isServed(path))) throw inUse(path, "another process listens there");
+  if (!found.isSocket() && found.size > 0) throw inUse(path, "the path is a non-empty file");
+  if (found.isSocket() && (await isServed(path))) throw inUse(path, "another process is listening on it");
   unlinkSync(path);
 }
 
@@ -380,7 +373,7 @@ function inUse(path: string, why: string): Error {
   return Object.assign(new Error(`listen ${path}: address already in use: ${why}`), { code: "EADDRINUSE" });
 }
 
-/** Whether a process listens on a socket. The system answers at once, even if that process hangs. */
+/** Whether a process is listening on a Unix socket. The kernel responds immediately, even if that process is hung. */
 function isServed(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path);
@@ -389,7 +382,7 @@ function isServed(path: string): Promise<boolean> {
       resolve(served);
     };
     socket.once("connect", () => settle(true));
-    // A full queue of connections belongs to a process that listens.
+    // EAGAIN means that the backlog is full, so a process is listening.
     socket.once("error", (error: NodeJS.ErrnoException) => settle(error.code === "EAGAIN"));
   });
 }

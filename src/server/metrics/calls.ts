@@ -1,6 +1,6 @@
 /**
- * Wraps every handler with one answer, over gRPC and HTTP alike: measures how long it takes, and logs slow calls. The handlers
- * themselves know nothing of metrics, logs and traces.
+ * Wraps every unary handler, for both gRPC and the gateway, to record its latency and log slow calls. This keeps metrics, logging and
+ * tracing out of the handlers.
  */
 import { encodedLength } from "../../../proto/encoded-length.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
@@ -26,7 +26,7 @@ export interface CallObserverOptions {
   readonly slowCallMs: number;
 }
 
-/** The services with their calls timed and, if slow, logged. */
+/** Returns the services with latency metrics and slow-call logging added. */
 export function observeCalls(services: Services, options: CallObserverOptions): Services {
   const { clock, slowCallMs } = options;
   return aroundCalls(services, (path, handler) => {
@@ -50,7 +50,7 @@ export function observeCalls(services: Services, options: CallObserverOptions): 
   });
 }
 
-/** Handlers that may answer more than once: how long they take says nothing. */
+/** Streaming handlers, whose duration is not a meaningful latency. */
 const streams: ReadonlySet<string> = new Set([
   "kv.rangeStream",
   "watch.watch",
@@ -76,10 +76,10 @@ const packages: Readonly<Record<keyof Services, string>> = {
 
 type AnyUnary = Unary<unknown, unknown>;
 
-/** Wraps a handler; `path` is that of gRPC. */
+/** Wraps a handler. `path` is the gRPC method path. */
 export type Around = (path: string, handler: AnyUnary) => AnyUnary;
 
-/** The services with `around` applied to each handler that answers once. */
+/** Returns the services with `around` applied to each unary handler. */
 export function aroundCalls(services: Services, around: Around): Services {
   const wrapped = Object.entries(services).map(([service, handlers]: [string, Record<string, AnyUnary>]) => {
     const all = Object.entries(handlers).map(([name, handler]) => {
@@ -88,16 +88,16 @@ export function aroundCalls(services: Services, around: Around): Services {
     });
     return [service, Object.fromEntries(all)];
   });
-  // Made from `services` name by name, which the type of fromEntries cannot say.
+  // The keys are those of `services`, which the return type of `Object.fromEntries` cannot express.
   return Object.fromEntries(wrapped) as Services;
 }
 
-/** gRPC's name of a handler's method. */
+/** Returns the gRPC method name for a handler. */
 function methodName(handler: string): string {
   return handler === "hashKv" ? "HashKV" : withCapital(handler.replace(/Encoded$/, ""));
 }
 
-/** Calls that reach the log or the state are timed by type; the others have no histogram. */
+/** Returns the success and failure histograms for a method. Only methods that use the Raft log or the store have them. */
 function histogramsOf({ serverRequestDurationSeconds }: Metrics, path: string): readonly (Histogram | undefined)[] {
   const [, service, type = ""] = /\/etcdserverpb\.(KV|Lease|Auth|Maintenance)\/(.*)$/.exec(path) ?? [];
   if (service === undefined || (service === "Maintenance" && type !== "Alarm")) return [];
@@ -113,7 +113,7 @@ interface SlowCall {
   readonly tookMs: number;
 }
 
-/** The fields that etcd logs, under its names. */
+/** Returns the fields of etcd's "request stats" log line. */
 function statsLine({ clock }: CallObserverOptions, call: SlowCall): LogFields {
   const { requests, requestBytes, responses, responseBytes, content } = statsOf(call);
   return {
@@ -137,7 +137,7 @@ interface CallStats {
   readonly content: string;
 }
 
-/** As in etcd, calls other than the plain key-value ones are not described: they may hold secrets. */
+/** As in etcd, only basic KV calls are described in the log, because other calls may contain secrets. */
 const undescribed: CallStats = { requests: -1, requestBytes: -1, responses: -1, responseBytes: -1, content: "" };
 
 function statsOf({ path, request, response }: SlowCall): CallStats {
@@ -166,12 +166,12 @@ function statsOf({ path, request, response }: SlowCall): CallStats {
 
 interface Measured<Req, Res> {
   readonly asked: Req;
-  /** Of an encoded response only the first piece, which has every field but the list. */
+  /** The response. For an encoded response, only the first chunk is decoded, which has every field except the list. */
   readonly done: Res | undefined;
   readonly sizes: Pick<CallStats, "requestBytes" | "responseBytes">;
 }
 
-/** Long responses are already encoded, so only short ones are encoded a second time. */
+/** Computes request and response sizes. Large responses arrive encoded, so only small ones are encoded a second time. */
 function measure<Req, Res>(
   [requests, responses]: readonly [rpc.MessageFns<Req>, rpc.MessageFns<Res>],
   request: unknown,

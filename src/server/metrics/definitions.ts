@@ -1,4 +1,4 @@
-/** Every metric of a member: etcd's, as far as they have a meaning here, under etcd's names, and a few of litecd's own. */
+/** Definitions of a member's metrics: the etcd metrics that apply to litecd, under the same names, plus a few specific to litecd. */
 import { type Collectable, Counter, exponentialBounds, Family, Gauge, Histogram } from "./instruments.js";
 
 interface Definition<Instrument extends Collectable> {
@@ -27,7 +27,7 @@ function histogram(name: string, bounds: readonly number[], help: string): Defin
   return { name, type: "histogram", help, create: () => new Histogram(bounds) };
 }
 
-/** One counter for each combination of label values. */
+/** Defines a counter family with one series per combination of label values. */
 function counters<Name extends string>(name: string, labels: readonly Name[], help: string) {
   const create = () => new Family<Name, Counter>(() => new Counter());
   return { name, type: "counter", help, labels, create } as const;
@@ -49,224 +49,318 @@ interface HistogramOptions<Name extends string> {
   readonly help: string;
 }
 
-/** One row a metric. Fields are etcd's names without `etcd_`; its odd types (a gauge called total) are kept. */
+/** One entry per metric, keyed by etcd's name without `etcd_`. etcd's unusual types, such as gauges named `_total`, are preserved. */
 const definitions = {
-  serverHasLeader: gauge("etcd_server_has_leader", "1 while this member knows a leader, else 0."),
-  serverIsLeader: gauge("etcd_server_is_leader", "1 while this member leads, else 0."),
-  serverIsLearner: gauge("etcd_server_is_learner", "1 while this member is a learner, else 0."),
-  serverLeaderChangesSeen: counter("etcd_server_leader_changes_seen_total", "Leader changes noticed by this member."),
-  serverProposalsCommitted: gauge("etcd_server_proposals_committed_total", "Index of the last committed entry."),
-  serverProposalsApplied: gauge("etcd_server_proposals_applied_total", "Index of the last applied entry."),
-  serverProposalsPending: gauge("etcd_server_proposals_pending", "Proposals that wait for their result."),
-  serverProposalsFailed: counter("etcd_server_proposals_failed_total", "Proposals that ended without a result."),
-  serverSlowApply: counter("etcd_server_slow_apply_total", "Applied requests that took longer than the warning limit."),
-  serverSlowReadIndexes: counter("etcd_server_slow_read_indexes_total", "Read barriers that were late or timed out."),
-  serverReadIndexesFailed: counter("etcd_server_read_indexes_failed_total", "Read barriers that failed."),
+  serverHasLeader: gauge("etcd_server_has_leader", "Whether this member has a leader (1) or not (0)."),
+  serverIsLeader: gauge("etcd_server_is_leader", "Whether this member is the leader (1) or not (0)."),
+  serverIsLearner: gauge("etcd_server_is_learner", "Whether this member is a learner (1) or not (0)."),
+  serverLeaderChangesSeen: counter(
+    "etcd_server_leader_changes_seen_total",
+    "Total number of leader changes seen by this member.",
+  ),
+  serverProposalsCommitted: gauge(
+    "etcd_server_proposals_committed_total",
+    "Index of the last committed Raft log entry.",
+  ),
+  serverProposalsApplied: gauge("etcd_server_proposals_applied_total", "Index of the last applied Raft log entry."),
+  serverProposalsPending: gauge("etcd_server_proposals_pending", "Current number of proposals awaiting a result."),
+  serverProposalsFailed: counter(
+    "etcd_server_proposals_failed_total",
+    "Total number of proposals that failed without a result.",
+  ),
+  serverSlowApply: counter(
+    "etcd_server_slow_apply_total",
+    "Total number of applies and reads that took longer than --warning-apply-duration.",
+  ),
+  serverSlowReadIndexes: counter(
+    "etcd_server_slow_read_indexes_total",
+    "Total number of ReadIndex requests that were slow or timed out.",
+  ),
+  serverReadIndexesFailed: counter(
+    "etcd_server_read_indexes_failed_total",
+    "Total number of failed ReadIndex requests.",
+  ),
   serverHeartbeatSendFailures: counter(
     "etcd_server_heartbeat_send_failures_total",
-    "Heartbeats that the leader sent late, as a slow disk makes it do.",
+    "Total number of heartbeats that this member sent late as leader, for example because of a slow disk.",
   ),
-  serverHealthSuccess: counter("etcd_server_health_success", "Requests to /health answered with true."),
-  serverHealthFailures: counter("etcd_server_health_failures", "Requests to /health answered with false."),
-  serverHealthcheck: gauges("etcd_server_healthcheck", ["type", "name"], "Last result of a check: 1 passed, 0 failed."),
+  serverHealthSuccess: counter("etcd_server_health_success", "Total number of successful /health checks."),
+  serverHealthFailures: counter("etcd_server_health_failures", "Total number of failed /health checks."),
+  serverHealthcheck: gauges(
+    "etcd_server_healthcheck",
+    ["type", "name"],
+    "Last result of each /livez and /readyz check: 1 for success, 0 for failure.",
+  ),
   serverHealthchecks: counters(
     "etcd_server_healthchecks_total",
     ["type", "name", "status"],
-    "Runs of a check of /livez or /readyz by result.",
+    "Total number of /livez and /readyz checks run, by result.",
   ),
-  serverQuotaBackendBytes: gauge("etcd_server_quota_backend_bytes", "Bytes that the state file may grow to."),
-  serverVersion: gauges("etcd_server_version", ["server_version"], "1 for the API version that this member offers."),
+  serverQuotaBackendBytes: gauge("etcd_server_quota_backend_bytes", "Storage quota of the state database, in bytes."),
+  serverVersion: gauges(
+    "etcd_server_version",
+    ["server_version"],
+    "Always 1. The label is the etcd API version that this member serves.",
+  ),
   serverGoVersion: gauges(
     "etcd_server_go_version",
     ["server_go_version"],
-    "1 for the version of what runs this member: here of Node, as in node22.12.0.",
+    "Always 1. The label is the Node version, such as node22.12.0, since litecd does not use Go.",
   ),
-  serverId: gauges("etcd_server_id", ["server_id"], "1 for the id of this member, in hexadecimal."),
-  clusterVersion: gauges("etcd_cluster_version", ["cluster_version"], "1 for the version that the cluster agreed on."),
+  serverId: gauges("etcd_server_id", ["server_id"], "Always 1. The label is this member's ID in hexadecimal."),
+  clusterVersion: gauges(
+    "etcd_cluster_version",
+    ["cluster_version"],
+    "1 for the current cluster version, which is given in the label.",
+  ),
   serverApplyDurationSeconds: histograms("etcd_server_apply_duration_seconds", {
     labels: ["version", "op", "success"],
     bounds: applyBounds,
-    help: "Time to apply one request to the state.",
+    help: "Latency of applying a request to the state database.",
   }),
   serverRangeDurationSeconds: histograms("etcd_server_range_duration_seconds", {
     labels: ["success"],
     bounds: applyBounds,
-    help: "Time to answer one range from the state.",
+    help: "Latency of reading a range from the state database.",
   }),
   serverRequestDurationSeconds: histograms("etcd_server_request_duration_seconds", {
     labels: ["type", "success"],
     bounds: milliseconds1To8192,
-    help: "Time from proposing a request to its result.",
+    help: "Latency of unary KV, Lease, Auth and Alarm requests, by type.",
   }),
-  serverFeatureEnabled: gauges("etcd_server_feature_enabled", ["name", "stage"], "1 while a feature gate is on."),
+  serverFeatureEnabled: gauges(
+    "etcd_server_feature_enabled",
+    ["name", "stage"],
+    "Whether a feature gate is enabled (1) or not (0).",
+  ),
   serverClientRequests: counters(
     "etcd_server_client_requests_total",
     ["type", "client_api_version"],
-    "Requests by the API version that the client says it speaks.",
+    "Total number of client requests, by call type and client API version.",
   ),
   serverSnapshotApplyInProgress: gauge(
     "etcd_server_snapshot_apply_in_progress_total",
-    "1 while a snapshot of a peer is being installed.",
+    "Whether a snapshot from a peer is being installed (1) or not (0).",
   ),
-  serverLearnerPromoteSuccesses: counter("etcd_server_learner_promote_successes", "Learners promoted by this leader."),
+  serverLearnerPromoteSuccesses: counter(
+    "etcd_server_learner_promote_successes",
+    "Total number of learner promotions that succeeded while this member was leader.",
+  ),
   serverLearnerPromoteFailures: counters(
     "etcd_server_learner_promote_failures",
     ["Reason"],
-    "Promotions that this leader refused.",
+    "Total number of learner promotions that this member rejected as leader, by reason.",
   ),
   snapFsyncDurationSeconds: histogram(
     "etcd_snap_fsync_duration_seconds",
     milliseconds1To8192,
-    "Time to make the state durable, so that the log before it can go.",
+    "Latency of syncing the state database to disk before the Raft log is truncated.",
   ),
   snapDbFsyncDurationSeconds: histogram(
     "etcd_snap_db_fsync_duration_seconds",
     milliseconds1To8192,
-    "Time to make a received snapshot durable.",
+    "Latency of syncing a received snapshot to disk.",
   ),
   snapDbSaveTotalDurationSeconds: histogram(
     "etcd_snap_db_save_total_duration_seconds",
     exponentialBounds(0.1, 2, 10),
-    "Time to receive a snapshot and make it durable.",
+    "Total time to receive a snapshot and sync it to disk.",
   ),
   diskWalFsyncDurationSeconds: histogram(
     "etcd_disk_wal_fsync_duration_seconds",
     milliseconds1To8192,
-    "Time to make one batch of log entries durable.",
+    "Latency of writing and syncing a batch of Raft log entries.",
   ),
   diskWalWriteDurationSeconds: histogram(
     "etcd_disk_wal_write_duration_seconds",
     milliseconds1To8192,
-    "Time to write one batch of log entries.",
+    "Latency of writing a batch of Raft log entries. Includes the sync, so it equals the fsync latency.",
   ),
-  diskWalWriteBytes: gauge("etcd_disk_wal_write_bytes_total", "Bytes of log entries written."),
+  diskWalWriteBytes: gauge("etcd_disk_wal_write_bytes_total", "Total bytes of Raft log entries written."),
   diskBackendCommitDurationSeconds: histogram(
     "etcd_disk_backend_commit_duration_seconds",
     milliseconds1To8192,
-    "Time to commit one batch to the state file.",
+    "Latency of applying and committing a batch to the state database.",
   ),
   diskBackendSnapshotDurationSeconds: histogram(
     "etcd_disk_backend_snapshot_duration_seconds",
     hundredths1To65536,
-    "Time to export the state file.",
+    "Time to export a snapshot of the state database.",
   ),
   diskBackendDefragDurationSeconds: histogram(
     "etcd_disk_backend_defrag_duration_seconds",
     tenths1To4096,
-    "Time to rewrite the state file without free pages.",
+    "Time to defragment the state database.",
   ),
-  diskDefragInflight: gauge("etcd_disk_defrag_inflight", "1 while the state file is being rewritten."),
-  mvccDbTotalSizeBytes: gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the state file."),
-  mvccDbTotalSizeInUseBytes: gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the state file's used pages."),
+  diskDefragInflight: gauge("etcd_disk_defrag_inflight", "Whether defragmentation is in progress (1) or not (0)."),
+  mvccDbTotalSizeBytes: gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the state database file, in bytes."),
+  mvccDbTotalSizeInUseBytes: gauge(
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "Size of the state database excluding free pages, in bytes.",
+  ),
   excessConnections: counter(
     "litecd_excess_connections_total",
-    "Connections beyond what the limit of open files allows: refused, or let in for a request or two over HTTP/1.",
+    "Total number of connections refused, or served only briefly over HTTP/1, because of the file descriptor limit.",
   ),
-  diskFreeBytes: gauges("litecd_disk_free_bytes", ["dir"], "Free space on the disk of each directory of the member."),
-  diskNeededBytes: gauges("litecd_disk_needed_bytes", ["dir"], "Free space below which that disk counts as low."),
-  diskPaused: gauge("litecd_disk_paused", "1 while this member does not follow the log for lack of disk space."),
+  diskFreeBytes: gauges(
+    "litecd_disk_free_bytes",
+    ["dir"],
+    "Free disk space for each of the member's directories, in bytes.",
+  ),
+  diskNeededBytes: gauges(
+    "litecd_disk_needed_bytes",
+    ["dir"],
+    "Low-disk-space threshold for each of the member's directories, in bytes.",
+  ),
+  diskPaused: gauge(
+    "litecd_disk_paused",
+    "Whether this member has paused replication because of low disk space (1) or not (0).",
+  ),
   diskWritesRefused: gauge(
     "litecd_disk_writes_refused",
-    "1 while this member leads and refuses writes because no quorum has disk space.",
+    "Whether this member, as leader, is rejecting writes because no quorum has enough disk space (1) or not (0).",
   ),
-  raftTerm: gauge("litecd_raft_term", "Current Raft term: it rises with every election."),
+  raftTerm: gauge("litecd_raft_term", "Current Raft term. Increases with every election."),
   stateWalSizeBytes: gauge(
     "litecd_state_wal_size_in_bytes",
-    "Size of the state file's write-ahead log, which grows while a long read keeps it from being emptied.",
+    "Size of the state database's SQLite WAL, in bytes. Grows while a long read blocks checkpoints.",
   ),
-  scrubbedBytes: counter("litecd_scrub_bytes_total", "Bytes that were read again to find damage."),
-  scrubsFinished: counter("litecd_scrub_completed_total", "Times that all that is stored was read again."),
-  mvccDbOpenReadTransactions: gauge("etcd_mvcc_db_open_read_transactions", "Read transactions open now."),
-  mvccPutTotal: counter("etcd_mvcc_put_total", "Keys put."),
-  mvccDeleteTotal: counter("etcd_mvcc_delete_total", "Delete operations applied."),
-  mvccRangeTotal: counter("etcd_mvcc_range_total", "Range operations served."),
-  mvccTxnTotal: counter("etcd_mvcc_txn_total", "Transactions applied."),
-  mvccHashDurationSeconds: histogram("etcd_mvcc_hash_duration_seconds", hundredths1To16384, "Time of a Hash call."),
+  scrubbedBytes: counter("litecd_scrub_bytes_total", "Total bytes read by the scrubber to check for corruption."),
+  scrubsFinished: counter(
+    "litecd_scrub_completed_total",
+    "Total number of complete scrubber passes over the stored data.",
+  ),
+  mvccDbOpenReadTransactions: gauge(
+    "etcd_mvcc_db_open_read_transactions",
+    "Current number of read transactions open for snapshots and hashes.",
+  ),
+  mvccPutTotal: counter("etcd_mvcc_put_total", "Total number of put operations applied."),
+  mvccDeleteTotal: counter("etcd_mvcc_delete_total", "Total number of delete operations applied."),
+  mvccRangeTotal: counter("etcd_mvcc_range_total", "Total number of range operations served."),
+  mvccTxnTotal: counter("etcd_mvcc_txn_total", "Total number of transactions processed."),
+  mvccHashDurationSeconds: histogram(
+    "etcd_mvcc_hash_duration_seconds",
+    hundredths1To16384,
+    "Time to compute the hash for a Hash call.",
+  ),
   mvccHashRevDurationSeconds: histogram(
     "etcd_mvcc_hash_rev_duration_seconds",
     hundredths1To16384,
-    "Time of a HashKV call.",
+    "Time to compute the hash for a HashKV call.",
   ),
-  debuggingMvccKeysTotal: gauge("etcd_debugging_mvcc_keys_total", "Keys that exist now."),
-  debuggingMvccCurrentRevision: gauge("etcd_debugging_mvcc_current_revision", "Current revision."),
+  debuggingMvccKeysTotal: gauge("etcd_debugging_mvcc_keys_total", "Current number of keys."),
+  debuggingMvccCurrentRevision: gauge("etcd_debugging_mvcc_current_revision", "Current revision of the store."),
   debuggingMvccCompactRevision: gauge("etcd_debugging_mvcc_compact_revision", "Revision of the last compaction."),
-  debuggingMvccTotalPutSizeBytes: gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of keys and values put."),
-  debuggingMvccWatchStreamTotal: gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams open now."),
-  debuggingMvccWatcherTotal: gauge("etcd_debugging_mvcc_watcher_total", "Watchers that exist now."),
-  debuggingMvccSlowWatcherTotal: gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that lag behind."),
-  debuggingMvccPendingEventsTotal: gauge("etcd_debugging_mvcc_pending_events_total", "Events that wait to be sent."),
-  debuggingMvccRangeTotal: counter("etcd_debugging_mvcc_range_total", "Range operations served; etcd's older name."),
-  debuggingMvccEventsTotal: counter("etcd_debugging_mvcc_events_total", "Events sent to watchers."),
+  debuggingMvccTotalPutSizeBytes: gauge(
+    "etcd_debugging_mvcc_total_put_size_in_bytes",
+    "Total size of the keys and values written by puts, in bytes.",
+  ),
+  debuggingMvccWatchStreamTotal: gauge("etcd_debugging_mvcc_watch_stream_total", "Current number of watch streams."),
+  debuggingMvccWatcherTotal: gauge("etcd_debugging_mvcc_watcher_total", "Current number of watchers."),
+  debuggingMvccSlowWatcherTotal: gauge(
+    "etcd_debugging_mvcc_slow_watcher_total",
+    "Current number of watchers that lag behind the store.",
+  ),
+  debuggingMvccPendingEventsTotal: gauge(
+    "etcd_debugging_mvcc_pending_events_total",
+    "Current number of watch events waiting to be sent.",
+  ),
+  debuggingMvccRangeTotal: counter(
+    "etcd_debugging_mvcc_range_total",
+    "Total number of range operations served. An older name for etcd_mvcc_range_total.",
+  ),
+  debuggingMvccEventsTotal: counter("etcd_debugging_mvcc_events_total", "Total number of events sent to watchers."),
   debuggingMvccDbCompactionKeysTotal: counter(
     "etcd_debugging_mvcc_db_compaction_keys_total",
-    "Stored revisions removed by compactions.",
+    "Total number of key revisions removed by compaction.",
   ),
   debuggingMvccDbCompactionTotalDurationMs: histogram(
     "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
     exponentialBounds(100, 2, 14),
-    "Time of a compaction from start to end.",
+    "Total duration of a compaction, in milliseconds.",
   ),
   debuggingMvccDbCompactionPauseDurationMs: histogram(
     "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
     exponentialBounds(1, 2, 13),
-    "Time of one step of a compaction, in which nothing is applied.",
+    "Duration of one compaction step, which blocks applies, in milliseconds.",
   ),
   debuggingMvccDbCompactionLast: gauge(
     "etcd_debugging_mvcc_db_compaction_last",
-    "Unix time of the last compaction since the start, 0 before the first.",
+    "Unix time of the last compaction, or 0 if there has been none since startup.",
   ),
-  debuggingLeaseGrantedTotal: counter("etcd_debugging_lease_granted_total", "Leases granted."),
-  debuggingLeaseRevokedTotal: counter("etcd_debugging_lease_revoked_total", "Leases revoked, expired ones included."),
-  debuggingLeaseRenewedTotal: counter("etcd_debugging_lease_renewed_total", "Renewals served as leader."),
-  debuggingLeaseTtlTotal: histogram("etcd_debugging_lease_ttl_total", exponentialBounds(1, 2, 24), "TTLs granted."),
-  debuggingServerLeaseExpiredTotal: counter("etcd_debugging_server_lease_expired_total", "Leases that ran out."),
-  debuggingAuthRevision: gauge("etcd_debugging_auth_revision", "Revision of users, roles and the auth switch."),
+  debuggingLeaseGrantedTotal: counter("etcd_debugging_lease_granted_total", "Total number of leases granted."),
+  debuggingLeaseRevokedTotal: counter(
+    "etcd_debugging_lease_revoked_total",
+    "Total number of leases revoked, including expired leases.",
+  ),
+  debuggingLeaseRenewedTotal: counter(
+    "etcd_debugging_lease_renewed_total",
+    "Total number of lease renewals served by this member as leader.",
+  ),
+  debuggingLeaseTtlTotal: histogram(
+    "etcd_debugging_lease_ttl_total",
+    exponentialBounds(1, 2, 24),
+    "Distribution of granted lease TTLs, in seconds.",
+  ),
+  debuggingServerLeaseExpiredTotal: counter(
+    "etcd_debugging_server_lease_expired_total",
+    "Total number of expired leases.",
+  ),
+  debuggingAuthRevision: gauge("etcd_debugging_auth_revision", "Current revision of the auth store."),
   debuggingServerAlarms: gauges(
     "etcd_debugging_server_alarms",
     ["server_id", "alarm_type"],
-    "1 while a member has an alarm of this type.",
+    "1 for each active alarm, by member and alarm type.",
   ),
   networkClientGrpcSentBytes: counter(
     "etcd_network_client_grpc_sent_bytes_total",
-    "Bytes of messages sent to gRPC clients.",
+    "Total bytes of messages sent to gRPC clients.",
   ),
   networkClientGrpcReceivedBytes: counter(
     "etcd_network_client_grpc_received_bytes_total",
-    "Bytes of messages received from gRPC clients.",
+    "Total bytes of messages received from gRPC clients.",
   ),
-  networkPeerSentBytes: counters("etcd_network_peer_sent_bytes_total", ["To"], "Bytes sent to a member."),
+  networkPeerSentBytes: counters("etcd_network_peer_sent_bytes_total", ["To"], "Total bytes sent to each peer."),
   networkPeerReceivedBytes: counters(
     "etcd_network_peer_received_bytes_total",
     ["From"],
-    "Bytes that came from a member.",
+    "Total bytes received from each peer.",
   ),
   networkPeerSentFailures: counters(
     "etcd_network_peer_sent_failures_total",
     ["To"],
-    "Messages and snapshots to a member that were dropped.",
+    "Total number of messages and snapshots that could not be sent to each peer.",
   ),
   networkPeerRoundTripTimeSeconds: histograms("etcd_network_peer_round_trip_time_seconds", {
     labels: ["To"],
     bounds: exponentialBounds(0.0001, 2, 16),
-    help: "Time from a ping of a member to its answer.",
+    help: "Round-trip time of pings to each peer.",
   }),
-  networkActivePeers: gauges("etcd_network_active_peers", ["Local", "Remote"], "1 while the links to a member stand."),
-  networkKnownPeers: gauges("etcd_network_known_peers", ["Local", "Remote"], "1 for each member, this one included."),
+  networkActivePeers: gauges(
+    "etcd_network_active_peers",
+    ["Local", "Remote"],
+    "Whether this member is connected to each peer (1) or not (0).",
+  ),
+  networkKnownPeers: gauges(
+    "etcd_network_known_peers",
+    ["Local", "Remote"],
+    "1 for each known member, including this one.",
+  ),
   networkDisconnectedPeers: counters(
     "etcd_network_disconnected_peers_total",
     ["Local", "Remote"],
-    "Times that the links to a member broke.",
+    "Total number of disconnections from each peer.",
   ),
   networkServerStreamFailures: counters(
     "etcd_network_server_stream_failures_total",
     ["Type", "API"],
-    "Streams that broke while receiving or sending.",
+    "Total number of receive failures on watch and lease keep-alive streams.",
   ),
 } as const;
 
 type InstrumentOf<D> = D extends { create(): infer Instrument } ? Instrument : never;
 
-/** The instruments by field name; see {@link createMetrics}. */
+/** The instruments, keyed by field name. See {@link createMetrics}. */
 export type EtcdMetrics = { readonly [Field in keyof typeof definitions]: InstrumentOf<(typeof definitions)[Field]> };
 
 /** A named instrument, ready to be scraped. */
@@ -280,15 +374,15 @@ export interface Metric {
 }
 
 export interface Metrics extends EtcdMetrics {
-  /** Adds a metric that another module defines, as the gRPC server does. Its name must be new. */
+  /** Registers a metric defined by another module, such as the gRPC server. The name must be unique. */
   add(metric: Metric): void;
-  /** Calls `refresh` at the beginning of each scrape, for families whose label values come and go. */
+  /** Calls `refresh` at the start of each scrape, for families whose label values change over time. */
   beforeScrape(refresh: () => void): void;
-  /** Everything there is to scrape, as it is now. */
+  /** Refreshes and returns all metrics. */
   all(): readonly Metric[];
 }
 
-/** Metrics of one server; several servers in one process share nothing but what describes the process. */
+/** Creates the metrics for one server. Servers in the same process share only the process metrics. */
 export function createMetrics(): Metrics {
   const registered: Metric[] = [];
   const refreshers: (() => void)[] = [];
@@ -298,7 +392,7 @@ export function createMetrics(): Metrics {
     return [field, instrument] as const;
   });
   return {
-    // The entries were made from `definitions` one by one, which the type of fromEntries cannot say.
+    // The keys are those of `definitions`, which the return type of `Object.fromEntries` cannot express.
     ...(Object.fromEntries(instruments) as unknown as EtcdMetrics),
     add: (metric) => void registered.push(metric),
     beforeScrape: (refresh) => void refreshers.push(refresh),

@@ -1,6 +1,6 @@
 /**
- * Requests as etcd writes them into its log: keys and sizes, never values. Only fields known to be harmless are
- * written, so passwords and tokens cannot get in.
+ * Formats requests for the log as etcd does: keys and sizes, but never values. Only allowlisted fields are written, so passwords and tokens
+ * cannot leak.
  */
 import {
   AlarmRequest_AlarmAction,
@@ -17,11 +17,11 @@ import type { Auth } from "../../../proto/gen/internal/command.js";
 import { decodeCommand } from "../state/command.js";
 import type { CommandBody } from "../state/types.js";
 
-/** Longer texts are cut: people have to read the log. */
+/** Longer descriptions are truncated to keep the log readable. */
 const textLengthMax = 4096;
 const keyBytesMax = 256;
 
-/** A command of the Raft log, with the user who asked for it. */
+/** Describes a Raft log command and the user who issued it. */
 export function describeEntry(data: Uint8Array): string {
   const { request, caller, body } = decodeCommand(data);
   const user = caller.kind === "user" ? ` username:${quoted(caller.name)} auth_revision:${caller.authRevision}` : "";
@@ -66,7 +66,7 @@ function describeCommand(body: CommandBody): string {
   }
 }
 
-/** Names only: the rest is hashes and digests. */
+/** Describes an auth operation by its names only. The other fields are hashes and digests. */
 function describeAuth(op: NonNullable<Auth["op"]>): string {
   const what = `auth_${snakeCase(op.$case)}`;
   switch (op.$case) {
@@ -97,7 +97,7 @@ function roleOf(request: AuthRoleGrantPermissionRequest | AuthRoleRevokePermissi
   return "role" in request ? request.role : request.name;
 }
 
-/** `key:"foo" value_size:11 `, and the lease if there is one. */
+/** Returns text such as `key:"foo" value_size:11 `, followed by the lease if there is one. */
 export function describePut(put: {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
@@ -130,7 +130,7 @@ export function describeTxn({ compare, success, failure }: TxnRequest): string {
 }
 
 function describeCompare({ target, key, rangeEnd, targetUnion }: Compare): string {
-  // The operand of a comparison of values is a value, too.
+  // The operand of a value comparison is a value, so log only its size.
   const value = targetUnion?.$case === "value" ? `value_size:${targetUnion.value.length} ` : "";
   return `compare:<target:${nameIn(Compare_CompareTarget, target)} ${describeKeys({ key, rangeEnd })}${value}>`;
 }
@@ -150,7 +150,7 @@ function describeOperation({ request }: RequestOp): string {
   }
 }
 
-/** Bytes in quotes, with unprintable ones as octal numbers, as in Go. */
+/** Quotes bytes, escaping unprintable ones in octal as Go does. */
 function quoted(text: Uint8Array | string): string {
   const bytes = Buffer.from(text);
   const shown = bytes.subarray(0, keyBytesMax).toString("latin1");
@@ -178,7 +178,7 @@ function nameIn(names: Readonly<Record<string, number>>, value: number): string 
   return Object.keys(names).find((name) => names[name] === value) ?? String(value);
 }
 
-/** A duration as Go prints it, which is how people search for it in logs: `1.5s`, `314.527ms`, `98.3µs`. */
+/** Formats a duration like Go, to match etcd's logs: `1.5s`, `314.527ms`, `98.3µs`. */
 export function durationText(durationMs: number): string {
   if (durationMs >= 1000) return `${trimmed(durationMs / 1000)}s`;
   return durationMs >= 1 ? `${trimmed(durationMs)}ms` : `${trimmed(durationMs * 1000)}µs`;
@@ -188,7 +188,7 @@ function trimmed(value: number): string {
   return String(Number(value.toFixed(6)));
 }
 
-/** Go's exported names, such as those of methods, are ours with a capital. */
+/** Capitalizes a name, which turns litecd's method names into Go's exported names. */
 export function withCapital(name: string): string {
   return `${name.charAt(0).toUpperCase()}${name.slice(1)}`;
 }

@@ -1,9 +1,9 @@
 /**
- * Counters, gauges and histograms as plain numbers, which cost a few nanoseconds to update. The metrics library is not loaded
- * before the first scrape.
+ * Counters, gauges and histograms stored as plain numbers, which take a few nanoseconds to update. The metrics library is not loaded until
+ * the first scrape.
  */
 
-/** One line of a scrape. `suffix` is appended to the metric's name: `_bucket`, `_sum`, `_count` or nothing. */
+/** One line of scrape output. `suffix` is appended to the metric name: `_bucket`, `_sum`, `_count` or empty. */
 export interface Sample {
   readonly suffix: string;
   readonly labels: Readonly<Record<string, string | number>>;
@@ -12,17 +12,17 @@ export interface Sample {
 
 export type Labels = Readonly<Record<string, string | number>>;
 
-/** What a metric offers to the scrape, whatever its kind. */
+/** A source of samples for a scrape. */
 export interface Collectable {
   samples(labels: Labels): readonly Sample[];
 }
 
-/** One number: either kept here, or read from its owner at each scrape. */
+/** A single value, either stored here or read from a callback on each scrape. */
 class Scalar implements Collectable {
   value = 0;
   private read: (() => number) | undefined;
 
-  /** Makes every scrape take what `read` returns instead of {@link value}. */
+  /** Makes scrapes report the result of `read` instead of {@link value}. */
   readFrom(read: () => number): void {
     this.read = read;
   }
@@ -32,14 +32,14 @@ class Scalar implements Collectable {
   }
 }
 
-/** A number that only grows. */
+/** A value that only increases. */
 export class Counter extends Scalar {
   inc(by = 1): void {
     this.value += by;
   }
 }
 
-/** A number that goes up and down. */
+/** A value that can increase and decrease. */
 export class Gauge extends Scalar {
   set(value: number): void {
     this.value = value;
@@ -50,7 +50,7 @@ export class Gauge extends Scalar {
   }
 }
 
-/** Counts observations by upper bound. `bounds` ascend; the last bucket, without a bound, is implied. */
+/** Counts observations in buckets. `bounds` are ascending upper bounds; the +Inf bucket is implicit. */
 export class Histogram implements Collectable {
   private readonly bounds: readonly number[];
   private readonly counts: number[];
@@ -78,15 +78,15 @@ export class Histogram implements Collectable {
   }
 }
 
-/** As Go prints numbers, with an exponent from a million on: queries name buckets by this text. */
+/** Formats a bucket bound like Go, with an exponent from one million up. Queries select buckets by this exact text. */
 function boundText(bound = Infinity): string {
   if (bound === Infinity) return "+Inf";
   return bound < 1e6 ? String(bound) : bound.toExponential().replace(/\+(\d)$/, "+0$1");
 }
 
 /**
- * One instrument for each combination of label values. Ask once with {@link labels} and keep what it returns:
- * the look-up is the only part that costs.
+ * A metric with one instrument per combination of label values. The lookup is the only costly step, so call {@link labels} once and cache
+ * the result.
  */
 export class Family<Name extends string, Instrument extends Collectable> implements Collectable {
   private readonly create: () => Instrument;
@@ -115,7 +115,7 @@ export class Family<Name extends string, Instrument extends Collectable> impleme
   }
 }
 
-/** `count` upper bounds from `first`, each `factor` times the one before. */
+/** Returns `count` bucket bounds that start at `first` and grow by `factor`. */
 export function exponentialBounds(first: number, factor: number, count: number): readonly number[] {
   return Array.from({ length: count }, (_, exponent) => Number((first * factor ** exponent).toPrecision(12)));
 }

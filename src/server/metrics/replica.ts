@@ -1,4 +1,4 @@
-/** What a member's replica and its reads of the state cost, as metrics, and as warnings where they were slow. */
+/** Records metrics for the replica and for state reads, and logs warnings for slow operations. */
 import { RangeResponse, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ObservedRead } from "../api/dependencies.js";
 import type { ReplicaObserver } from "../replica/options.js";
@@ -59,7 +59,7 @@ export function observeReplica(options: ReplicaObserverOptions): ReplicaObserver
   };
 }
 
-/** A slow read of the state is worth a warning, because it holds up every call to this member. */
+/** Returns an observer for state reads. Slow reads are logged as warnings because they block every call to this member. */
 export function observeReads(options: ReplicaObserverOptions): (read: ObservedRead, durationMs: number) => void {
   const { metrics, slowApplyMs } = options;
   const succeeded = metrics.serverRangeDurationSeconds.labels({ success: "true" });
@@ -107,7 +107,7 @@ interface SlowWork {
   readonly response: string;
 }
 
-/** With etcd's message and fields, since people search for them. */
+/** Logs a slow request with etcd's message and fields, which operators search for. */
 function warnOfSlow(
   { metrics, logger, slowApplyMs }: ReplicaObserverOptions,
   durationMs: number,
@@ -118,7 +118,7 @@ function warnOfSlow(
   logger.warn("apply request took too long", { took, "expected-duration": durationText(slowApplyMs), ...work });
 }
 
-/** etcd's names of the operations whose own name with a capital would differ. */
+/** etcd's names for operations, where they differ from litecd's capitalized name. */
 const operationNames: ReadonlyMap<string, string> = new Map([
   ["compact", "Compaction"],
   ["memberPublish", "ClusterMemberAttrSet"],

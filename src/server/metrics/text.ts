@@ -1,18 +1,18 @@
-/** A scrape: all instruments and numbers of the process, as Prometheus text. Loaded at the first one. */
+/** Renders all instruments and process metrics in the Prometheus text format. Loaded on the first scrape. */
 import { readdirSync } from "node:fs";
 import { collectDefaultMetrics, Registry } from "prom-client";
 import { openFilesMax } from "../runtime/process.js";
 import type { Metric } from "./definitions.js";
 
-/** One for the process, however many servers it holds: what the library starts to observe it is never stopped. */
+/** Shared by all servers in the process, because the library's process collectors cannot be stopped. */
 let processRegistry: Registry | undefined;
 
-/** The Prometheus text format, version 0.0.4: all of `metrics` with at least one value, then the process's own. */
+/** Renders the metrics that have at least one sample, followed by process metrics, in Prometheus text format 0.0.4. */
 export async function renderMetrics(metrics: readonly Metric[]): Promise<string> {
   const registry = new Registry();
   for (const metric of [...metrics, ...openFiles()]) {
     const values = metric.instrument.samples({});
-    if (values.length === 0) continue; // as etcd does: a family without children is not shown at all
+    if (values.length === 0) continue; // like etcd, omit families with no series
     registry.registerMetric(adapt(metric, values));
   }
   processRegistry ??= startProcessRegistry();
@@ -21,7 +21,7 @@ export async function renderMetrics(metrics: readonly Metric[]): Promise<string>
 
 type Adapted = Parameters<Registry["registerMetric"]>[0];
 
-/** To print a metric the library needs only its name and, at the scrape, its values. */
+/** Wraps a metric for the library, which needs only its name and a getter for its values. */
 function adapt(metric: Metric, samples: ReturnType<Metric["instrument"]["samples"]>): Adapted {
   const { name, help, type } = metric;
   const values = samples.map(({ suffix, labels, value }) => ({ metricName: `${name}${suffix}`, labels, value }));
@@ -31,7 +31,7 @@ function adapt(metric: Metric, samples: ReturnType<Metric["instrument"]["samples
 function startProcessRegistry(): Registry {
   const register = new Registry();
   collectDefaultMetrics({ register });
-  // The library's older forms of nodejs_active_resources.
+  // Remove the library's older variants of nodejs_active_resources.
   for (const kind of ["handles", "requests"]) {
     register.removeSingleMetric(`nodejs_active_${kind}`);
     register.removeSingleMetric(`nodejs_active_${kind}_total`);
@@ -40,7 +40,7 @@ function startProcessRegistry(): Registry {
   return register;
 }
 
-/** Open files, under etcd's names. Only Linux has the numbers; elsewhere there are none. */
+/** Returns the file descriptor metrics under etcd's names. Available only on Linux. */
 function openFiles(): readonly Metric[] {
   const limit = openFilesMax();
   return limit === undefined ? [] : openFileMetrics(readdirSync("/proc/self/fd").length, limit);
@@ -48,8 +48,8 @@ function openFiles(): readonly Metric[] {
 
 export function openFileMetrics(used: number, limit: number): readonly Metric[] {
   return [
-    fileGauge("os_fd_used", "Open file descriptors.", used),
-    fileGauge("os_fd_limit", "Limit of open file descriptors.", limit),
+    fileGauge("os_fd_used", "Number of open file descriptors.", used),
+    fileGauge("os_fd_limit", "Maximum number of open file descriptors.", limit),
   ];
 }
 

@@ -1,6 +1,6 @@
 /**
- * TLS on connections that another part accepted: does the handshake within a time limit, checks the client, and passes on the
- * connections that are let in. All others are cut, and the log says why.
+ * Server-side TLS for accepted connections: performs the handshake with a timeout, verifies the client and passes on the connections that
+ * succeed. Other connections are closed and the reason is logged.
  */
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
@@ -14,47 +14,47 @@ import { chainOf, commonNameOf, ruleProblem } from "./names.js";
 import type { Credentials, LoadedCredentials } from "./open.js";
 import type { RevocationList } from "./revocation.js";
 
-/** From the first byte to the end of the checks. etcd has the same limit. */
+/** Timeout from the first byte to the end of verification. etcd uses the same limit. */
 const handshakeTimeoutMsDefault = 10_000;
 
-/** Which clients are let in. */
+/** The policy for admitting clients. */
 export interface Admission {
   readonly credentials: Credentials;
   readonly requireCertificate: boolean;
   readonly rule: NameRule;
   readonly revocation: RevocationList | undefined;
-  /** Used to compare a client's address with its certificate; undefined if they are not compared. */
+  /** Resolver for checking a client's address against its certificate. If undefined, the check is skipped. */
   readonly names: NameService | undefined;
 }
 
-/** A connection that was let in. */
+/** An admitted TLS connection. */
 export interface Secured {
   readonly socket: TLSSocket;
-  /** The connection under the TLS. */
+  /** The underlying socket. */
   readonly plain: Socket;
-  /** Common name in the verified certificate; undefined if none was required, or if it has no common name. */
+  /** The Common Name of the verified certificate. Undefined if no certificate was required or it has no Common Name. */
   readonly commonName: string | undefined;
 }
 
 export interface AcceptorOptions {
   readonly admission: Admission;
-  /** Protocols offered by ALPN. A client that does not use ALPN may speak anything. */
+  /** Protocols offered through ALPN. A client that does not use ALPN may use any protocol. */
   readonly protocols: readonly string[];
-  /** The port's name in the log: "client" or "peer". */
+  /** The endpoint's name in log messages: "client" or "peer". */
   readonly endpoint: string;
   readonly complaints: RefusalLog;
   readonly onSecured: (secured: Secured) => void;
   readonly handshakeTimeoutMs?: number;
 }
 
-/** A connection during its handshake and the checks after it. */
+/** The state of a connection during its handshake and verification. */
 interface Handshake {
   readonly plain: Socket;
   readonly remote: string;
   readonly cancelTimeout: () => void;
-  /** Those of its beginning. */
+  /** The credentials in use when the handshake started. */
   readonly loaded: LoadedCredentials;
-  /** The connection was let in or refused. */
+  /** Whether the connection has been admitted or rejected. */
   over: boolean;
 }
 
@@ -70,7 +70,7 @@ export class TlsAcceptor {
     this.addressCheck = names && new AddressCheck(names);
   }
 
-  /** Takes over a connection of which nothing has been read yet. */
+  /** Takes over a connection from which nothing has been read. */
   accept(plain: Socket): void {
     const { admission, protocols } = this.options;
     const loaded = admission.credentials.current();
@@ -79,7 +79,7 @@ export class TlsAcceptor {
       secureContext: loaded.context,
       ALPNProtocols: [...protocols],
       requestCert: admission.requireCertificate,
-      // In Node it only makes a handshake without a certificate fail, for a socket like this one. Bun would judge the others, too.
+      // On this kind of socket, Node only rejects handshakes that have no certificate. Bun would also validate the certificates.
       rejectUnauthorized: admission.requireCertificate && process.versions["bun"] === undefined,
     });
     const handshake = this.begin(plain, loaded);
@@ -109,7 +109,7 @@ export class TlsAcceptor {
     return handshake;
   }
 
-  /** Checks the client after the handshake, which has proven that it holds the key of its certificate. */
+  /** Verifies the client after the handshake, which has proven that it holds the certificate's private key. */
   private async examine(socket: TLSSocket, handshake: Handshake): Promise<void> {
     const { credentials, requireCertificate } = this.options.admission;
     const chain = requireCertificate ? shownOn(socket, handshake.loaded) : [];
@@ -134,17 +134,17 @@ export class TlsAcceptor {
   ): Promise<string | undefined> {
     const { rule, revocation } = this.options.admission;
     const [certificate] = chain;
-    if (certificate === undefined) return "no certificate was shown";
+    if (certificate === undefined) return "no certificate was presented";
     try {
       const verdict = verdictOn(socket) ?? (socket.isSessionReused() ? expiryOf(chain) : undefined);
       const doubt = chainProblem(verdict, "client", { chain: chain.map(({ raw }) => raw), ca: loaded.ca });
       if (doubt !== undefined) return `client certificate: ${verdicts[doubt.code] ?? doubt.code}`;
       const problem = ruleProblem(certificate, rule) ?? revocation?.problem(chain);
-      // A socket in the file system has no address: the file system decides who may open it.
+      // A Unix socket has no remote address; file permissions control access to it.
       if (problem !== undefined || plain.remoteAddress === undefined) return problem;
       return await this.addressCheck?.problem(certificate, plain.remoteAddress);
     } catch (error) {
-      return `the certificate cannot be checked: ${reasonOf(error)}`;
+      return `failed to verify the certificate: ${reasonOf(error)}`;
     }
   }
 
@@ -159,14 +159,14 @@ export class TlsAcceptor {
     handshake.cancelTimeout();
     const { complaints, endpoint } = this.options;
     const message = `rejected connection on ${endpoint} endpoint`;
-    if (error === undefined) complaints.mention(message, handshake.remote, "the caller hung up");
+    if (error === undefined) complaints.mention(message, handshake.remote, "the client closed the connection");
     else complaints.say(message, handshake.remote, error);
   }
 }
 
 /**
- * The certificates that the client has shown, now or when its session began. There are none in a session of somebody
- * who was not let in then.
+ * Returns the certificate chain that the client presented in this handshake or, for a resumed session, in the original one. The chain is
+ * empty if the original handshake was rejected.
  */
 function shownOn(socket: TLSSocket, { shown }: LoadedCredentials): readonly X509Certificate[] {
   const certificate = socket.getPeerX509Certificate();
@@ -174,12 +174,12 @@ function shownOn(socket: TLSSocket, { shown }: LoadedCredentials): readonly X509
   return socket.isSessionReused() ? (shown.get(certificate.fingerprint256) ?? []) : [...chainOf(certificate)];
 }
 
-/** OpenSSL's code if one of the certificates has expired. For a session that goes on, OpenSSL does not look again. */
+/** Returns OpenSSL's error code if a certificate has expired. OpenSSL does not recheck expiry for resumed sessions. */
 function expiryOf(chain: readonly X509Certificate[]): string | undefined {
   return chain.some(({ validTo }) => Date.parse(validTo) < Date.now()) ? "CERT_HAS_EXPIRED" : undefined;
 }
 
-/** Why a handshake failed; undefined if the client just hung up. */
+/** Returns the reason for a handshake failure, or undefined if the client simply disconnected. */
 function failureOf(error: Error): string | undefined {
   const { code } = error as { code?: unknown };
   return code === "ECONNRESET" ? undefined : `TLS handshake: ${reasonOf(error)}`;
@@ -187,25 +187,25 @@ function failureOf(error: Error): string | undefined {
 
 const unknownAuthority = "signed by unknown authority";
 
-/** The common ones of OpenSSL's codes, in words. */
+/** Descriptions of common OpenSSL verification errors. */
 const verdicts: Readonly<Record<string, string>> = {
   UNABLE_TO_GET_ISSUER_CERT: unknownAuthority,
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: unknownAuthority,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: unknownAuthority,
   SELF_SIGNED_CERT_IN_CHAIN: unknownAuthority,
   DEPTH_ZERO_SELF_SIGNED_CERT: unknownAuthority,
-  CERT_SIGNATURE_FAILURE: "its signature is wrong",
-  CERT_HAS_EXPIRED: "it has expired",
-  CERT_NOT_YET_VALID: "it is not yet valid",
-  INVALID_PURPOSE: "it is not for clients",
+  CERT_SIGNATURE_FAILURE: "invalid signature",
+  CERT_HAS_EXPIRED: "expired",
+  CERT_NOT_YET_VALID: "not yet valid",
+  INVALID_PURPOSE: "not valid for client authentication",
 };
 
 const windowMs = 10_000;
 const linesPerWindowMax = 10;
 
 /**
- * Logs refused connections, within a limit so that no client can flood the log: in each window one line for each host
- * and reason, and so many lines in all. The next line says how many were left out.
+ * Logs rejected connections, rate-limited so that clients cannot flood the log. Each window allows one line per host and reason, up to
+ * `linesPerWindowMax` in total. The next line that is logged includes the number of suppressed lines.
  */
 export class RefusalLog {
   private readonly logger: Logger;
@@ -219,7 +219,7 @@ export class RefusalLog {
     this.nowMs = nowMs;
   }
 
-  /** `remote` is `address:port`. */
+  /** Logs a rate-limited warning. `remote` is `address:port`. */
   say(message: string, remote: string, error: string): void {
     const nowMs = this.nowMs();
     if (nowMs - this.windowBeganMs >= windowMs) {
@@ -237,16 +237,15 @@ export class RefusalLog {
     this.unsaid = 0;
   }
 
-  /** Logs at debug level what is no cause for concern, such as a port scan. */
+  /** Logs a harmless event, such as a port scan, at debug level. */
   mention(message: string, remote: string, error: string): void {
     this.logger.debug(message, { "remote-addr": remote, error });
   }
 }
 
 /**
- * OpenSSL's code for what is wrong with the certificate of a client; undefined for a valid one. Node asks for it in its
- * own TLS servers only, by this internal method. The acceptor's tests fail with a version of Node that does not have
- * it.
+ * Returns OpenSSL's verification error code for the client certificate, or undefined if it is valid. Uses an internal method that Node
+ * calls only in its own TLS server. The acceptor's tests fail on a Node version that lacks the method.
  */
 export function verdictOn(secured: TLSSocket): string | undefined {
   const ssl = Reflect.get(secured, "ssl") as { verifyError(): (Error & { readonly code: string }) | undefined };
@@ -254,9 +253,8 @@ export function verdictOn(secured: TLSSocket): string | undefined {
 }
 
 /**
- * To be called after the handshake: from here on the socket reports errors as every socket does, and counts as
- * connected. Node does this in its own TLS servers only, in the same way. The acceptor's tests fail with a version of
- * Node where it does not work.
+ * Call after the handshake. Marks the socket as connected and makes it emit errors normally, using the same internals as Node's own TLS
+ * server. The acceptor's tests fail on a Node version where this does not work.
  */
 export function releaseControl(secured: TLSSocket): void {
   Reflect.set(secured, "secureConnecting", false);

@@ -1,4 +1,4 @@
-/** Checks that a peer connects from an address that its certificate names, directly or through DNS. */
+/** Checks that a peer connects from an address listed in its certificate, either directly or through DNS. */
 import type { X509Certificate } from "node:crypto";
 import { lookup, reverse } from "node:dns/promises";
 import { plainAddress } from "../../base/sockets.js";
@@ -7,9 +7,9 @@ import { alternativeNamesOf, isFor } from "./names.js";
 
 /** The DNS lookups that the check needs. */
 export interface NameService {
-  /** Names of an address. */
+  /** Returns the host names of an address. */
   reverse(address: string): Promise<readonly string[]>;
-  /** Addresses of a name. */
+  /** Returns the addresses of a host name. */
   addresses(name: string): Promise<readonly string[]>;
 }
 
@@ -19,9 +19,9 @@ export const systemNames: NameService = {
   addresses: async (name) => (await lookup(name, { all: true })).map(({ address }) => address),
 };
 
-/** Time after which the next lookup starts although the previous one has not finished. */
+/** Delay before starting the next lookup while the previous one is still pending. */
 const staggerMs = 100;
-/** Far more addresses than a cluster has. */
+/** Maximum entries in `lastMatch`, far more than any cluster has addresses. */
 const rememberedMax = 256;
 
 interface Lookup {
@@ -32,15 +32,15 @@ interface Lookup {
 }
 
 /**
- * The first lookup that matches decides. A lookup cannot be cancelled, and while the name server is silent it occupies one of the
- * few resolver threads of the process. So lookups start one after the other, beginning with the one that matched last time, and
- * concurrent handshakes share them. Results are not cached: a name that has moved stops matching at once.
+ * Succeeds on the first matching lookup. Lookups cannot be cancelled, and each one blocks one of the process's few resolver threads while
+ * DNS is unresponsive. They are therefore staggered, starting with the last one that matched, and shared between concurrent handshakes.
+ * Results are not cached, so a DNS change takes effect immediately.
  */
 export class AddressCheck {
   private readonly names: NameService;
   private readonly clock: Pick<Clock, "after">;
   private readonly inFlight = new Map<string, Promise<readonly string[]>>();
-  /** By peer address: the subject of the lookup that matched last. */
+  /** The subject of the last matching lookup, keyed by peer address. */
   private readonly lastMatch = new Map<string, string>();
 
   constructor(names: NameService, clock: Pick<Clock, "after"> = systemClock) {
@@ -49,8 +49,8 @@ export class AddressCheck {
   }
 
   /**
-   * Why a certificate does not match the peer's IP address; undefined if it has the address, or a name that resolves to it. As in
-   * etcd, a certificate without alternative names is valid from any address.
+   * Returns an error message unless the certificate lists the peer's IP address or a name that resolves to it. As in etcd, a certificate
+   * without subject alternative names is valid from any address.
    */
   async problem(certificate: X509Certificate, remote: string): Promise<string | undefined> {
     const address = plainAddress(remote);
@@ -63,7 +63,7 @@ export class AddressCheck {
     );
     if (match === undefined) {
       const known = [...addresses, ...dnsNames].map((name) => JSON.stringify(name)).join(", ");
-      return `the certificate is for ${known}, and its owner calls from ${address}`;
+      return `the certificate is valid for ${known}, but the peer connected from ${address}`;
     }
     if (this.lastMatch.size >= rememberedMax) this.lastMatch.clear();
     this.lastMatch.set(address, match.subject);
@@ -95,7 +95,7 @@ export class AddressCheck {
     return undefined;
   }
 
-  /** A failed lookup has no results: another name may still match. */
+  /** Runs a lookup. A failure yields no results, since another name may still match. */
   private resolve({ kind, subject }: Lookup): Promise<readonly string[]> {
     const key = `${kind} ${subject}`;
     const results =
@@ -108,7 +108,7 @@ export class AddressCheck {
   }
 }
 
-/** A forward lookup for each name, then the reverse lookup, which alone can match a wildcard. */
+/** Returns a forward lookup for each name, followed by the reverse lookup, which is the only way to match a wildcard. */
 function lookupsFor(address: string, dnsNames: readonly string[]): readonly Lookup[] {
   if (dnsNames.length === 0) return [];
   const hosts = dnsNames.map((name) => name.toLowerCase());

@@ -1,6 +1,6 @@
 /**
- * How a member calls others with TLS: the certificate that it shows, and those that it accepts. Files are read again
- * for every call.
+ * Client-side TLS for peer connections: presents this member's certificate and verifies the peer's. The files are reloaded for every
+ * connection.
  */
 import { isIP, type Socket } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
@@ -11,18 +11,15 @@ import type { Credentials } from "./open.js";
 import type { RevocationList } from "./revocation.js";
 
 export interface DialerOptions {
-  /**
-   * Called for every connection, and not before: Node's list of roots takes time to load, and most members do not need
-   * it.
-   */
+  /** Called lazily for each connection, because Node's root certificates are slow to load and most members do not need them. */
   readonly credentials: () => Credentials;
-  /** "nobody" for members that make their certificates themselves, and cannot know each other's. */
+  /** "authority" verifies the peer against the CA. "nobody" skips verification, for members with self-signed certificates. */
   readonly verify: "authority" | "nobody";
   readonly rule: NameRule;
   readonly revocation: RevocationList | undefined;
 }
 
-/** The protocol to offer by ALPN. */
+/** The protocol to offer through ALPN. */
 export type PeerProtocol = "h2" | "http/1.1";
 
 export class TlsDialer {
@@ -32,7 +29,7 @@ export class TlsDialer {
     this.options = options;
   }
 
-  /** Begins a handshake with a host (name or address) over a socket. What is written before its end waits for it. */
+  /** Starts a handshake with `host` (a name or address) over `socket`. Writes are buffered until the handshake completes. */
   secure(socket: Socket, host: string, protocol: PeerProtocol = "h2"): TLSSocket {
     const { credentials, verify } = this.options;
     const { context, ca } = credentials().current();
@@ -40,13 +37,13 @@ export class TlsDialer {
       ...decidedHere,
       socket,
       host,
-      // An address must not be asked for as a server name (RFC 6066), but it is verified.
+      // An IP address must not be sent as SNI (RFC 6066), but it is still verified.
       ...(isIP(host) === 0 ? { servername: host } : {}),
       secureContext: context,
       ALPNProtocols: [protocol],
     });
     if (verify === "nobody") return secured;
-    // This listener is the first for the end of the handshake, so that nothing has been read or sent before it.
+    // This is the first "secureConnect" listener, so verification runs before any data is read or sent.
     return secured.once("secureConnect", () => {
       const problem = serverProblem(secured, { host, ca }) ?? this.problemOf(secured);
       if (problem !== undefined) secured.destroy(problem);
@@ -54,13 +51,13 @@ export class TlsDialer {
   }
 
   /**
-   * Names and revocation count for members that are called as for those that call: a certificate that happens to be for
-   * a member's address does not make its owner a member.
+   * Applies the name rule and revocation list to outgoing connections too. A certificate that merely covers a member's address does not
+   * prove that its holder is a member.
    */
   private problemOf(secured: TLSSocket): Error | undefined {
     const { rule, revocation } = this.options;
     const certificate = secured.getPeerX509Certificate();
-    if (certificate === undefined) return new Error("no certificate was shown");
+    if (certificate === undefined) return new Error("no certificate was presented");
     const problem = ruleProblem(certificate, rule) ?? revocation?.problem(chainOf(certificate));
     return problem === undefined ? undefined : new Error(problem);
   }

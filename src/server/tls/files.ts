@@ -1,78 +1,78 @@
 /**
- * The TLS settings of a server, and the PEM files that they name: a file is read whole or refused, with a line that
- * says what is wrong.
+ * The server's TLS settings and the loading of the PEM files they refer to. A file is either loaded completely or rejected with a one-line
+ * error.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 
-/** Two files in PEM: a certificate, followed by those that lead to its root, and its key. */
+/** A pair of PEM files: a certificate, followed by any intermediates, and its private key. */
 export interface KeyPairFiles {
-  /** Path of the certificates. */
+  /** Path of the certificate chain. */
   readonly certFile: string;
-  /** Path of the key. */
+  /** Path of the private key. */
   readonly keyFile: string;
 }
 
-/** Where the certificate of the ports comes from: files of the operator, or the server itself. */
+/** The source of the server certificate: files supplied by the operator, or a generated self-signed certificate. */
 export type TlsIdentity =
   | ({ readonly kind: "files" } & KeyPairFiles)
   | {
       readonly kind: "selfSigned";
-      /** How long the certificate is valid. */
+      /** Validity period of the certificate, in years. */
       readonly validityYears: number;
     };
 
-/** Which certificates are let in, of those that the roots have signed. */
+/** Restricts which CA-signed certificates are accepted. */
 export type NameRule =
   | { readonly kind: "any" }
   | {
       readonly kind: "commonNames";
-      /** Each one is let in. */
+      /** The allowed Common Names. */
       readonly names: readonly string[];
     }
   | {
       readonly kind: "hostnames";
-      /** Each one is let in. */
+      /** The allowed host names. */
       readonly names: readonly string[];
     };
 
-/** A version as Node names it. */
+/** A TLS version, in Node's notation. */
 export type TlsVersion = "TLSv1.2" | "TLSv1.3";
 
-/** How a connection may be encrypted. */
+/** The allowed TLS versions and cipher suites. */
 export interface TlsProtocol {
-  /** The oldest version that is accepted; "TLSv1.2" by default. */
+  /** The minimum accepted version. Defaults to "TLSv1.2". */
   readonly minVersion: TlsVersion;
-  /** The latest version that is accepted; "TLSv1.3" by default. */
+  /** The maximum accepted version. Defaults to "TLSv1.3". */
   readonly maxVersion: TlsVersion;
-  /** OpenSSL's names; an empty list means the secure default. */
+  /** Cipher suites by their OpenSSL names. An empty list selects secure defaults. */
   readonly ciphers: readonly string[];
 }
 
-/** TLS of one side: with clients, or among members. */
+/** TLS settings for either client or peer connections. */
 export interface TlsConfig {
-  /** Decides which flags are named in messages. */
+  /** Determines which flags are mentioned in error messages. */
   readonly side: "client" | "peer";
-  /** Undefined: nothing is served with TLS. */
+  /** The server certificate. If undefined, TLS is not served. */
   readonly identity: TlsIdentity | undefined;
-  /** What members show when they call others; `identity` if undefined. */
+  /** The client certificate for outgoing peer connections. Defaults to `identity`. */
   readonly callerIdentity: KeyPairFiles | undefined;
-  /** Clients must show a certificate that the roots have signed. */
+  /** Whether clients must present a certificate signed by a trusted CA. */
   readonly requireCertificate: boolean;
-  /** Roots in PEM; undefined means Node's own list. */
+  /** Path of the trusted CA certificates, in PEM. Defaults to Node's built-in roots. */
   readonly trustedCaFile: string | undefined;
-  /** Revocation list in PEM or DER. */
+  /** Path of the certificate revocation list, in PEM or DER. */
   readonly crlFile: string | undefined;
-  /** Which of those certificates are let in. */
+  /** Restricts which CA-signed certificates are accepted. */
   readonly nameRule: NameRule;
-  /** Among members only: do not compare a caller's address with its certificate. */
+  /** Whether to skip checking a peer's address against its certificate. Applies only to peer connections. */
   readonly skipAddressCheck: boolean;
-  /** Versions and ciphers. */
+  /** The allowed TLS versions and cipher suites. */
   readonly protocol: TlsProtocol;
 }
 
-/** Thrown when TLS cannot work with the given files; the message is one line that names the flag and the file. */
+/** Thrown when the TLS files are unusable. The message is one line that names the flag and the file. */
 export class TlsRefused extends Error {
   override readonly name = "TlsRefused";
   readonly reason = "tls";
@@ -84,7 +84,7 @@ const flagNames = {
   caller: { cert: "--peer-client-cert-file", key: "--peer-client-key-file" },
 } as const;
 
-/** A file and the flag that named it. */
+/** A file path and the flag that specified it. */
 export interface NamedFile {
   readonly flag: string;
   readonly path: string;
@@ -95,7 +95,7 @@ export interface NamedKeyPair {
   readonly key: NamedFile;
 }
 
-/** The path is made absolute, because the file is read again while the server runs, and the working directory may change. */
+/** Makes the path absolute, because the file is reloaded at runtime and the working directory may change. */
 function named(flag: string, file: string): NamedFile {
   return { flag, path: resolve(file) };
 }
@@ -122,27 +122,28 @@ export function readNamed({ flag, path }: NamedFile): Buffer {
   }
 }
 
-/** Every certificate of a file, at least one. Throws {@link TlsRefused}, also for a file that is not all there yet. */
+/** Parses all certificates in a file. Throws {@link TlsRefused} if there are none or the file is only partly written. */
 export function certificatesIn({ flag, path }: NamedFile, bytes: Buffer): readonly X509Certificate[] {
   const text = bytes.toString("latin1");
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   const begun = text.split("-----BEGIN ").length - 1;
-  if (blocks.length === 0) throw new TlsRefused(`${flag}=${path} holds no certificate in PEM`);
-  // Half of a bundle would otherwise pass for all of it.
-  if (text.split("-----END ").length - 1 !== begun) throw new TlsRefused(`${flag}=${path} breaks off within a block`);
+  if (blocks.length === 0) throw new TlsRefused(`${flag}=${path} contains no PEM certificate`);
+  // Otherwise a partly written bundle would be accepted as complete.
+  if (text.split("-----END ").length - 1 !== begun)
+    throw new TlsRefused(`${flag}=${path} is truncated in the middle of a PEM block`);
   try {
     return blocks.map((block) => new X509Certificate(block));
   } catch (error) {
-    throw new TlsRefused(`${flag}=${path} holds a certificate that cannot be read: ${reasonOf(error)}`);
+    throw new TlsRefused(`${flag}=${path} contains an invalid certificate: ${reasonOf(error)}`);
   }
 }
 
-/** The certificate of a pair whose halves belong together. Throws {@link TlsRefused}. */
+/** Checks that the key matches the certificate, and returns the certificate. Throws {@link TlsRefused}. */
 export function checkPair({ cert, key }: NamedKeyPair, bytes: { readonly cert: Buffer; readonly key: Buffer }) {
   const [leaf] = certificatesIn(cert, bytes.cert);
   const privateKey = keyIn(key, bytes.key);
   if (leaf?.checkPrivateKey(privateKey) !== true) {
-    throw new TlsRefused(`${key.flag}=${key.path} is not the key of the certificate in ${cert.flag}=${cert.path}`);
+    throw new TlsRefused(`${key.flag}=${key.path} does not match the certificate in ${cert.flag}=${cert.path}`);
   }
   return leaf;
 }
@@ -151,12 +152,12 @@ function keyIn({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
   try {
     return createPrivateKey(bytes);
   } catch {
-    const why = bytes.includes("ENCRYPTED") ? "it is encrypted" : "it holds no private key in PEM";
+    const why = bytes.includes("ENCRYPTED") ? "the key is encrypted" : "the file contains no PEM private key";
     throw new TlsRefused(`${flag}=${path} cannot be used: ${why}`);
   }
 }
 
-/** An error in one line, without the names of OpenSSL's source files. */
+/** Returns a one-line error message without OpenSSL's source file names. */
 export function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { reason } = error as { reason?: unknown };

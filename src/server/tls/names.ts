@@ -1,23 +1,23 @@
-/** Names in certificates, and which certificates are let in by them. */
+/** Extracts names from certificates and checks them against the allowed names. */
 import type { X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { NameRule } from "./files.js";
 
-/** The common name, as in Go the last one if there are several; undefined without one. */
+/** Returns the Common Name, or undefined if there is none. Like Go, uses the last one if there are several. */
 export function commonNameOf(certificate: X509Certificate): string | undefined {
   const { CN } = certificate.toLegacyObject().subject as { readonly CN?: string | readonly string[] };
   const last = typeof CN === "string" ? CN : CN?.at(-1);
   return last === "" ? undefined : last;
 }
 
-/** The common name in the certificate of a client; undefined without one, and for connections in clear. */
+/** Returns the Common Name of the client certificate, or undefined if there is none or the connection is plaintext. */
 export function certificateNameOf(socket: Socket): string | undefined {
   const certificate = "getPeerX509Certificate" in socket ? (socket as TLSSocket).getPeerX509Certificate() : undefined;
   return certificate === undefined ? undefined : commonNameOf(certificate);
 }
 
-/** A certificate and those that it was signed with, up to the root as far as they are known. */
+/** Yields a certificate and its known issuers, up to the root. */
 export function* chainOf(leaf: X509Certificate): Generator<X509Certificate> {
   const seen = new Set<string>();
   for (let at: X509Certificate | undefined = leaf; at !== undefined; at = at.issuerCertificate) {
@@ -27,7 +27,7 @@ export function* chainOf(leaf: X509Certificate): Generator<X509Certificate> {
   }
 }
 
-/** Why a certificate is not let in, in etcd's words; undefined if it is. */
+/** Returns etcd's error message if the rule rejects the certificate, otherwise undefined. */
 export function ruleProblem(certificate: X509Certificate, rule: NameRule): string | undefined {
   return isAllowed(certificate, rule) ? undefined : "client certificate authentication failed";
 }
@@ -45,7 +45,7 @@ function isAllowed(certificate: X509Certificate, rule: NameRule): boolean {
   }
 }
 
-/** Whether a certificate is for a host, by its alternative names and nothing else. */
+/** Whether a certificate is valid for a host, based only on its subject alternative names. */
 export function isFor(certificate: X509Certificate, host: string): boolean {
   if (isIP(host) !== 0) return certificate.checkIP(host) !== undefined;
   return certificate.checkHost(host, { subject: "never", partialWildcards: false }) !== undefined;
@@ -56,7 +56,7 @@ export interface AlternativeNames {
   readonly addresses: readonly string[];
 }
 
-/** The subject alternative names. Node quotes names that contain a comma, so that one name cannot pass for two. */
+/** Returns the subject alternative names. Node quotes names that contain a comma, so one name cannot be read as two. */
 export function alternativeNamesOf({ subjectAltName = "" }: X509Certificate): AlternativeNames {
   const found = subjectAltName.matchAll(/(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,]*)/g);
   const names = Array.from(found, ([, kind = "", name = ""]) => ({ kind, name: unquoted(name) }));

@@ -1,9 +1,9 @@
 /**
- * TLS of a server: from what it is configured with to what its ports and its calls to other members use.
+ * Builds the TLS acceptor policy and the peer dialer from a server's TLS settings.
  *
- * Files are read again for every handshake, the roots included, so that they can be replaced while the server runs.
- * Files that are half written, unreadable or do not belong together change nothing: the credentials of before stay in
- * use, and the log says why. At the start they are an error, before anything else is opened.
+ * All files, including the CA bundle, are reloaded for every handshake so that they can be rotated at runtime. If the new files are
+ * incomplete, unreadable or mismatched, the previous credentials stay in use and the reason is logged. At startup, such files are an error
+ * that is raised before anything else is opened.
  */
 import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
@@ -32,20 +32,20 @@ import { RevocationList } from "./revocation.js";
 import { selfSignedPair } from "./self-signed.js";
 
 export interface OpenTlsOptions {
-  /** Where a certificate is kept that the server makes itself. */
+  /** Directory for the generated self-signed certificate. */
   readonly directory: string;
-  /** Names and addresses that the ports can be reached by. */
+  /** Host names and addresses at which the server is reachable. */
   readonly hosts: readonly string[];
   readonly logger: Logger;
 }
 
 export interface OpenedTls {
-  /** Undefined without a certificate, which serving needs. */
+  /** Undefined if there is no server certificate. */
   readonly admission: Admission | undefined;
   readonly dialer: TlsDialer;
 }
 
-/** Reads all files, and makes the certificate if that is asked for. Rejects with TlsRefused. */
+/** Loads all TLS files, generating a self-signed certificate if configured. Rejects with TlsRefused. */
 export async function openTls(config: TlsConfig, options: OpenTlsOptions): Promise<OpenedTls> {
   const { side, identity, callerIdentity, nameRule: rule, protocol } = config;
   const { logger } = options;
@@ -70,7 +70,7 @@ export async function openTls(config: TlsConfig, options: OpenTlsOptions): Promi
 
 const plainProtocol: TlsProtocol = { minVersion: "TLSv1.2", maxVersion: "TLSv1.3", ciphers: [] };
 
-/** For members without any TLS settings: certificates of others are checked against Node's own list of roots. */
+/** Returns the dialer for members without TLS settings, which verifies peers against Node's built-in roots. */
 export function defaultDialer(logger: Logger): TlsDialer {
   let loaded: Credentials | undefined;
   const credentials = (): Credentials =>
@@ -89,24 +89,24 @@ async function filesOf(identity: TlsIdentity, options: OpenTlsOptions): Promise<
 
 export interface CredentialSources {
   readonly pair: NamedKeyPair | undefined;
-  /** Undefined is Node's own list of roots. */
+  /** If undefined, Node's built-in roots are used. */
   readonly ca: NamedFile | undefined;
   readonly protocol: TlsProtocol;
 }
 
-/** The credentials of one moment. It is the same object until they change. */
+/** A snapshot of the credentials. The same object is used until they change. */
 export interface LoadedCredentials {
   readonly context: SecureContext;
-  /** The roots in PEM; undefined for Node's own list. */
+  /** The trusted CA certificates in PEM, or undefined for Node's built-in roots. */
   readonly ca: Buffer | undefined;
   /**
-   * The certificates that clients have shown, by the fingerprint of the first. A client that takes up its session again
-   * brings that one alone, and is checked as if it had shown all. Sessions do not outlive the credentials.
+   * Certificate chains that clients have presented, keyed by leaf fingerprint. A resumed session includes only the leaf, so it is verified
+   * against the stored chain. Sessions do not outlive the credentials.
    */
   readonly shown: Map<string, readonly X509Certificate[]>;
 }
 
-/** So many clients may come back to their sessions. */
+/** Maximum number of client chains stored for session resumption. */
 const shownMax = 1_000;
 
 interface Bytes {
@@ -115,17 +115,17 @@ interface Bytes {
   readonly ca: Buffer | undefined;
 }
 
-/** Certificate, key and roots from files, which are read again each time. */
+/** A certificate, key and CA bundle that are reloaded from their files on every use. */
 export class Credentials {
   private readonly sources: CredentialSources;
   private readonly logger: Logger;
   private readonly now: () => number;
   private bytes: Bytes;
   private loaded: LoadedCredentials;
-  /** Why files were refused last, so that the log says it once. */
+  /** The last reload error, so that it is logged only once. */
   private lastRefusal: string | undefined;
 
-  /** Throws {@link TlsRefused}. `now` is the time in ms since 1970. */
+  /** Throws {@link TlsRefused}. `now` returns the Unix time in ms. */
   constructor(sources: CredentialSources, logger: Logger, now: () => number = Date.now) {
     this.sources = sources;
     this.logger = logger;
@@ -134,7 +134,7 @@ export class Credentials {
     this.loaded = this.load(this.bytes);
   }
 
-  /** The credentials that the files hold, or held when they were last valid. */
+  /** Reloads the files and returns their credentials, or the last valid credentials if the files are unusable. */
   current(): LoadedCredentials {
     try {
       const bytes = this.read();
@@ -142,18 +142,18 @@ export class Credentials {
       this.loaded = this.load(bytes);
       this.bytes = bytes;
       this.lastRefusal = undefined;
-      this.logger.info("TLS files have changed and are in use now", { files: this.paths() });
+      this.logger.info("reloaded TLS files", { files: this.paths() });
     } catch (error) {
       if (!(error instanceof TlsRefused)) throw error;
       if (error.message !== this.lastRefusal) {
-        this.logger.warn("TLS files have changed and cannot be used; those of before stay", { error: error.message });
+        this.logger.warn("failed to reload TLS files; still using the previous ones", { error: error.message });
       }
       this.lastRefusal = error.message;
     }
     return this.loaded;
   }
 
-  /** Keeps what a client has shown. When there are too many, all sessions end, so that nobody comes back unknown. */
+  /** Stores a client's chain. At the limit, reloads the credentials to invalidate all sessions, so that none resumes without a chain. */
   remember({ shown }: LoadedCredentials, chain: readonly X509Certificate[]): void {
     const [first] = chain;
     if (first !== undefined) shown.set(first.fingerprint256, chain);
@@ -181,15 +181,15 @@ export class Credentials {
     try {
       return { context: createSecureContext(options), ca, shown: new Map() };
     } catch (error) {
-      throw new TlsRefused(`TLS cannot be set up with ${this.paths().join(", ")}: ${reasonOf(error)}`);
+      throw new TlsRefused(`failed to set up TLS with ${this.paths().join(", ")}: ${reasonOf(error)}`);
     }
   }
 
-  /** As in etcd, such a certificate is used all the same, since not every client verifies it. */
+  /** Warns if the certificate is outside its validity period. As in etcd, it is still used, since not every client verifies it. */
   private warnOfTime({ flag, path }: NamedFile, validFrom: string, validTo: string): void {
     const now = this.now();
     if (Date.parse(validFrom) <= now && now <= Date.parse(validTo)) return;
-    this.logger.warn("the certificate is not valid at this time", {
+    this.logger.warn("certificate is expired or not yet valid", {
       file: `${flag}=${path}`,
       "valid-from": validFrom,
       "valid-to": validTo,
@@ -202,7 +202,7 @@ export class Credentials {
   }
 }
 
-/** OpenSSL can neither read UTF-16 nor find a PEM block after a byte order mark. */
+/** Converts to UTF-8 without a byte order mark. OpenSSL cannot read UTF-16 or find a PEM block after the mark. */
 function inUtf8(bytes: Buffer | undefined): Buffer | undefined {
   return bytes === undefined ? undefined : Buffer.from(decodeText(bytes));
 }
@@ -223,16 +223,18 @@ function isSame(one: Buffer | undefined, other: Buffer | undefined): boolean {
   return one === undefined || other === undefined ? one === other : one.equals(other);
 }
 
-/** All suites of TLS 1.3 are secure. In etcd the flag has no effect on them, because Go cannot choose among them. */
+/** All TLS 1.3 suites are secure. In etcd, the cipher suite flag does not affect them, because Go cannot configure them. */
 const suites13 = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
-/** ECDHE with AEAD: everything else has been broken, or will be. Flags can bring back older ciphers, but not RC4 or 3DES. */
+/**
+ * The default TLS 1.2 suites: ECDHE with AEAD, since the others are broken or weak. Flags can enable older ciphers, but not RC4 or 3DES.
+ */
 const suites12 = ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305"].flatMap((cipher) => [
   `ECDHE-ECDSA-${cipher}`,
   `ECDHE-RSA-${cipher}`,
 ]);
 
-/** The protocol settings of every handshake, on either side. */
+/** Returns the protocol options for all handshakes, both incoming and outgoing. */
 export function secureOptions({ minVersion, maxVersion, ciphers }: TlsProtocol): SecureContextOptions {
   const named13 = ciphers.filter((cipher) => cipher.startsWith("TLS_"));
   const named12 = ciphers.filter((cipher) => !cipher.startsWith("TLS_"));
@@ -243,9 +245,9 @@ export function secureOptions({ minVersion, maxVersion, ciphers }: TlsProtocol):
     maxVersion,
     ciphers: [...(maxVersion === "TLSv1.3" ? with13 : []), ...(minVersion === "TLSv1.2" ? with12 : [])].join(":"),
     secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
-    // Without a name for them, sessions with a client's certificate could not be taken up again.
+    // OpenSSL needs a session ID context to resume sessions that use client certificates.
     sessionIdContext: "litecd",
-    // As in Go, every certificate in the file of roots is trusted, also one that another authority has signed.
+    // As in Go, trust every certificate in the CA file, even an intermediate signed by another CA.
     allowPartialTrustChain: true,
   };
 }

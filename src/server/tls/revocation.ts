@@ -1,7 +1,7 @@
 /**
- * Revocation lists: read again for every handshake, and compared with every certificate that was shown. As in etcd a
- * certificate counts as revoked by its serial number alone, and nobody checks who signed the list: that is up to the
- * operator. A list that cannot be read leaves the last one in force, where etcd refuses every connection.
+ * Certificate revocation lists (CRLs), reloaded for every handshake and checked against every presented certificate. As in etcd, revocation
+ * is by serial number alone and the list's signature is not verified; that is the operator's responsibility. If the file becomes
+ * unreadable, the previous list stays in effect, whereas etcd rejects every connection.
  */
 import type { X509Certificate } from "node:crypto";
 import { decodeText } from "../../base/text.js";
@@ -24,7 +24,7 @@ export class RevocationList {
     this.serials = serialsOf(file, this.bytes);
   }
 
-  /** Says which certificate of a chain is revoked; undefined if none is. */
+  /** Returns an error message for the first revoked certificate in the chain, or undefined if there is none. */
   problem(chain: Iterable<X509Certificate>): string | undefined {
     this.refresh();
     for (const certificate of chain) {
@@ -41,14 +41,16 @@ export class RevocationList {
       this.serials = serialsOf(this.file, bytes);
       this.bytes = bytes;
       this.lastRefusal = undefined;
-      this.logger.info("the revocation list has changed and is in force now", {
+      this.logger.info("reloaded certificate revocation list", {
         file: this.file.path,
         revoked: this.serials.size,
       });
     } catch (error) {
       if (!(error instanceof TlsRefused)) throw error;
       if (error.message !== this.lastRefusal) {
-        this.logger.warn("the revocation list cannot be used; that of before stays in force", { error: error.message });
+        this.logger.warn("failed to reload certificate revocation list; still using the previous one", {
+          error: error.message,
+        });
       }
       this.lastRefusal = error.message;
     }
@@ -64,42 +66,39 @@ function serialsOf({ flag, path }: NamedFile, bytes: Buffer): ReadonlySet<bigint
     return new Set(listsIn(bytes).flatMap((list) => [...revokedSerials(list)]));
   } catch (error) {
     if (!(error instanceof DerError)) throw error;
-    throw new TlsRefused(`${flag}=${path} is no revocation list: ${error.message}`);
+    throw new TlsRefused(`${flag}=${path} is not a valid revocation list: ${error.message}`);
   }
 }
 
-/** Lists in PEM, several perhaps, or one in DER. Throws {@link DerError}. */
+/** Returns the CRLs in a file: one or more in PEM, or one in DER. Throws {@link DerError}. */
 function listsIn(bytes: Buffer): readonly Uint8Array[] {
   const text = decodeText(bytes);
   if (!text.includes("-----BEGIN ")) return [bytes];
   const lists = text.matchAll(/-----BEGIN (?:X509 )?CRL-----([^-]*)-----END (?:X509 )?CRL-----/g);
   const found = Array.from(lists, ([, base64 = ""]) => Buffer.from(base64, "base64"));
   if (found.length === 0 || found.length !== text.split("-----BEGIN ").length - 1) {
-    throw new DerError("it holds something else, or breaks off");
+    throw new DerError("the file is truncated or contains other PEM blocks");
   }
   return found;
 }
 
-/** Serial numbers in a CertificateList (RFC 5280, 5.1), without their sign. Throws {@link DerError}. */
+/** Returns the absolute values of the serial numbers in a CertificateList (RFC 5280, 5.1). Throws {@link DerError}. */
 export function revokedSerials(list: Uint8Array): ReadonlySet<bigint> {
   const [whole, ...more] = valuesIn(list);
-  if (more.length > 0) throw new DerError("something follows the list");
+  if (more.length > 0) throw new DerError("unexpected data after the list");
   const [signed, , signature] = contentOf(whole, tags.sequence);
-  if (signature === undefined) throw new DerError("it has no signature");
+  if (signature === undefined) throw new DerError("missing signature");
   const entries = contentOf(revokedOf(contentOf(signed, tags.sequence)), tags.sequence);
   return new Set(entries.map((entry) => absolute(integerOf(contentOf(entry, tags.sequence)[0]))));
 }
 
 const emptySequence: DerValue = { tag: tags.sequence, content: new Uint8Array() };
 
-/**
- * The revoked certificates. They come after version?, signature, issuer, thisUpdate, nextUpdate?, and are left out if
- * there are none.
- */
+/** Returns the revokedCertificates field. It follows version?, signature, issuer, thisUpdate and nextUpdate?, and is omitted if empty. */
 function revokedOf(fields: readonly DerValue[]): DerValue {
   const begin = fields[0]?.tag === tags.integer ? 1 : 0;
   if (fields[begin]?.tag !== tags.sequence || fields[begin + 1]?.tag !== tags.sequence || !isTime(fields[begin + 2])) {
-    throw new DerError("it does not say who made it, and when");
+    throw new DerError("missing issuer or issue date");
   }
   const after = fields.slice(begin + 3);
   const [first] = isTime(after[0]) ? after.slice(1) : after;

@@ -1,4 +1,4 @@
-/** Certificates that a server makes for itself (`--auto-tls`), kept beside its data in files that are named as in etcd. */
+/** Generates self-signed certificates for `--auto-tls`. They are stored in the data directory under the same file names as in etcd. */
 
 import { webcrypto, X509Certificate } from "node:crypto";
 import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
@@ -10,19 +10,19 @@ import type { Logger } from "../runtime/logger.js";
 import { type KeyPairFiles, reasonOf, TlsRefused } from "./files.js";
 
 export interface SelfSignedOptions {
-  /** Where the files go; created if it does not exist. */
+  /** Directory for the files. Created if it does not exist. */
   readonly directory: string;
-  /** Names and addresses that the server answers to. */
+  /** Host names and addresses to include in the certificate. */
   readonly hosts: readonly string[];
   readonly validityYears: number;
   readonly logger: Logger;
 }
 
 const yearMs = 365 * 24 * 60 * 60 * 1000;
-/** A new certificate must also be valid for clients whose clocks are behind. */
+/** Certificates are backdated so that clients with slow clocks accept them. */
 const backdateMs = 60 * 60 * 1000;
 
-/** The certificate and key in `directory`, or new ones if there are none or they have expired. Throws {@link TlsRefused}. */
+/** Returns the key pair in `directory`, generating a new one if it is missing or expired. Throws {@link TlsRefused}. */
 export async function selfSignedPair(options: SelfSignedOptions): Promise<KeyPairFiles> {
   const { directory, logger } = options;
   const files = { certFile: join(directory, "cert.pem"), keyFile: join(directory, "key.pem") };
@@ -33,9 +33,9 @@ export async function selfSignedPair(options: SelfSignedOptions): Promise<KeyPai
     replaceFile(files.keyFile, key);
     replaceFile(files.certFile, cert);
   } catch (error) {
-    throw new TlsRefused(`no certificate can be made in ${directory}: ${reasonOf(error)}`);
+    throw new TlsRefused(`failed to generate a certificate in ${directory}: ${reasonOf(error)}`);
   }
-  logger.warn("automatically generated a certificate; clients have to trust this file, or not to verify", {
+  logger.warn("automatically generated a certificate; clients must trust this file or skip verification", {
     file: files.certFile,
   });
   return files;
@@ -46,11 +46,11 @@ function isUsable({ certFile, keyFile }: KeyPairFiles): boolean {
   try {
     return Date.parse(new X509Certificate(readFileSync(certFile)).validTo) > Date.now();
   } catch (error) {
-    throw new TlsRefused(`${certFile} cannot be used: ${reasonOf(error)}; remove it to have another one made`);
+    throw new TlsRefused(`${certFile} cannot be used: ${reasonOf(error)}; remove it to generate a new certificate`);
   }
 }
 
-/** Replaces a file at once as a whole, readable by its owner only. */
+/** Atomically replaces a file, making it readable only by its owner. */
 function replaceFile(path: string, text: string): void {
   const draft = `${path}.new`;
   writeFileSync(draft, text, { mode: 0o600 });
@@ -59,8 +59,8 @@ function replaceFile(path: string, text: string): void {
 }
 
 /**
- * A self-signed authority with P-256, the curve that every client knows. etcd takes P-521, which BoringSSL, and so
- * Chrome and gRPC for most languages, does not accept.
+ * Generates a self-signed CA certificate with P-256, which every client supports. etcd uses P-521, which BoringSSL (and therefore Chrome
+ * and most gRPC libraries) rejects.
  */
 async function makePair({ hosts, validityYears }: SelfSignedOptions) {
   const x509 = certificateLibrary();
@@ -90,14 +90,11 @@ async function makePair({ hosts, validityYears }: SelfSignedOptions) {
   };
 }
 
-/**
- * The library that makes certificates: an optional package, loaded when it is needed. Throws an error that says how to
- * install it.
- */
+/** Loads the optional certificate generation library. If it is missing, throws an error that explains how to install it. */
 export function certificateLibrary(): typeof import("@peculiar/x509") {
   const load = createRequire(import.meta.url);
   try {
-    load("reflect-metadata"); // the library needs it and does not load it
+    load("reflect-metadata"); // required but not loaded by the library
     return load("@peculiar/x509") as typeof import("@peculiar/x509");
   } catch (error) {
     throw new Error(`install the packages @peculiar/x509 and reflect-metadata (${reasonOf(error)})`, { cause: error });

@@ -1,4 +1,4 @@
-/** Loads tracing, and gRPC's client with it, only if it is switched on. */
+/** Loads the tracing module and its gRPC client only if tracing is enabled. */
 import type { TracingConfig } from "../config/config.js";
 import type { Tracing, TracingOptions } from "./tracing.js";
 

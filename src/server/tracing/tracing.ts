@@ -1,7 +1,7 @@
 /**
- * Traces of calls, for `--enable-distributed-tracing`: a span for each call with one answer, and in it spans for Raft, applying
- * and reading. They are sent by the gRPC client that is installed anyway, because OpenTelemetry's packages would add 27 MB for
- * every user of the SDK. Loaded only with the flag.
+ * Distributed tracing for `--enable-distributed-tracing`: a span per unary call, with child spans for Raft, apply and reads. Spans are
+ * exported with the gRPC client that is already a dependency, because the OpenTelemetry packages would add 27 MB for every SDK user. Loaded
+ * only when the flag is set.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Client, credentials } from "@grpc/grpc-js";
@@ -35,9 +35,9 @@ export interface TracingOptions {
 export class Tracing {
   private readonly tracer: Tracer;
   private readonly exporter: Exporter;
-  /** The span of the call that is being served. */
+  /** The span of the current call. */
   private readonly current = new AsyncLocalStorage<OpenSpan>();
-  /** The last applied batch of entries. A call that waits for one of them goes on before the next batch. */
+  /** Timing of the last applied batch. A call that waits for an entry in it resumes before the next batch is applied. */
   private applied = { startedMs: 0, endedMs: 0 };
 
   constructor(options: TracingOptions) {
@@ -46,7 +46,7 @@ export class Tracing {
     this.tracer = new Tracer({ ...options, samplingPerMillion, onEnd: (span) => this.exporter.add(span) });
   }
 
-  /** Services whose calls are traced. */
+  /** Returns the services with tracing added. */
   services(services: Services): Services {
     return aroundCalls(services, (path, handler) => (request, context) => {
       const parent = this.tracer.parentIn(context.metadata.get("traceparent")?.[0]);
@@ -68,7 +68,7 @@ export class Tracing {
     });
   }
 
-  /** A replica whose proposals and read barriers appear in the trace of their call. */
+  /** Returns a replica that records proposals and read barriers in the current call's trace. */
   replica<Traced extends Replica>(replica: Traced): Traced {
     const propose: Replica["propose"] = async (body, options) => {
       const startedMs = this.tracer.nowMs();
@@ -99,7 +99,7 @@ export class Tracing {
     this.record(`read ${kind}`, endedMs - durationMs, endedMs);
   }
 
-  /** Sends what is left. */
+  /** Flushes the remaining spans. */
   close(): Promise<void> {
     return this.exporter.close();
   }
@@ -118,14 +118,14 @@ interface ExporterOptions {
 }
 
 const batchSpans = 512;
-/** How many spans may wait; more are dropped. */
+/** Maximum queued spans. Further spans are dropped. */
 const waitingSpansMax = 4096;
 const intervalMs = 2000;
 const answerMsMax = 5000;
 
 const { path } = methodsOf(TraceServiceDefinition).export;
 
-/** Sends spans to a collector in batches, by OTLP over gRPC. Spans for a collector that does not answer are lost. */
+/** Sends spans to a collector in batches, using OTLP over gRPC. Spans are dropped if the collector does not respond. */
 class Exporter {
   private readonly options: ExporterOptions;
   private readonly client: Client;
@@ -147,14 +147,14 @@ class Exporter {
     else this.cancel ??= this.options.clock.after(intervalMs, () => void this.flush());
   }
 
-  /** Sends the waiting spans, and gives up after the time limit of one answer. */
+  /** Flushes the queued spans, giving up after the export timeout. */
   async close(): Promise<void> {
     await this.flush();
     this.closed = true;
     this.client.close();
   }
 
-  /** One batch at a time. Never rejects. */
+  /** Sends the queued spans, one batch at a time. Never rejects. */
   private async flush(): Promise<void> {
     this.cancel?.();
     this.cancel = undefined;
@@ -187,18 +187,18 @@ class Exporter {
     });
   }
 
-  /** Logs once when the collector is unreachable, and once when it is back. */
+  /** Logs once when the collector becomes unreachable and once when it recovers. */
   private report(failure: unknown): void {
     const { logger, config } = this.options;
     const reachable = failure === undefined;
     if (reachable === this.reachable) return;
     this.reachable = reachable;
-    if (reachable) logger.info("traces reach their collector again", { address: config.address });
-    else logger.warn("traces do not reach their collector", { address: config.address, error: failure });
+    if (reachable) logger.info("trace export recovered", { address: config.address });
+    else logger.warn("failed to export traces to the collector", { address: config.address, error: failure });
   }
 }
 
-/** The span that another one is part of. */
+/** Identifies a parent span. */
 interface Parent {
   readonly traceId: Uint8Array;
   readonly spanId: Uint8Array;
@@ -207,9 +207,9 @@ interface Parent {
 interface TracerOptions {
   readonly clock: Clock;
   readonly random: Random;
-  /** How many of a million traces that begin here are kept. */
+  /** Number of new traces sampled per million. */
   readonly samplingPerMillion: number;
-  /** Takes every kept span when it has ended. */
+  /** Called with each sampled span when it ends. */
   readonly onEnd: (span: Span) => void;
 }
 
@@ -223,10 +223,10 @@ interface SpanStart {
 
 const million = 1_000_000;
 
-/** Decides which traces are kept, and makes their spans. */
+/** Makes sampling decisions and creates spans. */
 class Tracer {
   private readonly options: TracerOptions;
-  /** Unix time at zero of the monotonic clock. */
+  /** The Unix time in ms at which the monotonic clock was zero. */
   private readonly epochMs: number;
 
   constructor(options: TracerOptions) {
@@ -239,8 +239,8 @@ class Tracer {
   }
 
   /**
-   * What the caller's `traceparent` wants (W3C Trace Context): a part in its trace, or "no" trace. Undefined if it is missing or
-   * malformed; then {@link chosen} decides.
+   * Parses a W3C `traceparent` header. Returns the parent span if the trace is sampled and "no" if it is not. Returns undefined if the
+   * header is missing or malformed, in which case {@link chosen} decides.
    */
   parentIn(traceparent: string | undefined): Parent | "no" | undefined {
     const [, traceId = "", spanId = "", flags = ""] = pattern.exec(traceparent ?? "") ?? [];
@@ -249,7 +249,7 @@ class Tracer {
     return isKept ? { traceId: Buffer.from(traceId, "hex"), spanId: Buffer.from(spanId, "hex") } : "no";
   }
 
-  /** Whether a trace that begins here is kept. */
+  /** Whether to sample a trace that starts on this server. */
   chosen(): boolean {
     return this.options.random.below(million) < this.options.samplingPerMillion;
   }
@@ -290,7 +290,7 @@ class OpenSpan implements Parent {
     this.spanId = spanId;
   }
 
-  /** `failure` is the message that the client gets. */
+  /** Ends the span. `failure` is the error message that the client receives. */
   end(failure?: string, endedMs = this.tracer.nowMs()): void {
     const { name, kind, parent, startedMs, attributes = {} } = this.start;
     const { traceId, spanId } = this;
