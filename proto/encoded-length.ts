@@ -1,10 +1,10 @@
-/** The length of a message in wire form, computed without copying its keys and values. */
+/** Computes the encoded length of a protobuf message without copying its keys and values. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 
 /** Writes tags and numbers as usual, but only counts bytes fields and finished nested messages. */
 class CountingWriter extends BinaryWriter {
   private counted = 0;
-  /** Lengths so far of the enclosing messages. */
+  /** Lengths of the enclosing messages so far. */
   private readonly outer: number[] = [];
 
   override raw(chunk: Uint8Array): this {
@@ -30,7 +30,7 @@ class CountingWriter extends BinaryWriter {
   }
 }
 
-/** For messages with few, possibly large fields. With many small nested messages, encoding is faster. */
+/** Returns the encoded length. Meant for messages with a few large fields; with many small nested messages, encoding is faster. */
 export function encodedLength(write: (writer: BinaryWriter) => unknown): number {
   const writer = new CountingWriter();
   write(writer);

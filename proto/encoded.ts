@@ -1,14 +1,14 @@
-/** Encodes with one writer for all messages, since encoding never suspends: to make room anew for each costs more than to write it. */
+/** Protobuf encoding with one reused writer. Encoding is synchronous, and allocating a buffer per message costs more than writing it. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 
-/** A writer that grew beyond this is not kept. */
+/** A writer that grows beyond this size is discarded. */
 const writerBytesMax = 1 << 20;
 
 type Encoded = (write: (writer: BinaryWriter) => { finish(): Uint8Array<ArrayBuffer> }) => Uint8Array<ArrayBuffer>;
 
-/** Gives all that is written a writer of this kind. */
+/** Returns an encode function that reuses a writer created by `makeWriter`. */
 export function encoderWith(makeWriter: () => BinaryWriter): Encoded {
-  // Made when it is needed: a program may still choose how text is encoded.
+  // Created lazily, because the application may configure protobuf's text encoding after this module loads.
   let writer: BinaryWriter | undefined;
   return (write) => {
     let bytes: Uint8Array<ArrayBuffer> | undefined;
@@ -17,11 +17,11 @@ export function encoderWith(makeWriter: () => BinaryWriter): Encoded {
       bytes = write(writer).finish();
       return bytes;
     } finally {
-      // After an error the writer still holds half a message.
+      // After an error, the writer still holds a partial message.
       if (bytes === undefined || bytes.length > writerBytesMax) writer = undefined;
     }
   };
 }
 
-/** What `write` writes, in memory of its own. */
+/** Runs `write` and returns the encoded bytes in a new buffer. */
 export const encoded: Encoded = encoderWith(() => new BinaryWriter());

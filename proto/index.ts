@@ -1,4 +1,4 @@
-/** The package's `./proto` face: the messages and services of etcd and litecd, one namespace a file, and the table of wire errors. */
+/** The `litecd/proto` entry point: etcd's and litecd's messages and services (one namespace per .proto file) and the error table. */
 export * as auth from "./gen/etcd/auth.js";
 export * as election from "./gen/etcd/election.js";
 export * as health from "./gen/etcd/health.js";

@@ -1,11 +1,11 @@
-/** Generated service definitions with the paths that their methods have on the wire. */
+/** Adds gRPC method paths to the generated service definitions. */
 
 interface ServiceDefinition {
   readonly fullName: string;
   readonly methods: Readonly<Record<string, { readonly name: string }>>;
 }
 
-/** The methods of a service by their generated names, each with its `path` ("/etcdserverpb.KV/Range"). */
+/** The methods of a service, keyed by generated name, each with its `path` (such as "/etcdserverpb.KV/Range"). */
 export type MethodsOf<Service extends ServiceDefinition> = {
   readonly [Name in keyof Service["methods"]]: Service["methods"][Name] & { readonly path: string };
 };
@@ -14,6 +14,6 @@ export function methodsOf<Service extends ServiceDefinition>(service: Service): 
   const entries = Object.entries(service.methods).map(([name, method]) => {
     return [name, { ...method, path: `/${service.fullName}/${method.name}` }] as const;
   });
-  // Built name by name from `methods`, which the type of fromEntries cannot say.
+  // The keys are those of `methods`, which the return type of `Object.fromEntries` cannot express.
   return Object.fromEntries(entries) as MethodsOf<Service>;
 }

@@ -1,2 +1,2 @@
-/** What a field of bytes holds when nothing is given; nobody can change it, since it has no room. */
+/** The shared default value of bytes fields. Sharing is safe because an empty array cannot be modified. */
 export const noBytes: Uint8Array<ArrayBuffer> = new Uint8Array(0);

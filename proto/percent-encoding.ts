@@ -1,4 +1,4 @@
-/** A status message as gRPC's headers hold it: bytes outside of printable ASCII, and `%`, as %XX of their UTF-8. */
+/** Percent-encoding for the `grpc-message` header: `%` and UTF-8 bytes outside printable ASCII are written as %XX. */
 
 export function percentEncode(text: string): string {
   if (/^[\x20-\x24\x26-\x7e]*$/.test(text)) return text;

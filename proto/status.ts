@@ -1,7 +1,4 @@
-/**
- * The wire-error table: every error that etcd's API names, with its gRPC code and exact text.
- * Clients compare the text, so it is part of the contract. These are of etcd 3.7.
- */
+/** The errors of etcd 3.7's API, each with its gRPC code and exact text. Clients compare the text, so it is part of the API. */
 
 /** gRPC status codes by name. */
 export const Code = {
@@ -25,7 +22,7 @@ export const Code = {
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 
-/** One error as it travels: a gRPC code and etcd's text. */
+/** An error as sent on the wire: a gRPC code and etcd's message. */
 export interface WireStatus {
   readonly code: Code;
   readonly message: string;
@@ -129,11 +126,11 @@ export const status = {
   Canceled: { code: Code.CANCELLED, message: "etcdserver: request canceled" },
   DeadlineExceeded: { code: Code.DEADLINE_EXCEEDED, message: "etcdserver: context deadline exceeded" },
 
-  // Ours alone: etcd lets these enum values through, and some of them stop it.
+  // Specific to litecd. etcd does not validate these enum values, and some of them crash it.
   InvalidCompare: { code: Code.INVALID_ARGUMENT, message: "etcdserver: invalid compare option" },
   InvalidAlarm: { code: Code.INVALID_ARGUMENT, message: "etcdserver: invalid alarm option" },
 
-  // Texts outside etcd's own table that reach clients with code UNKNOWN.
+  // Errors that reach clients but are not in etcd's error table. Most have the code UNKNOWN.
   RaftProposalDropped: { code: Code.UNKNOWN, message: "raft proposal dropped" },
   LeaderTransferTimeout: {
     code: Code.UNKNOWN,
@@ -159,14 +156,14 @@ export const status = {
 
 export type StatusName = keyof typeof status;
 
-/** Reasons that a watch gives in `cancel_reason`; they are no gRPC statuses. */
+/** Values of a watch response's `cancel_reason`. These are not gRPC statuses. */
 export const watchCancelReason = {
   emptyRange: "mvcc: watcher range is empty",
   duplicateId: "mvcc: duplicate watch ID provided on the WatchStream",
   compacted: status.Compacted.message,
 } as const;
 
-/** A failure that can happen: it ends one request and travels to the client as a gRPC status. */
+/** An expected failure of a single request, sent to the client as a gRPC status. */
 export class WireError extends Error {
   override readonly name = "WireError";
   readonly code: Code;
