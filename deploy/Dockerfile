@@ -1,17 +1,17 @@
 # syntax=docker/dockerfile:1
-# litecd and litectl in an image. "npm run release" puts this file and the programs into release/container:
+# Container image with litecd and litectl. "npm run release" copies this file and the binaries to release/container:
 #
 #   docker build --tag litecd release/container
 #   docker run --publish 127.0.0.1:2379:2379 --volume litecd:/var/lib/litecd litecd \
 #     --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://localhost:2379
 #
-# "docker buildx build --platform linux/amd64,linux/arm64" makes it for both.
+# "docker buildx build --platform linux/amd64,linux/arm64" builds a multi-platform image.
 #
-# It is told what etcd is told, by flags behind the image's name or by ETCD_ variables. The image sets none of them, since a
-# flag and its variable must not both be set.
+# Configure it like etcd, with flags after the image name or with ETCD_ variables. The image sets no variables, because setting
+# both a flag and its variable is an error.
 
 FROM debian:bookworm-slim
-# amd64 or arm64, as the folders are called.
+# amd64 or arm64, matching the folder names in release/container.
 ARG TARGETARCH
 RUN useradd --uid 1000 --user-group --create-home litecd \
  && install --directory --owner=litecd --group=litecd --mode=0700 /var/lib/litecd \
@@ -21,9 +21,9 @@ COPY LICENSE $TARGETARCH/THIRD-PARTY-LICENSES.txt /usr/share/doc/litecd/
 COPY --chmod=0755 $TARGETARCH/litecd /usr/bin/litecd
 USER litecd
 VOLUME /var/lib/litecd
-# Without --data-dir, the data is in a directory here.
+# Without --data-dir, the data directory is created here.
 WORKDIR /var/lib/litecd
 EXPOSE 2379 2380
-# With TLS, litectl has to be told by ETCDCTL_ENDPOINTS, ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY.
+# With TLS, set ETCDCTL_ENDPOINTS, ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY for the health check.
 HEALTHCHECK --interval=10s --timeout=10s --start-period=60s --retries=3 CMD ["litectl", "endpoint", "health"]
 ENTRYPOINT ["litecd"]

@@ -1,15 +1,15 @@
-# Three members on one machine, to be tried out or built upon:
+# A three-member cluster on one machine, for evaluation or as a template:
 #
 #   docker compose --project-name litecd --file deploy/docker-compose.yml up --detach
 #   litectl --endpoints 127.0.0.1:2379,127.0.0.1:2479,127.0.0.1:2579 endpoint status --write-out table
 #
-# A cluster that is to outlive a machine needs a machine for each member.
+# To survive a machine failure, run each member on a separate machine.
 x-member: &member
   image: litecd
   # m1 builds the image for all members: concurrent builds of one tag conflict.
   pull_policy: never
   restart: unless-stopped
-  # Calls under way may take as long as a request may.
+  # Give in-flight requests time to finish.
   stop_grace_period: 30s
   read_only: true
   tmpfs:
@@ -25,13 +25,13 @@ x-cluster: &cluster
   ETCD_INITIAL_CLUSTER_TOKEN: litecd-compose
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
   ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
-  # Keep a day of history, for watchers that were away.
+  # Keep a day of history, so that disconnected watchers can resume.
   ETCD_AUTO_COMPACTION_RETENTION: "24"
 
 services:
   m1:
     <<: *member
-    # "npm run release" makes this folder.
+    # "npm run release" creates this folder.
     build: ../release/container
     pull_policy: build
     environment:

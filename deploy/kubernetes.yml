@@ -1,10 +1,10 @@
-# Three members in Kubernetes, each with a volume of its own. Clients use http://litecd:2379.
+# A three-member cluster on Kubernetes, with one volume per member. Clients use http://litecd:2379.
 #
 #   kubectl apply --filename deploy/kubernetes.yml
 #   kubectl exec litecd-0 -- litectl endpoint status --cluster --write-out table
 #
-# The image is that of deploy/Dockerfile, in a registry that the nodes can reach. To have more members, add each with
-# "litectl member add" first, as everywhere: the number of replicas alone does not make a member.
+# Build the image from deploy/Dockerfile and push it to a registry that the nodes can reach. To scale up, first add each
+# new member with "litectl member add": increasing the replica count does not change the cluster's membership.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,7 +17,7 @@ spec:
     - name: client
       port: 2379
 ---
-# Gives each member a name of its own, also before it is ready: they have to find each other first.
+# Gives each member a DNS name even before it is ready, because members must reach each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,7 +36,7 @@ spec:
     - name: metrics
       port: 2381
 ---
-# Nodes are drained one after the other: two of three members go on.
+# Allows only one member to be evicted at a time, which preserves the quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -56,7 +56,7 @@ metadata:
 spec:
   serviceName: litecd-members
   replicas: 3
-  # None of them is ready before two are there.
+  # No member becomes ready until a quorum is running.
   podManagementPolicy: Parallel
   selector:
     matchLabels: *labels
@@ -64,7 +64,7 @@ spec:
     metadata:
       labels: *labels
     spec:
-      # Calls under way may take as long as a request may.
+      # Give in-flight requests time to finish.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       securityContext:
@@ -86,7 +86,7 @@ spec:
           image: litecd:1.0.0
           args:
             - --name=$(POD_NAME)
-            # Below the volume, since the volume itself belongs to a group as well.
+            # Use a subdirectory, because fsGroup makes the volume's root group-accessible.
             - --data-dir=/var/lib/litecd/data
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD_NAME).litecd-members:2380
@@ -113,7 +113,7 @@ spec:
               path: /readyz
               port: metrics
             periodSeconds: 5
-            # Ten minutes, for the others to come.
+            # Allow ten minutes for the other members to start.
             failureThreshold: 120
           readinessProbe:
             httpGet:

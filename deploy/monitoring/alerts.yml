@@ -1,5 +1,5 @@
-# Prometheus alerts for a cluster of litecd, or of etcd: the names of the metrics are the same, but for those that begin with
-# litecd_ or nodejs_. The scrape job has to be called etcd or litecd. Runbook: docs/guides/monitoring.md.
+# Prometheus alerts for a litecd cluster. They also work for etcd, except those that use litecd_ or nodejs_ metrics.
+# The scrape job must be named etcd or litecd. Runbook: docs/guides/monitoring.md.
 groups:
   - name: litecd
     rules:
@@ -9,8 +9,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: The cluster goes on while most of its members do. Start this one again, or replace it.
+          summary: "{{ $labels.instance }} is down"
+          description: The cluster stays available while a quorum is up. Restart or replace this member.
 
       - alert: LitecdQuorumAtRisk
         expr: |
@@ -20,8 +20,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.job }} loses its quorum with the next member that fails, or has lost it"
-          description: Without a quorum nothing can be written and nothing be read but stale data.
+          summary: "{{ $labels.job }} has lost its quorum, or will lose it if one more member fails"
+          description: Without a quorum, writes fail and only stale reads are possible.
 
       - alert: LitecdNoLeader
         expr: etcd_server_has_leader == 0
@@ -29,8 +29,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} knows no leader"
-          description: It refuses writes and linearizable reads. Look at the network between the members.
+          summary: "{{ $labels.instance }} has no leader"
+          description: The member rejects writes and linearizable reads. Check the network between the members.
 
       - alert: LitecdManyElections
         expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4
@@ -38,8 +38,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} saw {{ $value | humanize }} leaders in 15 minutes"
-          description: Disks or network are too slow for --heartbeat-interval and --election-timeout.
+          summary: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes"
+          description: The disks or the network are too slow for --heartbeat-interval and --election-timeout.
 
       - alert: LitecdHeartbeatsLate
         expr: increase(etcd_server_heartbeat_send_failures_total[10m]) > 10
@@ -47,8 +47,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The leader {{ $labels.instance }} sends its heartbeats too late"
-          description: Its processor is busy or the machine was paused; followers may depose it.
+          summary: "The leader {{ $labels.instance }} is sending heartbeats late"
+          description: The leader's CPU is overloaded or its machine was paused. Followers may start an election.
 
       - alert: LitecdDiskSlow
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.5
@@ -56,8 +56,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to store a batch of the log"
-          description: Every write waits for it. Give the log a disk of its own with --wal-dir.
+          summary: "p99 Raft log fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: Every write waits for this fsync. Put the Raft log on a dedicated disk with --wal-dir.
 
       - alert: LitecdPeerSlow
         expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket[5m])) > 0.15
@@ -65,8 +65,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "From {{ $labels.instance }} to member {{ $labels.To }} and back takes {{ $value | humanizeDuration }}"
-          description: Writes wait for a majority of the members.
+          summary: "p99 round-trip time from {{ $labels.instance }} to member {{ $labels.To }} is {{ $value | humanizeDuration }}"
+          description: Every write waits for a quorum, so peer latency adds to write latency.
 
       - alert: LitecdProposalsFail
         expr: increase(etcd_server_proposals_failed_total[15m]) > 5
@@ -74,8 +74,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize }} writes through {{ $labels.instance }} ended without a result"
-          description: There was no leader, no quorum, or not enough time.
+          summary: "{{ $value | humanize }} proposals failed on {{ $labels.instance }} in 15 minutes"
+          description: The cluster had no leader or no quorum, or the proposals timed out.
 
       - alert: LitecdCallsFail
         expr: |
@@ -86,8 +86,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $value | printf "%.1f" }} % of the calls of {{ $labels.grpc_method }} fail on {{ $labels.instance }}'
-          description: These are failures of the server, not of requests.
+          summary: '{{ $value | printf "%.1f" }}% of {{ $labels.grpc_method }} calls are failing on {{ $labels.instance }}'
+          description: Only server errors are counted, not invalid requests.
 
       - alert: LitecdSpaceRunsOut
         expr: |
@@ -97,7 +97,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
-          description: At 100 % the cluster refuses writes. Compact and defragment, or raise --quota-backend-bytes.
+          description: At 100%, the cluster rejects writes. Compact and defragment, or raise --quota-backend-bytes.
 
       - alert: LitecdDiskFillsUp
         expr: litecd_disk_free_bytes < 2 * litecd_disk_needed_bytes
@@ -106,7 +106,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B free in {{ $labels.dir }}"
-          description: Free space on that disk or enlarge it, before the member has to pause.
+          description: Free up space or enlarge the disk before the member has to pause.
 
       - alert: LitecdDiskFull
         expr: litecd_disk_free_bytes < litecd_disk_needed_bytes
@@ -114,7 +114,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full: {{ $value | humanize1024 }}B free in {{ $labels.dir }}"
-          description: The member pauses, or the cluster refuses writes if no quorum has space. Both end when there is space.
+          description: The member pauses, or the cluster rejects writes if no quorum has space. Both recover once space is freed.
 
       - alert: LitecdSpaceFragmented
         expr: |
@@ -124,16 +124,16 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Only {{ $value | humanizePercentage }} of the state file of {{ $labels.instance }} is in use"
-          description: litectl defrag gives the rest back to the disk, one member at a time.
+          summary: "Only {{ $value | humanizePercentage }} of the state database on {{ $labels.instance }} is in use"
+          description: Run litectl defrag on one member at a time to reclaim the unused space.
 
       - alert: LitecdAlarm
         expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms) == 1
         labels:
           severity: critical
         annotations:
-          summary: "Member {{ $labels.server_id }} has the alarm {{ $labels.alarm_type }}"
-          description: While it lasts the cluster refuses writes (NOSPACE) or everything (CORRUPT). See litectl alarm list.
+          summary: "Member {{ $labels.server_id }} has an active {{ $labels.alarm_type }} alarm"
+          description: The cluster rejects writes (NOSPACE) or all requests (CORRUPT) until the alarm is cleared. See litectl alarm list.
 
       - alert: LitecdWalGrows
         expr: litecd_state_wal_size_in_bytes > 512 * 1024 * 1024
@@ -142,7 +142,7 @@ groups:
           severity: warning
         annotations:
           summary: "The write-ahead log of {{ $labels.instance }} has grown to {{ $value | humanize1024 }}B"
-          description: A long read (a snapshot, a hash) keeps it from being emptied, or the disk cannot follow.
+          description: A long read, such as a snapshot or hash, is blocking SQLite checkpoints, or the disk cannot keep up.
 
       - alert: LitecdEventLoopBusy
         expr: nodejs_eventloop_lag_p99_seconds{job=~"etcd|litecd"} > 0.1
@@ -150,8 +150,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $value | humanizeDuration }} late"
-          description: Its main thread is busy. Look at request rates, and at a profile (--enable-pprof).
+          summary: "p99 event loop lag on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: The main thread is overloaded. Check request rates and take a CPU profile (--enable-pprof).
 
       - alert: LitecdFilesRunOut
         expr: os_fd_used{job=~"etcd|litecd"} / os_fd_limit{job=~"etcd|litecd"} > 0.8
@@ -160,4 +160,4 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
-          description: Each connection takes one. Raise the limit (LimitNOFILE in systemd).
+          description: Each connection uses a file descriptor. Raise the limit (LimitNOFILE in systemd).
