@@ -1,4 +1,4 @@
-/** Runs the suites of test/suites.ts. Every test file gets a process of its own. */
+/** Runs the suites defined in test/suites.ts. Each test file runs in its own process. */
 import { defineConfig } from "vitest/config";
 import { nightlyOnly, stages, suites } from "./test/suites.js";
 import { isNightly } from "./test/support/settings.js";
@@ -6,10 +6,10 @@ import { isNightly } from "./test/support/settings.js";
 export default defineConfig({
   test: {
     pool: "forks",
-    // Every core has tests to run, so garbage collection on other threads only adds cost.
+    // All cores are busy with tests, so concurrent garbage collection only adds overhead.
     execArgv: ["--single-threaded-gc"],
     setupFiles: ["test/support/before-each-file.ts"],
-    // Timeouts end tests that hang. They are generous, so that a busy machine fails no test.
+    // Timeouts only catch hung tests. They are generous so that a busy machine does not cause failures.
     testTimeout: 180_000,
     hookTimeout: 180_000,
     expect: { poll: { timeout: 30_000, interval: 20 } },

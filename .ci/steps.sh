@@ -1,4 +1,4 @@
-# Shared by .ci/run and .ci/nightly: runs steps, goes on after one that fails, and ends with the failures and "N passed, N failed".
+# Shared by .ci/run and .ci/nightly: runs steps, continues after failures, and finally prints the failures and "N passed, N failed".
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export CI=true
@@ -42,13 +42,13 @@ step() {
   echo "$((SECONDS - began)) s for $name" >>"$scratch/times"
 }
 
-# required NAME COMMAND...: a step that later ones depend on.
+# required NAME COMMAND...: a step that later steps depend on. Exits if it fails.
 required() {
   step "$@"
   [ "$steps_failed" -eq 0 ] || exit 1
 }
 
-# tests NAME COMMAND...: a vitest run. Its tests are counted one by one, so the step itself fails only if no test explains the exit code.
+# tests NAME COMMAND...: runs vitest. Tests are counted individually, so the step itself fails only if vitest fails without a failed test.
 tests() {
   step "$1" reported "$scratch/reports/$1" "${@:2}"
 }

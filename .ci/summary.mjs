@@ -1,6 +1,6 @@
 /**
- * Sums up the reports of .ci/vitest-report.mjs in a folder. The first line has the numbers of passed and failed tests; the slowest
- * files, the retried tests and the failures follow.
+ * Summarizes the reports that .ci/vitest-report.mjs wrote to a folder. The first line has the counts of passed and failed tests, followed
+ * by the slowest files, the retried tests and the failures.
  */
 import { readdirSync, readFileSync } from "node:fs";
 

@@ -1,11 +1,11 @@
-/** A vitest reporter that writes the outcome of each test file to the file that CI_REPORT names, for .ci/summary.mjs. */
+/** A vitest reporter that writes the outcome of each test file to the path in CI_REPORT, for .ci/summary.mjs. */
 import { writeFileSync } from "node:fs";
 
 const linesMax = 15;
 
 export default class Report {
   onTestRunEnd(modules, errors) {
-    // Such as an unhandled rejection. Vitest only guesses which test caused it.
+    // Errors outside any test, such as an unhandled rejection. Vitest can only guess which test caused them.
     const failed = errors.map((error) =>
       failure(`outside of the tests, near ${error.VITEST_TEST_NAME ?? "none"}`, [error]),
     );
@@ -18,7 +18,7 @@ function outcome(module) {
   const tests = [...module.children.allTests()];
   const results = tests.map((test) => ({ name: test.fullName, ...test.result() }));
   const reasons = {
-    pending: "did not end",
+    pending: "did not finish",
     ...(module.project.name === "quick" && { skipped: "the quick suite may skip nothing" }),
   };
   const failed = results.filter(({ state }) => state === "failed" || state in reasons);
@@ -41,8 +41,8 @@ function failure(name, errors) {
   return { name, why: errors.flatMap(errorLines).slice(0, linesMax).join("\n") };
 }
 
-/** The message and the stack frames in our files. The stack of a timeout has no message, and most frames are vitest's own. */
+/** Returns the message and the stack frames in project files. A timeout's stack lacks the message, and most frames are vitest's. */
 function errorLines({ message, stack = "", cause }) {
   const places = stack.split("\n").filter((line) => /^\s+at /.test(line) && !/node_modules|<anonymous>/.test(line));
-  return [...String(message).split("\n"), ...places, ...(cause?.message ? [`because: ${cause.message}`] : [])];
+  return [...String(message).split("\n"), ...places, ...(cause?.message ? [`caused by: ${cause.message}`] : [])];
 }

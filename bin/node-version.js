@@ -1,16 +1,17 @@
-/** Which Node can run this package. For whatever Node there is: nothing here, nor in the programs that ask, is newer than ES2019. */
+/** Node version check. It must run on very old versions, so this file and its callers use no syntax newer than ES2019. */
 
 /**
- * Undefined if this version of Node can run it, else what to say. package.json asks for more, which npm warns of: from 20.15 and
- * 22.2 on all that is imported exists. The build copies this function into the library: it must stand alone.
+ * Returns an error message if this Node version cannot run litecd, otherwise undefined. All imported modules exist from 20.15 and 22.2;
+ * package.json is stricter, and npm warns about the difference. The build copies this function into the library, so it must be
+ * self-contained.
  */
 function nodeProblem(version) {
   const [major, minor] = version.split(".").map(Number);
   const canRun = major > 22 || (major === 22 && minor >= 2) || (major === 20 && minor >= 15);
-  return canRun ? undefined : `litecd needs Node 20 from 20.19 on, or Node 22.14 or later. This is Node ${version}.`;
+  return canRun ? undefined : `litecd requires Node 20.19+ or 22.14+, but this is Node ${version}.`;
 }
 
-/** Ends the process with one line instead of an error of Node's about syntax or imports. */
+/** Exits with a one-line message on an unsupported Node version, before a syntax or import error can occur. */
 function demandNode() {
   const problem = nodeProblem(process.versions.node);
   if (problem === undefined) return;

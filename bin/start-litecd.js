@@ -1,2 +1,2 @@
-/** Starts litecd, which is an ES module. In a file of its own, since a very old Node cannot even read `import()`. */
+/** Starts litecd, which is an ES module. This is a separate file because very old Node versions cannot parse `import()`. */
 void import("../dist/server/main.js").then(({ main }) => main(process));

@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 /**
- * Bundles the two programs, `litectl` into dist/cli and `litecd` with the files that its threads run into dist/server, the page of
- * `litectl console` into dist/console, and what the package exports into dist/lib and dist/common. A short command, the start of a member
- * and an import would spend much of their time on finding and reading small modules.
+ * Bundles `litectl` into dist/cli, `litecd` and its worker threads into dist/server, the `litectl console` page into dist/console, and the
+ * library into dist/lib and dist/common. Without bundling, short commands, member startup and imports would spend much of their time
+ * resolving and reading small modules.
  */
 import { readFileSync } from "node:fs";
 import { copyFile, mkdir, rm, writeFile } from "node:fs/promises";
@@ -19,22 +19,22 @@ const threads = {
   "range-thread": `${threadsDirectory}/range-thread.ts`,
 };
 const program = {
-  // They bring a native library or are large and seldom needed, and are optional.
+  // An optional dependency with a native addon.
   external: ["better-sqlite3"],
-  // Packages that are CommonJS ask for Node's own modules with `require`, which an ES module does not have.
+  // CommonJS packages load Node's built-in modules with `require`, which ES modules lack.
   banner: {
     js: 'import { createRequire as nodeRequire } from "node:module"; const require = nodeRequire(import.meta.url);',
   },
   minifySyntax: true,
   minifyWhitespace: true,
 };
-// The user's package manager brings the other packages, once for all who need them. Of protobuf only two small files are
-// used, which come along: to find them takes longer than to read them.
+// Dependencies stay external so that the user's package manager can deduplicate them. The exception is protobuf: only two small files are
+// used, and resolving them takes longer than reading them.
 const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
 const library = {
   ...forOldNode,
   inject: ["src/base/real-timers.ts"],
-  // Names and lines stay, so that stacks can be read; what is shorter by itself saves a part of the download.
+  // Keep names and line breaks for readable stack traces. Minifying only the syntax still reduces the download.
   minifySyntax: true,
   external: Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }).filter(
     (name) => name !== "@bufbuild/protobuf",
@@ -42,11 +42,11 @@ const library = {
 };
 
 /**
- * The resolver for grpc-js has a file of its own. Bundlers leave out a file of which nothing is used, and with it grpc-js, which cannot
- * run in a bundle that is an ES module and has no `require`.
+ * Keeps the grpc-js resolver in a separate file, so that an application's bundler can drop it when unused. That also drops grpc-js, which
+ * cannot run in an ES module bundle without `require`.
  */
 const resolverApart = {
-  name: "resolver apart",
+  name: "separate-resolver",
   setup({ onResolve }) {
     onResolve({ filter: /^\.\/resolver\.js$/ }, ({ importer }) =>
       importer.endsWith("/discovery/index.ts") ? { path: "./grpc-resolver.js", external: true } : undefined,
@@ -92,7 +92,7 @@ async function bundle(outdir, entryPoints, options) {
     entryPoints,
     outdir,
     bundle: true,
-    // What is loaded only when it is needed, and what entries share, stays in files of its own.
+    // Put lazily loaded code and code shared between entry points in separate chunks.
     splitting: true,
     format: "esm",
     platform: "node",

@@ -1,8 +1,7 @@
 #!/usr/bin/env node
 /**
- * The demonstration of the README: three members on this machine, real litectl commands against them, then writers and a
- * watch, the leader killed with -9 in the middle, what happened in numbers, and the dead member back. Whatever does not
- * hold ends it with exit code 1; it exits by itself.
+ * The README demo. Starts three local members, runs litectl commands, kills the leader with SIGKILL while writers and a watch are running,
+ * prints statistics and restarts the killed member. Exits with code 1 if any check fails.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -38,9 +37,9 @@ const endpoints = members.map(({ client }) => `127.0.0.1:${client}`);
 
 try {
   await story();
-  console.log(`\n${paint("1;32", "All of it worked")} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s.`);
+  console.log(`\n${paint("1;32", "Demo completed")} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s.`);
 } catch (error) {
-  console.error(`\n${paint("1;31", "The demonstration failed:")} ${error.message}`);
+  console.error(`\n${paint("1;31", "Demo failed:")} ${error.message}`);
   process.exitCode = 1;
 } finally {
   for (const child of children) child.kill("SIGKILL");
@@ -48,16 +47,16 @@ try {
 }
 
 async function story() {
-  say("Three members start at once on this machine, in a temporary directory");
+  say("Start three local members in a temporary directory");
   const began = performance.now();
   const client = createClient({ endpoints });
   try {
     for (const member of members) start(member);
     await client.put("hello", "world");
-    good(`the first write was acknowledged ${ms(began)} ms after the cold start of the three processes`);
+    good(`first write acknowledged ${ms(began)} ms after a cold start of all three members`);
     const leader = await leading();
     await litectl(["endpoint", "health"]);
-    note(`${leader.name} leads in term ${leader.term}`);
+    note(`${leader.name} is the leader in term ${leader.term}`);
     await basics();
     await losingTheLeader(client);
   } finally {
@@ -67,24 +66,24 @@ async function story() {
 }
 
 async function basics() {
-  say("Put, get by prefix, and a transaction: sell an apple, but only if there are three");
+  say("Put, get by prefix, and a transaction that sells an apple only if three are in stock");
   const lease = await leasing();
   await litectl(["put", "stock/apples", "3"]);
   await litectl(["get", "stock/", "--prefix"]);
   const sale = 'value("stock/apples") = "3"\n\nput stock/apples 2\nput orders/1 "one apple"\n\nget stock/apples\n\n';
   await litectl(["txn"], { stdin: sale });
 
-  say("A snapshot of everything, in one file");
+  say("Save a snapshot of the whole store");
   await litectl(["snapshot", "save", "backup.db"]);
   check((await stat(join(directory, "backup.db"))).size > 0, "the snapshot is empty");
 
-  say("And the lease from before has run out, with its key");
+  say("The lease granted earlier expires, and its key is deleted");
   await lease.until((text) => text.includes("DELETE\nsession/alice\n"));
   await lease.stop();
   check((await litectl(["get", "session/alice"])) === "", "the key outlived its lease");
 }
 
-/** A key on a lease of two seconds, and a watch that waits for its end. */
+/** Puts a key with a two-second lease and starts a watch on it. */
 async function leasing() {
   const granted = await litectl(["lease", "grant", "2"]);
   const lease = /^lease (\w+) granted/.exec(granted)?.[1];
@@ -94,7 +93,7 @@ async function leasing() {
 }
 
 async function losingTheLeader(client) {
-  say("Eight writers and a watch; in the middle of it the leader gets kill -9");
+  say("Run eight writers and a watch, then kill the leader with kill -9");
   const { header } = await client.put("load/", "");
   const watch = watching(client, header.revision + 1n);
   const load = writing();
@@ -106,7 +105,7 @@ async function losingTheLeader(client) {
   await once(leader.child, "exit");
   show(`kill -9 ${leader.child.pid}   # ${leader.name}, the leader, after ${acksBefore} acknowledged writes`);
   await until(() => load.acks.filter(({ calledMs }) => calledMs > killedMs).length >= 300, {
-    what: "writes elsewhere",
+    what: "writes after the failover",
   });
   await load.stop();
   const written = await client.list({ prefix: "load/w" });
@@ -115,7 +114,7 @@ async function losingTheLeader(client) {
   await rejoining(client, leader);
 }
 
-/** What happened, in numbers. */
+/** Prints the failover statistics and checks that no write or event was lost. */
 function judge({ load, written, watch, killedMs }) {
   const { acks, unsure } = load;
   const values = new Map(written.kvs.map((kv) => [kv.key, kv.value]));
@@ -124,23 +123,23 @@ function judge({ load, written, watch, killedMs }) {
   const gapMs = Math.max(...times.slice(1).map((ackedMs, at) => ackedMs - times[at]));
   const first = acks.find(({ calledMs }) => calledMs > killedMs);
   const happened = unsure.filter(({ key }) => values.has(key)).length;
-  note(`first write that began after the kill:  acknowledged ${Math.round(first.ackedMs - killedMs)} ms after it`);
-  note(`longest time without any write:         ${Math.round(gapMs)} ms`);
-  note(`acknowledged writes:                    ${acks.length}, of which lost: ${lost.length}`);
-  note(`writes whose outcome was not known:     ${unsure.length}, of which happened: ${happened}`);
-  note(`revisions the watch was told of:        ${watch.seen.length}`);
-  check(lost.length === 0, `${lost.length} acknowledged writes are gone`);
+  note(`first write sent after the kill:  acknowledged ${Math.round(first.ackedMs - killedMs)} ms after the kill`);
+  note(`longest gap between writes:       ${Math.round(gapMs)} ms`);
+  note(`acknowledged writes:              ${acks.length} (${lost.length} lost)`);
+  note(`writes with unknown outcome:      ${unsure.length} (${happened} applied)`);
+  note(`revisions received by the watch:  ${watch.seen.length}`);
+  check(lost.length === 0, `${lost.length} acknowledged writes were lost`);
   check(watch.seen.length === written.kvs.length, `the watch saw ${watch.seen.length} of ${written.kvs.length} writes`);
   check(new Set(watch.seen.map(({ key }) => key)).size === watch.seen.length, "the watch saw a write twice");
   check(
     watch.seen.every(({ revision }, at) => at === 0 || revision > watch.seen[at - 1].revision),
-    "out of order",
+    "the watch received events out of order",
   );
-  good("nothing acknowledged was lost; the watch saw every write once, in order");
+  good("no acknowledged write was lost; the watch saw every write once, in order");
 }
 
 async function rejoining(client, { name }) {
-  say("The dead member is started again on its directory, and catches up");
+  say("Restart the killed member from its data directory and let it catch up");
   const began = performance.now();
   const { revision } = (await client.put("after", "the kill")).header;
   const member = members.find((one) => one.name === name);
@@ -159,21 +158,21 @@ async function rejoining(client, { name }) {
     const all = await client.list({ prefix: "" });
     check(
       mine !== undefined && serializeKeys(mine) === serializeKeys(all),
-      `${member.name} does not hold what the others hold`,
+      `${member.name} has different data from the other members`,
     );
-    good(`${member.name} holds the same ${all.kvs.length} keys as the others, ${ms(began)} ms after its start`);
+    good(`${member.name} has the same ${all.kvs.length} keys as the other members, ${ms(began)} ms after restarting`);
   } finally {
     await own.close();
   }
   const leader = await leading();
-  note(`${leader.name} leads in term ${leader.term}`);
+  note(`${leader.name} is the leader in term ${leader.term}`);
 }
 
 function serializeKeys({ kvs }) {
   return JSON.stringify(kvs.map(({ key, value, modRevision }) => [key, value, String(modRevision)]));
 }
 
-/** Clients that write one key after the other, wherever the cluster takes it. */
+/** Starts eight clients that each write keys sequentially through any available member. */
 function writing() {
   const acks = [];
   const unsure = [];
@@ -188,7 +187,7 @@ function writing() {
         await client.put(key, value);
         acks.push({ key, value, calledMs, ackedMs: performance.now() });
       } catch (error) {
-        // An error says what it proves; only where it proves nothing may the write have happened.
+        // Unless the error proves that the write was not applied, its outcome is unknown.
         if (error.outcome !== "not-applied") unsure.push({ key });
       }
     }
@@ -204,7 +203,7 @@ function writing() {
   };
 }
 
-/** A watch on everything that is written, that remembers what it was told. */
+/** Starts a watch on the writers' keys and records its events. */
 function watching(client, from) {
   const seen = [];
   const watch = client.watch({ prefix: "load/w" }, { from });
@@ -220,17 +219,17 @@ function watching(client, from) {
       await until(() => problem !== undefined || (seen.at(-1)?.revision ?? 0n) >= revision, { what: "the watch" });
       await watch.close();
       await listening;
-      check(problem === undefined, `the watch broke: ${problem?.message}`);
+      check(problem === undefined, `the watch failed: ${problem?.message}`);
     },
   };
 }
 
-/** The member that leads, with the term it leads in. */
+/** Returns the leader and its term. */
 async function leading() {
   const output = await quietly(["endpoint", "status", "-w", "json"]);
   const statuses = JSON.parse(output);
   const at = statuses.findIndex(({ Status }) => String(Status.leader) === String(Status.header.member_id));
-  check(at >= 0, `nobody leads: ${output}`);
+  check(at >= 0, `no leader: ${output}`);
   return { ...members[at], term: statuses[at].Status.raftTerm ?? statuses[at].Status.header.raft_term };
 }
 
@@ -265,7 +264,7 @@ function start(member) {
   });
   child.once("exit", (code, signal) => {
     children.delete(child);
-    if (code !== 0 && signal === null) console.error(`${member.name} ended with ${code}; its log:\n${log}`);
+    if (code !== 0 && signal === null) console.error(`${member.name} exited with code ${code}; its log:\n${log}`);
   });
   member.child = child;
 }
@@ -276,7 +275,7 @@ async function end({ child }) {
   await once(child, "exit");
 }
 
-/** Runs a command, shows it and its output, and returns what it printed. Fails if the exit code is not 0. */
+/** Runs a litectl command, prints it with its output, and returns the output. Throws on a non-zero exit code. */
 async function litectl(args, { stdin = "" } = {}) {
   show(`litectl ${args.map(quoted).join(" ")}${stdin === "" ? "" : " <<EOF"}`);
   if (stdin !== "") console.log(`${stdin}EOF`);
@@ -289,11 +288,11 @@ async function quietly(args, stdin = "") {
   const running = background(args);
   running.child.stdin.end(stdin);
   const [code] = await once(running.child, "close");
-  check(code === 0, `litectl ${args.join(" ")} ended with ${code}: ${running.output()}`);
+  check(code === 0, `litectl ${args.join(" ")} exited with code ${code}: ${running.output()}`);
   return running.output();
 }
 
-/** A litectl that runs on while the story goes on. A snapshot is asked of one member, all else of the cluster. */
+/** Starts litectl in the background. `snapshot` gets a single endpoint; other commands get all of them. */
 function background(args) {
   const asked = args[0] === "snapshot" ? endpoints.slice(0, 1) : endpoints;
   const child = spawn(process.execPath, [bin("litectl"), ...args], {
@@ -320,7 +319,7 @@ function background(args) {
   };
 }
 
-/** Waits for a condition; fails with the context when the process is gone or it takes too long. */
+/** Polls until `condition` holds. Throws, with `context` in the message, on timeout or if the process exits. */
 async function until(condition, { what, gone = new Promise(() => undefined), context = () => "" }) {
   let ended = false;
   void gone.then(() => {
@@ -328,7 +327,7 @@ async function until(condition, { what, gone = new Promise(() => undefined), con
   });
   const deadline = performance.now() + waitMsMax;
   while (!condition()) {
-    if (ended || performance.now() > deadline) throw new Error(`waited in vain for ${what}:\n${context()}`);
+    if (ended || performance.now() > deadline) throw new Error(`gave up waiting for ${what}:\n${context()}`);
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }

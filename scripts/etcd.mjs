@@ -1,9 +1,9 @@
 #!/usr/bin/env node
 /**
- * Installs the real etcd versions that tests compare with into the user's cache directory, unless they are there.
+ * Installs the etcd versions that tests compare against into the user's cache directory, if they are missing.
  *
- * Sources, in order: LITECD_TEST_ETCD (for 3.5), the PATH, Debian's packages, the official release. Packages are unpacked, not
- * installed, and need no root. GitHub workflows go straight to the release.
+ * Sources, in order: LITECD_TEST_ETCD (for 3.5), the PATH, Debian packages, the official release. Packages are unpacked rather than
+ * installed, so root is not needed. GitHub workflows skip the Debian packages.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -38,7 +38,9 @@ const old = {
 try {
   if (!env.LITECD_TEST_ETCD) await install(current);
   else if (!provides(env.LITECD_TEST_ETCD, { ...current, versions: /^3\./ })) {
-    throw new Error(`LITECD_TEST_ETCD: ${env.LITECD_TEST_ETCD} has no etcd, etcdctl and etcdutl that run`);
+    throw new Error(
+      `LITECD_TEST_ETCD: ${env.LITECD_TEST_ETCD} must contain working etcd, etcdctl and etcdutl binaries`,
+    );
   }
   await install(old);
 } catch (error) {
@@ -54,7 +56,7 @@ async function install(etcd) {
   const work = mkdtempSync(`${target}.partial-`);
   try {
     const source = await find(etcd, work);
-    // Renamed when complete, so that an interrupted run leaves no partial program.
+    // Stage and then rename, so that an interrupted run leaves no partial binary.
     const staged = join(work, "programs");
     mkdirSync(staged);
     for (const program of etcd.programs) copyFileSync(join(source, program), join(staged, program));
@@ -65,7 +67,7 @@ async function install(etcd) {
   }
 }
 
-/** Returns the directory with the programs. Throws with the reason why each source failed. */
+/** Returns a directory that contains the binaries. If every source fails, throws an error that lists the reasons. */
 async function find(etcd, work) {
   const inPath = (env.PATH ?? "").split(delimiter).find((directory) => directory !== "" && provides(directory, etcd));
   if (inPath !== undefined) return inPath;
@@ -80,12 +82,12 @@ async function find(etcd, work) {
     try {
       const directory = await unpack(mkdtempSync(join(work, "source-")));
       if (provides(directory, etcd)) return directory;
-      failures.push(`  ${name}: its etcd has another version, or does not run on this machine`);
+      failures.push(`  ${name}: its etcd has the wrong version or does not run on this machine`);
     } catch (error) {
       failures.push(`  ${name}: ${error.message.trim()}${error.cause ? ` (${error.cause.message})` : ""}`);
     }
   }
-  const remedy = `Put ${etcd.programs.join(", ")} of ${etcd.release} into ${join(cache, etcd.name)}.`;
+  const remedy = `Copy ${etcd.programs.join(", ")} from ${etcd.release} into ${join(cache, etcd.name)}.`;
   throw new Error([`cannot install ${etcd.name}:`, ...failures, remedy].join("\n"));
 }
 
@@ -97,14 +99,14 @@ function provides(directory, { programs, versions }) {
   });
 }
 
-/** The Debian mirror that this machine uses; undefined on other systems. */
+/** Returns the configured Debian mirror, or undefined on other systems. */
 function debianMirror() {
   const args = ["indextargets", "--no-release-info", "--format", "$(REPO_URI)"];
   const { stdout } = spawnSync("apt-get", args, { encoding: "utf8" });
   return stdout?.split("\n").find((uri) => /\/debian\/?$/.test(uri));
 }
 
-/** apt checks the signatures. It gets its own package lists, so the machine's stay as they are. */
+/** Downloads and unpacks the packages. apt verifies signatures, using temporary package lists instead of the system's. */
 function unpackDebian({ packages }, mirrorAndSuite, work) {
   for (const name of ["lists/partial", "cache", "parts"]) mkdirSync(join(work, name), { recursive: true });
   writeFileSync(join(work, "sources.list"), `deb ${mirrorAndSuite} main\n`);

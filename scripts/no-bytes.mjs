@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * Lets the generated requests share one empty Uint8Array, where each made its own for every field of bytes, at each call. What a client
- * receives keeps arrays of its own, since programs may hand those over to another thread. A part of `npm run generate`.
+ * Patches the generated request types to share one empty Uint8Array instead of allocating one per bytes field and call. Responses keep
+ * their own arrays, because applications may transfer them to another thread. Part of `npm run generate`.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 

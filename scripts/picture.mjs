@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /**
- * `npm run picture`: the picture of the console that opens the README, in docs/console.png. Three members, the keys of a small shop, and
+ * `npm run picture`: takes the README's console screenshot, docs/console.png. Uses three members, sample keys for a small shop, and
  * chromium from the PATH.
  */
 import { execSync, spawn } from "node:child_process";
@@ -14,7 +14,7 @@ import { chromium } from "playwright-core";
 const bin = (name) => fileURLToPath(new URL(`../bin/${name}.js`, import.meta.url));
 const picture = fileURLToPath(new URL("../docs/console.png", import.meta.url));
 const children = [];
-// Contexts and favourites of whoever takes the picture stay out of it.
+// Keep the current user's contexts and favourites out of the screenshot.
 const home = await mkdtemp(join(tmpdir(), "litecd-picture-"));
 Object.assign(process.env, { XDG_CONFIG_HOME: home, XDG_STATE_HOME: home });
 const waitMsMax = 20_000;
@@ -67,7 +67,7 @@ async function take(address) {
     await page.getByRole("button", { name: "Favourite" }).click();
     await page.getByRole("button", { name: /replicas 7/ }).click();
     await page.getByRole("link", { name: "shop/deployed" }).waitFor();
-    await page.getByText("All is well").waitFor();
+    await page.getByText("Healthy").waitFor();
     await page.mouse.move(0, 0);
     await page.screenshot({ path: picture, animations: "disabled" });
   } finally {
@@ -75,13 +75,13 @@ async function take(address) {
   }
 }
 
-/** Resolves with what the program prints once it is ready. */
+/** Starts a program and resolves with the match once its output matches `ready`. */
 function started(name, args, ready) {
   const child = spawn(process.execPath, [bin(name), ...args], { stdio: ["ignore", "pipe", "inherit"] });
   children.push(child);
   let output = "";
   return new Promise((resolve, reject) => {
-    setTimeout(() => reject(new Error(`${name} was not ready in time: ${output}`)), waitMsMax).unref();
+    setTimeout(() => reject(new Error(`timed out waiting for ${name} to start: ${output}`)), waitMsMax).unref();
     child.stdout.on("data", (chunk) => {
       output += chunk;
       const found = ready.exec(output);
@@ -94,5 +94,5 @@ async function ended(name, args, input) {
   const child = spawn(process.execPath, [bin(name), ...args], { stdio: ["pipe", "ignore", "inherit"] });
   child.stdin.end(input);
   const [code] = await once(child, "close");
-  if (code !== 0) throw new Error(`${name} ${args.join(" ")} ended with ${code}`);
+  if (code !== 0) throw new Error(`${name} ${args.join(" ")} exited with code ${code}`);
 }

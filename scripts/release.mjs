@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * `npm run release`: all files of a version, made in release/ from a clean clone, on Debian or Ubuntu. Whoever makes them from the same
- * commit gets the same bytes. Nothing is uploaded: CONTRIBUTING.md says what comes next.
+ * `npm run release`: builds all release artifacts into release/ from a clean clone, on Debian or Ubuntu. The build is reproducible: the
+ * same commit yields the same bytes. Nothing is uploaded; see CONTRIBUTING.md for the next steps.
  */
 import { execFile, execFileSync } from "node:child_process";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import { lack, refusal } from "./release/refusals.mjs";
 
 const run = promisify(execFile);
 const systems = ["linux", "linuxmusl", "darwin", "win32"].flatMap((system) => [`${system}-x64`, `${system}-arm64`]);
-/** What Debian and containers call the processors. */
+/** Architecture names used by Debian and container images. */
 const architectures = { "linux-x64": "amd64", "linux-arm64": "arm64" };
 const work = "dist/release";
 const out = join(work, "out");
@@ -28,20 +28,20 @@ if (problem !== undefined) {
 }
 const { version, files } = JSON.parse(readFileSync("package.json", "utf8"));
 const time = execFileSync("git", ["log", "-1", "--format=%ct"], { encoding: "utf8" }).trim();
-/** Debian requires a contact address. That of the commit's author is the same for everyone who builds the commit. */
+/** Debian requires a contact address. Using the commit author's keeps the build reproducible. */
 const email = execFileSync("git", ["log", "-1", "--format=%ae"], { encoding: "utf8" }).trim();
 for (const old of ["release", work, "dist/runtimes", "dist/src", "dist/proto"])
   rmSync(old, { recursive: true, force: true });
 mkdirSync(out, { recursive: true });
 try {
-  say(`litecd ${version}: building and packing the programs for ${systems.length} systems`);
+  say(`litecd ${version}: building and packaging binaries for ${systems.length} platforms`);
   execFileSync("npm", ["run", "--silent", "build"], { stdio: "inherit" });
   packForNpm();
   mkdirSync(join(out, "container"));
   for (const file of ["deploy/Dockerfile", "LICENSE"]) copyFileSync(file, join(out, "container", basename(file)));
-  // One is built while those before it are packed. Not by "npm run single-file", which installs what only tests need.
+  // Build one platform at a time while earlier ones are packaged. "npm run standalone" would also install test dependencies.
   let built = Promise.resolve();
-  // What this machine's owner tells compilers would be in the files.
+  // The user's compiler flags would make the build unreproducible.
   const env = { ...process.env, CFLAGS: undefined };
   const packed = systems.map((system) => {
     built = built.then(() => run(process.execPath, ["scripts/single-file.mjs", system], { env }));
@@ -53,10 +53,10 @@ try {
 } finally {
   rmSync(work, { recursive: true, force: true });
 }
-say("release/ has all files, with their checksums in SHA256SUMS");
+say("wrote all artifacts to release/, with checksums in SHA256SUMS");
 
 function packForNpm() {
-  // npm packs files with the rights that they have here, which depend on who has cloned.
+  // Normalize file modes. npm packs them unchanged, and they depend on the user's umask.
   const packed = files.flatMap((name) => (name.startsWith("!") ? [] : name.split("/")[0]));
   execFileSync("chmod", ["--recursive", "u=rwX,go=rX", "package.json", ...new Set(packed)]);
   execFileSync("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", out], { stdio: "ignore" });
@@ -83,7 +83,7 @@ function packagesIn(system) {
   return JSON.parse(readFileSync(join("dist/single", system, "packages.json"), "utf8"));
 }
 
-/** Says what the files are: what is inside, what is new, and their checksums. */
+/** Writes the SBOM, the release notes and the checksums. */
 function describe() {
   // oxlint-disable-next-line typescript/require-array-sort-compare -- the elements are strings
   const contents = contentsOf(version, [...new Set(systems.flatMap(packagesIn))].toSorted());

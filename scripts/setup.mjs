@@ -1,10 +1,10 @@
 #!/usr/bin/env node
 /**
- * Prepares a clone for the npm scripts, and does nothing that is already done. It always installs the packages that the build needs.
+ * Prepares a clone for the npm scripts, skipping steps that are already done. Always installs the build dependencies.
  *
- *   tools   also installs the packages for tests, checks and benchmarks (test/package.json), which `npm ci` leaves out
- *   build   also builds dist/ if the sources have changed, and SQLite if this Node cannot load it
- *   etcd    also installs the real etcd versions that tests compare with
+ * - tools: also installs the packages for tests, checks and benchmarks (test/package.json), which `npm ci` omits
+ * - build: also builds dist/ if the sources have changed, and compiles SQLite if this Node cannot load it
+ * - etcd: also installs the etcd versions that tests compare against
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
@@ -29,11 +29,11 @@ function install() {
   console.error(`Installing packages${hasSqlite() ? "" : "; SQLite takes a minute or two if it has to be compiled"}`);
   const scope = withTools ? ["--workspaces", "--include-workspace-root"] : [];
   npm("install", "--no-save", "--no-progress", "--include=dev", ...scope);
-  // If two packages have the same program, such as `tsc`, npm keeps the one installed last. Relinking chooses as `npm ci` does.
+  // If two packages provide the same binary, such as `tsc`, npm links the last one installed. Relinking picks the same one as `npm ci`.
   npm("rebuild", "--ignore-scripts", "--silent", ...scope);
 }
 
-/** Whether a package of the lock file is not installed in the locked version. Optional ones may be for other systems. */
+/** Whether a locked package is missing or has the wrong version. Ignores optional packages, which may be for other platforms. */
 function hasMissingPackages() {
   const locked = packagesIn("package-lock.json");
   const installed = packagesIn("node_modules/.package-lock.json");
@@ -58,7 +58,10 @@ function canLoadSqlite() {
   return spawnSync(process.execPath, ["-e", 'new (require("better-sqlite3"))(":memory:")']).status === 0;
 }
 
-/** npm drops an optional package that does not compile. One that is there may be uncompiled, or compiled for another Node. */
+/**
+ * Ensures that SQLite loads. npm omits an optional package that fails to compile, and an installed copy may be uncompiled or compiled for
+ * another Node version.
+ */
 function buildSqlite() {
   if (canLoadSqlite()) return;
   if (hasSqlite()) {
@@ -72,7 +75,10 @@ function buildSqlite() {
   process.exit(1);
 }
 
-/** The stamp holds the time of the newest source, and the built files. A directory's time changes when a file in it is deleted. */
+/**
+ * Builds dist/ if it is out of date. The stamp file records the newest source ctime and the built files. Directories count as sources,
+ * because deleting a file changes its directory's ctime.
+ */
 function build() {
   const stamp = "dist/.built";
   const folders = ["src", "proto", "scripts"];
@@ -97,12 +103,12 @@ function pathsIn(folder) {
 function ignore() {}
 
 function npm(...words) {
-  // Ctrl-C reaches npm too. Wait for its rollback, which would otherwise delete the files of the next install.
+  // Ctrl-C also reaches npm. Wait for its rollback, which could otherwise delete files of the next install.
   process.on("SIGINT", ignore);
   const options = { stdio: "inherit", shell: process.platform === "win32" };
   const { status, error } = spawnSync("npm", ["--loglevel=error", ...words], options);
   process.off("SIGINT", ignore);
   if (error !== undefined) throw error;
-  // npm has printed the reason.
+  // npm has already printed the reason.
   if (status !== 0) process.exit(status ?? 130);
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * Makes `litecd` and `litectl` as one file that needs neither Node nor a folder beside it, into dist/single/SYSTEM:
- * `npm run single-file -- linux-x64 darwin-arm64`, or for this machine if no system is named. Beside them, packages.json lists what is inside.
+ * Builds the standalone binary, which contains `litecd` and `litectl` and does not need Node, into dist/single/SYSTEM. Usage: `npm run
+ * standalone -- linux-x64 darwin-arm64`; the default is the current platform. Also writes packages.json, which lists the bundled packages.
  */
 import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -15,7 +15,7 @@ const folder = "scripts/single-file";
 const out = "dist/single";
 const { "better-sqlite3": sqliteVersion } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies;
 
-/** By the names of better-sqlite3: what npm calls the system, and the package with Bun for it. */
+/** Target platforms, keyed by better-sqlite3's platform name: npm's platform fields and the suffix of the Bun package. */
 const systems = {
   "linux-x64": { os: "linux", cpu: "x64", runtime: "linux-x64" },
   "linux-arm64": { os: "linux", cpu: "arm64", runtime: "linux-aarch64" },
@@ -35,9 +35,9 @@ const entryPoints = {
   ...Object.fromEntries(threads.map((name) => [name, `src/server/workers/${name}.ts`])),
 };
 
-/** Packages that the sources load when they need them have to be in the file, too. */
+/** Rewrites runtime `createRequire` loads so that lazily loaded packages are bundled too. */
 const packagesInside = {
-  name: "packages inside",
+  name: "embed-packages",
   setup({ onLoad, onResolve }) {
     onResolve({ filter: /^\.\.\/cli\/main\.js$/ }, () => ({ path: "./cli/main.cjs", external: true }));
     onLoad({ filter: /\/src\/server\/.*\.ts$/ }, async ({ path }) => {
@@ -49,7 +49,7 @@ const packagesInside = {
           'createRequire(import.meta.url).resolve("bcryptjs")',
           'require("node:url").fileURLToPath(new URL("./bcryptjs.js", import.meta.url))',
         )
-        // Its native part is for Bun to take in, which only looks behind an entry.
+        // Bun must embed the native addon, and it only follows imports from entry points, so load SQLite through sqlite.js.
         .replace('load("better-sqlite3/package.json")', `{ version: "${sqliteVersion}" }`)
         .replace('load("better-sqlite3")', 'createRequire(import.meta.url)("./sqlite.js").default')
         .replace(/createRequire\(import\.meta\.url\)\((?="\w)|\bload\((?=")/g, "require(");
@@ -58,17 +58,17 @@ const packagesInside = {
   },
 };
 
-/** Packages that look for files beside them find none. Otherwise the folder of the build would be in the file. */
+/** Placeholder paths, which keep the build directory out of the binary. Packages find no files relative to them. */
 const nowhere = { __dirname: '"/"', __filename: '"/"' };
 
-/** The program's own file: what is asked for beside it is inside. */
+/** Resolves `import.meta` paths to the binary's entry point, so that relative lookups find the embedded files. */
 const place = { "import.meta.dirname": "Bun.main", "import.meta.url": "Bun.main", ...nowhere };
 
 const own = `${process.platform}-${process.arch}`;
 const asked = process.argv.slice(2);
 for (const system of asked.length === 0 ? [own] : asked) {
   if (!Object.hasOwn(systems, system)) {
-    console.error(`single-file: ${system} is none of ${Object.keys(systems).join(", ")}`);
+    console.error(`standalone: unknown platform ${system}: use one of ${Object.keys(systems).join(", ")}`);
     process.exit(2);
   }
 }
@@ -103,24 +103,24 @@ async function make(system) {
   await writeFile(join(code, "sqlite.js"), sqliteEntry(system, modules));
   const assets = ["package.json", "dist/console", "man"];
   for (const asset of assets) await cp(asset, join(code, asset), { recursive: true });
-  // Times of files go into the program, too, and it is to be the same whenever it is made.
+  // Bun embeds file timestamps, so reset them for a reproducible build.
   for (const path of await readdir(code, { recursive: true })) await utimes(join(code, path), 0, 0);
   const [bun, outfile] = [runtime, join(directory, "litecd")].map((path) => resolve(path));
   execFileSync(
     resolve(builder),
     [
       ...["build", "--compile", `--target=bun-${systems[system].runtime}`, "--format=esm", "--trim", "--splitting"],
-      // Machine code starts and runs faster, and is made for this system alone.
+      // Ahead-of-time machine code starts and runs faster, but can only be generated for the current platform.
       system === own ? "--aot" : "--bytecode",
-      // What lies in the working directory is no business of a program.
+      // The binary must not load .env or bunfig.toml from the user's working directory.
       ...["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"],
-      // Never used: the client's other transport, and the prompt that opens an editor.
+      // Never used: the grpc-js transport and the editor prompt.
       ...["--external", "@grpc/grpc-js", "--external", "@inquirer/external-editor"],
       ...["--compile-executable-path", bun, "--outfile", outfile],
       ...["package.json", "dist", "man"].flatMap((asset) => ["--asset", asset]),
       ...[...Object.keys(entryPoints), "sqlite"].map((name) => `./${name}.js`),
     ],
-    // Where a file lies here decides where it lies inside. Warnings are about what is never called.
+    // Paths relative to `cwd` become the paths inside the binary. Warnings are hidden because they concern unused code.
     { cwd: code, stdio: ["ignore", "ignore", "pipe"] },
   );
   await rm(code, { recursive: true });
@@ -140,7 +140,7 @@ async function make(system) {
   await writeFile(join(directory, "packages.json"), `${JSON.stringify([...inside].toSorted(), undefined, 2)}\n`);
 }
 
-/** The module that servers load SQLite from. Only Bun can take native files in, and it only looks behind imports with names. */
+/** Returns the source of the module that loads SQLite. Only Bun can embed native addons, and it only follows static imports. */
 function sqliteEntry(system, modules) {
   const sqlite = resolve(modules, "better-sqlite3");
   const spare = addonWithLibrary(system, resolve(modules));
@@ -163,7 +163,7 @@ function sqliteEntry(system, modules) {
   `;
 }
 
-/** The path of Bun for a system, which npm installs if it is not there, or the list of packages has changed. */
+/** Returns the path of Bun for a platform. Installs Bun with npm if it is missing or the lock file has changed. */
 function runtimeFor(system) {
   const { os, cpu, libc, runtime } = systems[system];
   const prefix = join("dist/runtimes", system);

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** `npm start`: runs the server of this clone with the given flags, after printing how to use it. */
+/** `npm start`: prints a usage hint, then runs this clone's server with the given flags. */
 import { fileURLToPath } from "node:url";
 
 const flags = process.argv.slice(2);

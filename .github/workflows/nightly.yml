@@ -1,4 +1,4 @@
-# The parts of .ci/nightly, as parallel jobs.
+# Runs the parts of .ci/nightly as parallel jobs.
 name: Nightly
 on:
   schedule:
@@ -30,14 +30,14 @@ jobs:
     container: node:24-bookworm
     timeout-minutes: 90
     env:
-      # The clone belongs to another user than the container's.
+      # The checkout is not owned by the container's user.
       GIT_CONFIG_COUNT: 1
       GIT_CONFIG_KEY_0: safe.directory
       GIT_CONFIG_VALUE_0: "*"
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
-          # Released versions are built from the history.
+          # Tests build earlier releases from the git history.
           fetch-depth: 0
           persist-credentials: false
       - run: npm run nightly -- ${{ matrix.part }}

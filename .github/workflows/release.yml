@@ -1,4 +1,4 @@
-# Makes the files of a release, to be looked at and published by a person: CONTRIBUTING.md says how.
+# Builds the release artifacts. A maintainer reviews and publishes them, as described in CONTRIBUTING.md.
 name: Release
 on: workflow_dispatch
 permissions:
@@ -10,14 +10,14 @@ jobs:
     container: node:24-bookworm
     timeout-minutes: 60
     env:
-      # The clone belongs to another user than the container's.
+      # The checkout is not owned by the container's user.
       GIT_CONFIG_COUNT: 1
       GIT_CONFIG_KEY_0: safe.directory
       GIT_CONFIG_VALUE_0: "*"
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
-          # With the tags, which say what is released.
+          # Fetch the tags, to check that this version is not already released.
           fetch-depth: 0
           persist-credentials: false
       - run: .ci/programs release

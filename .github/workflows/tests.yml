@@ -1,4 +1,4 @@
-# The checks and suites of .ci/run, as parallel jobs. The recorded transcripts are not in the repository.
+# Runs the checks and suites of .ci/run as parallel jobs. The recorded transcripts are not in the repository.
 name: Tests
 on:
   push:
@@ -33,23 +33,23 @@ jobs:
           - chaos
           - simulator
     runs-on: ${{ matrix.machine }}
-    # Debian has the programs that tests need.
+    # The tests need programs from Debian packages.
     container: node:24-bookworm
     timeout-minutes: 30
     env:
-      # The clone belongs to another user than the container's.
+      # The checkout is not owned by the container's user.
       GIT_CONFIG_COUNT: 1
       GIT_CONFIG_KEY_0: safe.directory
       GIT_CONFIG_VALUE_0: "*"
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
-          # Released versions are built from the history.
+          # Tests build earlier releases from the git history.
           fetch-depth: 0
           persist-credentials: false
       - run: .ci/run ${{ matrix.suite }}
 
-  # The tests need Linux. Other systems run the demo, in which three members survive the loss of one.
+  # The tests need Linux. Other systems run the demo, in which a three-member cluster survives the loss of its leader.
   demonstration:
     strategy:
       fail-fast: false

@@ -1,13 +1,13 @@
-/** The pages of the reference, in the order of its index, and the declarations that are on each. */
+/** The pages of the API reference in index order, and the rules that assign declarations to them. */
 
 const isAuth = /^(?:Auth|User|Role|Permission)/;
 const isClient = /^EtcdClient$/;
-/** What a client's options consist of, and others know, too. */
+/** Types used by the client options but declared in other files. */
 const isOption = /^(?:Bytes|TlsOptions|Pem|GrpcInterceptor|LogEntry)$/;
 
-/** Of the main entry, a page has the declarations of some files: all, or those whose names fit. */
+/** Pages for the main entry point. Each rule selects a source file and, optionally, filters its declarations by name. */
 const subjects = [
-  subject("client", "The client", "Make a client, see what it is connected to, and close it.", {
+  subject("client", "Client", "Create a client, inspect its connections and close it.", {
     first: ["createClient", "EtcdClient"],
     rules: [
       [/client\/(?:client|cluster|env|status-events)\.ts$/],
@@ -15,49 +15,49 @@ const subjects = [
       [/client\/client-types\.ts$/, isClient],
     ],
   }),
-  subject("options", "Options", "What a client takes, and what every call takes.", {
+  subject("options", "Options", "Client options and per-call options.", {
     first: ["ClientOptions", "CallOptions"],
     rules: [[/client\/(?:calls\/)?options\.ts$/], [/client\/(?:bytes|transport\/transport)\.ts$/, isOption]],
   }),
-  subject("keys", "Keys and values", "Reading and writing, and how values become bytes.", {
+  subject("keys", "Keys and values", "Reading and writing keys, and encoding values.", {
     first: ["Kv"],
     rules: [
       [/client\/(?:bytes|codecs|convert|json-form|key-value|ranges|read-write-types)\.ts$/],
       [/client\/client-types\.ts$/, (name) => !isClient.test(name)],
     ],
   }),
-  subject("transactions", "Transactions", "Guards and operations that are done together: `client.txn`.", {
+  subject("transactions", "Transactions", "Atomic compares and operations: `client.txn`.", {
     rules: [[/client\/txn(?:-types)?\.ts$/]],
   }),
-  subject("watches", "Watches", "What changes, as it changes: `client.watch`, `client.follow`, `client.history`.", {
+  subject("watches", "Watches", "Streams of key changes: `client.watch`, `client.follow`, `client.history`.", {
     first: ["Watch"],
     rules: [[/client\/watch\/types\.ts$/]],
   }),
-  subject("leases", "Leases", "Keys that end with the process that wrote them: `client.leases`.", {
+  subject("leases", "Leases", "Keys that expire unless their lease is renewed: `client.leases`.", {
     first: ["Leases", "Lease"],
     rules: [[/client\/lease\//]],
   }),
-  subject("errors", "Errors", "What a call rejects with, and the names that an error's `code` may have.", {
+  subject("errors", "Errors", "Error classes and the possible values of an error's `code`.", {
     rules: [[/client\/errors\.ts$/], [/proto\/status\.ts$/]],
   }),
-  subject("auth", "Users and roles", "Who may do what: `client.auth`.", {
+  subject("auth", "Users and roles", "Authentication and permissions: `client.auth`.", {
     first: ["AuthAdmin"],
     rules: [[/client\/admin-types\.ts$/, isAuth]],
   }),
-  subject("cluster", "Members and maintenance", "Running a cluster: `client.cluster` and `client.maintenance`.", {
+  subject("cluster", "Members and maintenance", "Cluster administration: `client.cluster` and `client.maintenance`.", {
     first: ["Cluster", "Maintenance"],
     rules: [[/client\/admin-types\.ts$/, (name) => !isAuth.test(name)]],
   }),
-  subject("diagnostics", "Diagnostics", "What the client does, told on channels of `node:diagnostics_channel`.", {
+  subject("diagnostics", "Diagnostics", "Client events published through `node:diagnostics_channel`.", {
     rules: [[/client\/diagnostics\.ts$/]],
   }),
   subject(
     "raw",
-    "The raw client",
-    "etcd's own requests and responses: `client.raw`. Their types are in `litecd/proto`.",
+    "Raw client",
+    "Direct access to etcd's gRPC API: `client.raw`. The message types are in `litecd/proto`.",
     { first: ["RawClient"], rules: [[/client\/raw-types\.ts$/]] },
   ),
-  subject("transport", "Transports", "For those who make connections in another way than the client does.", {
+  subject("transport", "Transports", "Interfaces for implementing a custom transport.", {
     first: ["Transport"],
     rules: [[/client\/transport\/transport\.ts$/]],
   }),
@@ -66,19 +66,19 @@ const subjects = [
 export const pages = [
   ...subjects,
   entry("concurrency", "Locks, elections, STM", "Coordination between processes."),
-  entry("cache", "Caches", "A copy of a range in memory, which follows the server."),
-  entry("mirror", "Mirrors", "Copies a range to another place, and keeps the copy true."),
-  entry("discovery", "Services", "Services that say where they are, and clients that find them."),
-  entry("otel", "OpenTelemetry", "Spans and metrics of all clients of the process. Needs `@opentelemetry/api`."),
-  entry("testing", "Servers for tests", "Members in the test's process, or an etcd that runs already."),
-  entry("server", "A server inside a program", "Starts a member in this process."),
+  entry("cache", "Caches", "An in-memory copy of a key range, kept up to date by a watch."),
+  entry("mirror", "Mirrors", "Copy a key range to another destination and keep it in sync."),
+  entry("discovery", "Services", "Service registration and discovery."),
+  entry("otel", "OpenTelemetry", "Spans and metrics for all clients in the process. Requires `@opentelemetry/api`."),
+  entry("testing", "Test servers", "Run members inside the test process, or use an existing etcd."),
+  entry("server", "Embedded server", "Start a member in the current process."),
 ];
 
-/** The page of a declaration, which comes from the source of an entry. */
+/** Returns the page that a declaration belongs on. Throws if no rule matches. */
 export function pageOf({ module, file, name }) {
   const found = pages.find((page) => page.takes({ module, file, name }));
   if (found !== undefined) return found;
-  throw new Error(`${name} of ${file} is on no page of the reference: give it one in docs/generator/pages.mjs`);
+  throw new Error(`${name} in ${file} is not assigned to a reference page: add a rule to docs/generator/pages.mjs`);
 }
 
 function fits(rule, name) {
@@ -91,7 +91,7 @@ function subject(name, title, about, { first = [], rules }) {
   return { name, title, about, module: "litecd", first, takes };
 }
 
-/** A page for all of an entry. */
+/** Returns a page that covers a whole entry point. */
 function entry(name, title, about) {
   const module = `litecd/${name}`;
   return { name, title, about, module, first: [], takes: (from) => from.module === module };

@@ -1,6 +1,6 @@
 /**
- * A plugin of typedoc that writes the reference: a page for each subject, made to be read as text, too. Types that are needed and not
- * exported are in it; etcd's own messages, which are generated, are not.
+ * A typedoc plugin that writes the API reference: one Markdown page per topic, also readable as plain text. It includes types that are
+ * referenced but not exported, and omits the generated etcd messages.
  */
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,10 +8,10 @@ import { Converter, ReflectionKind, ReflectionType } from "typedoc";
 import { pageOf, pages } from "./pages.mjs";
 import { indexText, Page } from "./text.mjs";
 
-/** Called by typedoc. */
+/** Plugin entry point, called by typedoc. */
 export function load(app) {
   const exported = new Set();
-  // Before the plugin that adds what is needed and not exported.
+  // Run before the plugin that adds referenced but unexported types.
   const beforeOthers = 2e9;
   app.converter.on(
     Converter.EVENT_RESOLVE_BEGIN,
@@ -30,7 +30,7 @@ function declarationsOf(project) {
   return modules.flatMap((module) => (module.children ?? []).map((declaration) => ({ module, declaration })));
 }
 
-/** To typedoc, a message of which parts may be left out is a literal type with all its fields: its name says more. */
+/** Omits generated messages. typedoc expands a partial message into a literal type with every field; print its name instead. */
 function leaveOutMessages(converter) {
   const names = new WeakMap();
   const { convertSymbol } = converter;
@@ -50,7 +50,7 @@ function leaveOutMessages(converter) {
   };
 }
 
-/** Where a message, or a field of one, is declared. */
+/** Returns the declaration node if the symbol is a generated message or one of its fields. */
 function messageNode(symbol) {
   const node = symbol?.declarations?.[0];
   return node?.getSourceFile().fileName.includes("/proto/gen/") ? node : undefined;

@@ -1,4 +1,4 @@
-/** Writes declarations as Markdown that can be read as text: a heading, what TypeScript says, what the comment says, members. */
+/** Renders declarations as Markdown that is readable as plain text: heading, signature, doc comment and members. */
 import { makeRecursiveVisitor, ReflectionKind } from "typedoc";
 
 const lineMax = 100;
@@ -10,8 +10,8 @@ function rankByKind(declaration) {
 }
 
 /**
- * One page, and where each of its headings is. `declarations` come in the order of the source. Of them, `first` come first, then
- * functions, then what has methods; what cannot be imported comes last.
+ * One reference page and the anchors of its headings. `declarations` arrive in source order and are sorted: the names in `first`,
+ * functions, types with methods, other types, and finally unexported types.
  */
 export class Page {
   constructor({ name, title, about, module, first }, declarations, isExported) {
@@ -29,12 +29,12 @@ export class Page {
     }
   }
 
-  /** Each heading's declaration, and its address. */
+  /** Returns a [declaration, URL] pair for each heading. */
   addresses() {
     return [...this.anchors].map(([declaration, anchor]) => [declaration, `${this.file}#${anchor}`]);
   }
 
-  /** `addressOf` knows the addresses of declarations on any page; undefined for what is on none. */
+  /** Renders the page. `addressOf` returns the URL of a declaration on any page, or undefined if it has none. */
   text(addressOf) {
     const links = new Links((one) => addressOf(one)?.replace(this.file, ""));
     const sections = this.declarations.flatMap((one) => this.section(one, links));
@@ -57,25 +57,25 @@ export class Page {
   }
 }
 
-/** As GitHub makes it of a heading. */
+/** Returns the anchor that GitHub generates for a heading. */
 function anchorOf(heading) {
   const kept = heading.toLowerCase().replace(/[^\w -]/g, "");
   return kept.replaceAll(" ", "-");
 }
 
-/** Links whose addresses stand at the end of the page, so that the text can be read. */
+/** Reference-style links. The URLs go at the end of the page to keep the text readable. */
 class Links {
   constructor(addressOf) {
     this.addressOf = addressOf;
     this.addresses = new Map();
   }
 
-  /** Undefined for what has no address. */
+  /** Returns a link to the declaration, or undefined if it has no URL. */
   to(declaration) {
     const { name } = declaration;
     const address = this.addressOf(declaration);
     if (address === undefined) return undefined;
-    // To Markdown, `[op]` and `[Op]` are the same.
+    // Markdown link labels are case-insensitive: `[op]` and `[Op]` are the same.
     const label = name.toLowerCase();
     const known = this.addresses.get(label) ?? { name, address };
     this.addresses.set(label, known);
@@ -87,7 +87,7 @@ class Links {
   }
 }
 
-/** The way in: every page, with what can be imported of it. */
+/** Renders the index, which lists every page and its exports. */
 export function indexText(pages, addressOf) {
   const links = new Links(addressOf);
   const lines = pages.map(({ title, file, about, module, declarations, isExported }) => {
@@ -96,18 +96,18 @@ export function indexText(pages, addressOf) {
   });
   const start = [
     "# API reference",
-    "All that can be imported, by subject. Besides, `litecd/proto` has etcd's messages and services.",
+    "All exports, by topic. In addition, `litecd/proto` exports etcd's messages and services.",
   ];
   return `${[...start, ...lines, links.text()].join("\n\n")}\n`;
 }
 
-/** For what no page's entry exports. */
+/** Returns the note for a declaration that the page's entry point does not export. */
 function originOf({ sources }) {
   const isEtcds = sources?.[0]?.fullFileName.includes("/proto/") === true;
-  return isEtcds ? "Exported by `litecd/proto`." : "It cannot be imported by name.";
+  return isEtcds ? "Exported by `litecd/proto`." : "Not exported by name.";
 }
 
-/** Code and comment; once for each overload. */
+/** Renders the signature and doc comment, once per overload. */
 function described(declaration) {
   const signatures = signaturesOf(declaration);
   if (signatures.length === 0) {
@@ -128,7 +128,7 @@ function headingOf(reflection) {
   return `${owner.name}.${reflection.name}()`;
 }
 
-/** Of an interface, a class, or an object of functions. What another interface on these pages has is not repeated. */
+/** Returns the members of an interface, class or object of functions, except those inherited from a documented interface. */
 function membersOf(declaration) {
   const literal = declaration.kindOf(ReflectionKind.Variable) ? declaration.type?.declaration : undefined;
   const owner = declaration.kindOf(withMembers) ? declaration : literal;
@@ -139,7 +139,7 @@ function isOwnMember(member) {
   return member.inheritedFrom === undefined || member.inheritedFrom.reflection === undefined;
 }
 
-/** The name of an error's class. */
+/** Whether the member only overrides an inherited one with a literal, like the `name` of an error class. */
 function speaksForItself(member) {
   return member.overwrites !== undefined && member.type?.type === "literal";
 }
@@ -152,14 +152,14 @@ function propertiesOf(declaration) {
   return membersOf(declaration).filter((member) => signaturesOf(member).length === 0);
 }
 
-/** Functions of an object are properties to typedoc. */
+/** Returns the call signatures. typedoc treats functions in an object literal as properties. */
 function signaturesOf(declaration) {
   if (declaration.signatures !== undefined) return declaration.signatures;
   const inObject = declaration.parent.kindOf(ReflectionKind.TypeLiteral) && declaration.parent.parent.kindOf(functions);
   return inObject ? (declaration.type?.declaration?.signatures ?? []) : [];
 }
 
-/** The declaration of what is no function, without its members; nothing if that leaves only a name. */
+/** Renders a non-function declaration without its members. Returns nothing if only the name would remain. */
 function declared(declaration) {
   const { name, type, typeParameters, extendedTypes } = declaration;
   const generic = name + parametersText(typeParameters);
@@ -192,7 +192,7 @@ function signatureText(signature, name) {
   const end = isNew ? "" : `: ${signature.type}`;
   const parameters = (signature.parameters ?? []).map(({ name: given, type, flags, defaultValue }) => {
     const optional = flags.isOptional || defaultValue !== undefined;
-    // A parameter that is taken apart at once has no name.
+    // A destructured parameter has no name.
     return `${given.replace(/^__.*/, "parts")}${optional ? "?" : ""}: ${type}`;
   });
   const line = `${start}(${parameters.join(", ")})${end}`;
@@ -207,18 +207,18 @@ function bullet(member, indent) {
   return `${indent}- ${text}${about === "" ? "" : `: ${about}`}${below.join("")}`;
 }
 
-/** The fields of etcd's messages have comments of their own. */
+/** Whether a literal type is a generated etcd message, whose field comments are omitted. */
 function isMessage({ declaration }) {
   return declaration.children?.[0]?.sources?.[0]?.fullFileName.includes("/proto/gen/") === true;
 }
 
-/** What is said of the members of literal types. */
+/** Renders the documented members of the literal types within a type. */
 function nested(type) {
   const parts = partsOf(type);
   return parts.length === 0 ? [] : [parts.map((part) => bullet(part, "")).join("\n")];
 }
 
-/** The members with comments of the literal types in a type, but not of those within them. */
+/** Returns the documented members of the literal types within a type, without descending into those members. */
 function partsOf(type) {
   const parts = [];
   const reflection = (literal) => {
@@ -239,11 +239,11 @@ function code(text) {
 }
 
 function block(text) {
-  // The parameter with which TypeScript tells kinds of memory apart says nothing here.
+  // The `<ArrayBufferLike>` type argument is noise in the reference.
   return `\`\`\`ts\n${text.replaceAll("<ArrayBufferLike>", "")}\n\`\`\``;
 }
 
-/** The declarations that a declaration's types refer to, in the order in which they appear. */
+/** Returns the declarations that a declaration's types refer to, in order of appearance. */
 function namedBy(declaration) {
   const found = new Set();
   const visitor = makeRecursiveVisitor({

@@ -1,6 +1,7 @@
 /**
- * The library once more, as CommonJS, for loaders that cannot require an ES module: jest's, and whatever transforms what it loads.
- * `require` reaches it through "#lib/…" in package.json, where Node's own takes the ES modules, so that a program has one copy.
+ * Builds a CommonJS copy of the library for loaders that cannot require an ES module, such as Jest and transpiling loaders. `require`
+ * resolves "#lib/…" in package.json to this copy. Node's own loader gets the ES modules instead, so an application loads the library only
+ * once.
  */
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
@@ -9,27 +10,27 @@ import { withoutDocComments } from "./doc-comments.mjs";
 
 const common = { platform: "node", target: "node20", minifySyntax: true, logLevel: "warning" };
 
-/** What files get that use it. */
+/** Definitions prepended to the output files that use them. */
 const helpers = {
-  // Threads and installed packages are looked for from where the ES modules lie: a thread is a program of its own, and runs those.
+  // Worker scripts and installed packages are resolved relative to the ES module build, which worker threads run.
   libraryPlace: `require("node:url").pathToFileURL(require("node:path").join(__dirname, "../lib/index.js")).href`,
-  // Jest gives each test file an Error of its own, which what Node throws is no instance of.
+  // Jest gives each test file its own `Error` class, so errors thrown by Node fail `instanceof Error`.
   isAnyError: `(value) => value instanceof Error || require("node:util").types.isNativeError(value)`,
 };
 
-/** Of `a?.b instanceof Error` and the like, what is asked about. */
+/** Matches expressions like `a?.b instanceof Error` and captures the left operand. */
 const anyError = /(?<![\w$]|(?<!\.\.)\.)((?:[\w$]+\??\.)*[\w$]+) instanceof Error\b/g;
 
 /**
- * Packages that have no CommonJS: a small one comes along, and an optional one is imported by Node itself, from a file that no other
- * loader has touched.
+ * Dependencies without a CommonJS build. The small one is bundled. The optional one is imported by Node's own loader, through a file that
+ * no other loader transforms.
  */
 const inside = "tinyqueue";
 const byNode = 'import("jose")';
 const importer = "import.cjs";
 const imported = `process.getBuiltinModule("node:module").createRequire(__filename)("./${importer}")("jose")`;
 
-/** Bundles entries, file by name, into OUTDIR/NAME.cjs and the files that they share. `external` and `inject` are esbuild's options. */
+/** Bundles `entryPoints` (name to source file) into OUTDIR/NAME.cjs plus shared chunks. `external` and `inject` go to esbuild. */
 export async function bundleCommonJs(outdir, entryPoints, { external, inject }) {
   await rm(outdir, { recursive: true, force: true });
   const { outputFiles } = await build({
@@ -38,7 +39,7 @@ export async function bundleCommonJs(outdir, entryPoints, { external, inject }) 
     outdir,
     outExtension: { ".js": ".cjs" },
     bundle: true,
-    splitting: true, // which esbuild has for ES modules only
+    splitting: true, // esbuild supports splitting only for ES modules
     format: "esm",
     write: false,
     inject,

@@ -1,6 +1,9 @@
-/** Unless it removes line breaks too, esbuild keeps the comments of class members. The declarations have them, and they are 4 % of the package. */
+/**
+ * Strips the doc comments of class members, which esbuild keeps unless it minifies whitespace. They make up 4% of the package and are
+ * already in the type declarations.
+ */
 
-/** esbuild prints such a comment on lines of its own. */
+/** esbuild always prints these comments on separate lines. */
 const docComment = /^ +\/\*\*(?:(?!\*\/)[^])*\*\/\n/gm;
 
 export function withoutDocComments(code) {

@@ -1,6 +1,6 @@
 /**
- * Lets a Node that is too old for the library say so, before it stumbles over what it lacks: the first module that each entry
- * imports looks at the version, and `require` of an entry gets a file that looks by itself, since such a Node requires no ES module.
+ * Makes the library throw a clear error on an unsupported Node version. Each ES module entry point imports the version check first. Each
+ * CommonJS entry point inlines the check, because those Node versions cannot require an ES module.
  */
 import { writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
@@ -13,10 +13,10 @@ const problem = nodeProblem(process.versions.node);
 if (problem !== undefined) throw new Error(problem);
 `;
 
-/** Options of esbuild. */
+/** esbuild options that import the version check. */
 export const forOldNode = { banner: { js: 'import "./node-version.js";' } };
 
-/** Writes the check beside what was bundled, and for each entry its face for `require`. `sources` are the entries' files. */
+/** Writes the version check and a CommonJS wrapper per entry point to `outdir`. `sources` maps entry names to source files. */
 export async function finishForOldNode(outdir, sources) {
   await writeFile(join(outdir, "node-version.js"), check);
   const faces = Object.entries(sources).flatMap(([entry, source]) => {

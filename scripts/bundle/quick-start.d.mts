@@ -1,4 +1,4 @@
-/** What tests call of the bundler. */
+/** Type declarations for the bundler function that tests call. */
 
-/** Bundles entries, file by name, into OUTDIR/NAME.cjs and the files that they share. */
+/** Bundles `entryPoints` (name to source file) into OUTDIR/NAME.cjs plus shared chunks. */
 export function bundleQuickStart(outdir: string, entryPoints: Readonly<Record<string, string>>): Promise<void>;

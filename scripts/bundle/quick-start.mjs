@@ -1,12 +1,12 @@
 /**
- * How `litectl` is bundled, most of whose commands take less time than their own start: in few files, for Node's older
- * loader, and so that a module runs, or is read at all, when something of it is used.
+ * Bundles `litectl` for fast startup, which dominates the run time of most commands. The output is a few CommonJS files in which each
+ * module is read and evaluated only on first use.
  */
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { build, transform } from "esbuild";
 
-/** What keeps a file of its own: it is large, or brings what is large, and is not for every command. */
+/** Modules that stay in separate chunks: they are large or have large dependencies, and only some commands need them. */
 const apart = new RegExp(
   [
     "^(?:inquirer|yaml)$",
@@ -17,12 +17,12 @@ const apart = new RegExp(
   ].join("|"),
 );
 
-/** What `import.meta` has of a file's place, in CommonJS. */
+/** CommonJS replacements for the path properties of `import.meta`. */
 const ownPlace = { "import.meta.dirname": "__dirname", "import.meta.url": "__filename" };
 
 /**
- * Bundles entries, file by name, into OUTDIR/NAME.cjs and the files that they share. With `more`, which has further plugins and other
- * expressions for the place, no installed package is needed.
+ * Bundles `entryPoints` (name to source file) into OUTDIR/NAME.cjs plus shared chunks. `more` supplies extra plugins and different
+ * `import.meta` replacements, and makes the bundle independent of installed packages.
  */
 export async function bundleQuickStart(outdir, entryPoints, more) {
   await rm(outdir, { recursive: true, force: true });
@@ -31,15 +31,15 @@ export async function bundleQuickStart(outdir, entryPoints, more) {
     outdir,
     outExtension: { ".js": ".cjs" },
     bundle: true,
-    splitting: true, // which esbuild has for ES modules only
+    splitting: true, // esbuild supports splitting only for ES modules
     format: "esm",
     platform: "node",
     target: "node20",
     logLevel: "warning",
     write: false,
-    // Native, or never used: the client's other transport, and the prompt that opens an editor.
+    // The native addon, and two packages that litectl never uses: the grpc-js transport and the editor prompt.
     external: ["better-sqlite3", "@grpc/grpc-js", "@inquirer/external-editor"],
-    // ES modules have no `require`, which what is CommonJS calls; in the end all of it is.
+    // The plugins add `require` calls to ES modules. That works because all output is converted to CommonJS below.
     plugins: [...(more?.plugins ?? []), smallTogether, neededParts(more !== undefined), requiredWhenUsed],
     metafile: true,
   });
@@ -53,13 +53,13 @@ export async function bundleQuickStart(outdir, entryPoints, more) {
   return metafile;
 }
 
-/** Shared files up to this size, in characters, become one: each file takes time to find and open, and most commands need most of them. */
+/** Shared chunks up to this many characters are merged: each file takes time to open, and most commands need most of them. */
 const smallMax = 3_000;
 
 const chunksIn = (code) => Array.from(code.matchAll(/"\.\/(chunk-\w+\.cjs)"/g), ([, name]) => name);
 
 function withSmallTogether(files) {
-  // What an entry begins with is all that its shortest answers take.
+  // Do not merge the chunks that an entry point loads at startup: the fastest commands need nothing else.
   const first = new Set(files.flatMap(({ name, code }) => (/-[A-Z\d]{8}\./.test(name) ? [] : chunksIn(code))));
   for (const name of first) for (const next of chunksIn(files.find((file) => file.name === name).code)) first.add(next);
   const isSmall = ({ name, code }) => name.startsWith("chunk-") && code.length <= smallMax && !first.has(name);
@@ -92,7 +92,7 @@ module.exports = load;
 
 const common = { platform: "node", target: "node20", logLevel: "warning" };
 
-/** Node's older loader takes a quarter of the time per file, and leaves it to us when a file is needed. */
+/** Converts a chunk to CommonJS, whose loader takes a quarter of the time per file and allows lazy loading. */
 async function commonJs(code, place) {
   const { code: converted } = await transform(code, {
     ...common,
@@ -104,9 +104,9 @@ async function commonJs(code, place) {
   return minified.code;
 }
 
-/** Commands and printers are imported when they are called. They are small, so they are read at once, and run when called. */
+/** Commands and printers are imported dynamically. They are small, so bundle them together and only defer their evaluation. */
 const smallTogether = {
-  name: "small together",
+  name: "inline-small-imports",
   setup({ onLoad }) {
     onLoad({ filter: /\/src\/(?:cli|explore)\/.*\.ts$/ }, async ({ path }) => {
       const source = await readFile(path, "utf8");
@@ -119,16 +119,16 @@ const smallTogether = {
 };
 
 /**
- * Of oclif, commands need the class of a command and its configuration. The rest (parsing, plugins, help) is read from the
- * installed package, should anything ask for it.
+ * The oclif modules that commands need: the command class and its configuration. The rest (parsing, plugins, help) is loaded from the
+ * installed package on demand.
  */
 const neededOfOclif = new Set(["command.js", "cache.js", "config/index.js", "config/config.js", "config/util.js"]);
 
-/** oclif's debug log brings a package and Node's terminals with it, in the constructor of every command; it stays off. */
+/** Stub for oclif's debug logger, which would load another package and `node:tty` in every command's constructor. */
 const noLog = { contents: "exports.makeDebug = () => Object.assign(() => {}, { enabled: false });" };
 
 const neededParts = (whole) => ({
-  name: "needed parts",
+  name: "trim-oclif",
   setup({ onResolve, onLoad, resolve }) {
     onResolve({ filter: /^(?:\.|ejs$)/ }, async ({ path, importer, pluginData, ...rest }) => {
       if (pluginData === "asked" || !importer.includes("node_modules/@oclif/core/")) return undefined;
@@ -151,7 +151,7 @@ const neededParts = (whole) => ({
 const compiledPackage = /node_modules\/@oclif\/core\/.*\.js$/;
 
 const requiredWhenUsed = {
-  name: "required when used",
+  name: "lazy-require",
   setup({ onLoad }) {
     onLoad({ filter: compiledPackage }, async ({ path }) => ({
       contents: lazily(await readFile(path, "utf8")),
@@ -162,8 +162,8 @@ const requiredWhenUsed = {
 };
 
 /**
- * `const name_1 = require("x")` loads x at once; after this, the first use of `name_1` does. Such names are made by
- * compilers (TypeScript's channel_1, esbuild's import_node_fs), so wherever else one stands it is a use.
+ * Rewrites `const name_1 = require("x")` so that x is loaded on the first use of `name_1`. These names are generated by compilers
+ * (TypeScript's `channel_1`, esbuild's `import_node_fs`), so every other occurrence is a use of the module.
  */
 function lazily(source) {
   const names = [];

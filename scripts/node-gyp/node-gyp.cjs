@@ -1,16 +1,16 @@
 #!/usr/bin/env node
 /**
- * Stands before npm's own node-gyp when packages of this checkout are installed. To install litecd from git, npm makes a clone, installs
- * there what `prepare` needs, packs the package and throws the clone away: to compile SQLite there would take a minute for nothing.
- * npm names the repositories that it prepares in a variable for itself; without that, SQLite would only be compiled twice.
+ * A wrapper around npm's node-gyp for installs in this checkout. To install litecd from git, npm clones it, installs the dependencies for
+ * `prepare`, packs the package and deletes the clone. Compiling SQLite in that clone would waste a minute. The clone is detected by an
+ * internal npm variable; if npm drops the variable, SQLite is merely compiled twice.
  */
 const { spawnSync } = require("node:child_process");
 
 const { _PACOTE_NO_PREPARE_: prepared = "", npm_config_node_gyp: nodeGyp } = process.env;
 if (prepared !== "") {
-  console.log("Nothing is compiled in a clone that is only packed");
+  console.log("Skipping native compilation in npm's temporary clone");
 } else if (nodeGyp === undefined) {
-  console.error("This node-gyp is for npm's install scripts: npm rebuild");
+  console.error("This node-gyp wrapper only works in npm install scripts: run npm rebuild");
   process.exitCode = 1;
 } else {
   const { status, error } = spawnSync(process.execPath, [nodeGyp, ...process.argv.slice(2)], { stdio: "inherit" });

@@ -1,4 +1,4 @@
-/** What people download who have no Debian: both programs, their licences and deploy/, to be unpacked anywhere. */
+/** Builds the release tarball for systems without Debian packages: both programs, their licences and deploy/. */
 import { execFile } from "node:child_process";
 import { copyFile, cp, link, mkdir, writeFile } from "node:fs/promises";
 import { extname, join } from "node:path";
@@ -7,8 +7,8 @@ import { promisify } from "node:util";
 const run = promisify(execFile);
 
 /**
- * Writes NAME.tar.gz, with a folder of that name inside, into `out`: the same bytes each time for a `time` in seconds. `litectl` is a
- * second name of the file `litecd`, which every system can unpack. `work` is a folder for what is to be packed.
+ * Writes NAME.tar.gz, with a top-level folder NAME, into `out`. The output is reproducible for a given `time` (Unix seconds). `litectl` is
+ * a hard link to `litecd`, which every system can unpack. `work` is the staging directory.
  */
 export async function archive({ name, program, licences, time, work, out }) {
   const folder = join(work, name);

@@ -1,10 +1,10 @@
-/** The list of what is inside the files of a release, for those who look up faults and licences by it: CycloneDX, in JSON. */
+/** Builds the release's software bill of materials (SBOM) in CycloneDX JSON, for vulnerability and licence scanners. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
 /**
- * The packages in some folders, and what they bring along. `npm sbom` lists what is installed instead, under another id each time.
- * The lock file that npm installed them by has their checksums.
+ * Returns the SBOM for the packages in `folders` and the libraries they embed. Checksums come from the lock files. `npm sbom` is
+ * unsuitable: it lists everything installed and generates a new ID on each run.
  */
 export function contentsOf(version, folders) {
   const packages = new Map(folders.map(component).map((found) => [found.purl, found]));
@@ -22,7 +22,7 @@ export function contentsOf(version, folders) {
 const javaScriptCore = {
   type: "library",
   name: "JavaScriptCore",
-  description: "A part of Bun, which takes it from https://github.com/oven-sh/WebKit",
+  description: "Embedded in Bun, which builds it from https://github.com/oven-sh/WebKit",
   licenses: [{ license: { id: "LGPL-2.0-or-later" } }],
 };
 
@@ -38,7 +38,7 @@ function described(name, version, license) {
   return { "bom-ref": purl, name, version, purl, licenses };
 }
 
-/** Of the package as npm fetched it, in hexadecimal. */
+/** Returns the checksum of the package's npm tarball, in hexadecimal. */
 function checksumOf(folder) {
   const at = folder.indexOf("node_modules/");
   const { packages } = JSON.parse(readFileSync(join(folder.slice(0, at), "package-lock.json"), "utf8"));

@@ -1,4 +1,4 @@
-/** The Debian package: the program, its service, manual pages, completions, a sample config and the monitoring files. */
+/** Builds the Debian package: binary, systemd unit, man pages, shell completions, sample config and monitoring files. */
 import { execFile } from "node:child_process";
 import { copyFile, mkdir, readdir, readFile, stat, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 const run = promisify(execFile);
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
-/** By their places in the package. */
+/** Source files, keyed by their path in the package. */
 const files = {
   "DEBIAN/postinst": "scripts/release/debian/postinst",
   "DEBIAN/prerm": "scripts/release/debian/prerm",
@@ -27,21 +27,21 @@ const completions = {
 };
 
 const copyright = `litecd is Copyright (c) its authors, and licensed under the Apache License, Version 2.0, which Debian has in
-/usr/share/common-licenses/Apache-2.0. What it has inside:
+/usr/share/common-licenses/Apache-2.0. It includes the following third-party software:
 
 `;
 
-/** Debian policy requires a reference instead of this text. The notices around it, which name the copyright holders, stay. */
+/** Debian policy requires a reference in place of this text. The surrounding copyright notices are kept. */
 const apacheTerms =
   /Apache License\s+Version 2\.0, January 2004[^]*?such warranty or additional liability\.(?:\s+END OF TERMS AND CONDITIONS)?/g;
 const apacheReference = "Apache License, Version 2.0: see /usr/share/common-licenses/Apache-2.0";
 
 /**
- * Writes litecd_VERSION_ARCHITECTURE.deb into `out`: the same bytes each time for a `time` in seconds. `work` is an empty folder for what
- * is to be packed. The clone must be built, since `litectl` writes the completions. `email` is the maintainers' address.
+ * Writes litecd_VERSION_ARCHITECTURE.deb into `out`. The output is reproducible for a given `time` (Unix seconds). `work` is an empty
+ * staging directory and `email` is the maintainer address. Requires a built clone, because `litectl` generates the completions.
  */
 export async function debianPackage({ version, architecture, program, licences, email, time, work, out }) {
-  // A "-" would begin the revision of a package, and "~" sorts before the end: 1.1.0~rc.1 comes before 1.1.0.
+  // In Debian versions, "-" starts the package revision, while "~" marks a prerelease: 1.1.0~rc.1 sorts before 1.1.0.
   const called = version.replace("-", "~");
   const maintainer = `litecd maintainers <${email}>`;
   const add = async (place, from) => {
@@ -71,19 +71,22 @@ export async function debianPackage({ version, architecture, program, licences, 
   await run("chmod", ["--recursive", "u=rwX,go=rX", work]);
   await run("find", [work, "-exec", "touch", "--no-dereference", `--date=@${time}`, "{}", "+"]);
   const file = join(out, `litecd_${called}_${architecture}.deb`);
-  // The lowest level takes a seventh of the time of the usual one, and makes a tenth more.
+  // xz level 1 is seven times faster than the default level, and its output is 10% larger.
   await run("dpkg-deb", ["--root-owner-group", "-Zxz", "-z1", "--build", work, file], {
     env: { ...process.env, SOURCE_DATE_EPOCH: `${time}` },
   });
 }
 
-/** A config file replaces the unit's ETCD_DATA_DIR. Without this line, a member that switches to the file would start an empty store. */
+/**
+ * Sets data-dir, because a config file overrides the unit's ETCD_DATA_DIR. Otherwise a member that switches to the file would start with an
+ * empty store.
+ */
 async function sampleConfig() {
   const text = await readFile(join(root, "deploy/litecd.conf.yml"), "utf8");
   return text.replace(/^#data-dir: "[^"]*"/m, 'data-dir: "/var/lib/litecd"');
 }
 
-/** In the format of deb-changelog(5). */
+/** Returns a changelog in deb-changelog(5) format. */
 function changelog({ version, maintainer, time }) {
   const date = new Date(Number(time) * 1000).toUTCString().replace("GMT", "+0000");
   return `litecd (${version}) stable; urgency=medium

@@ -1,12 +1,12 @@
-/** The licences of packages that a program has inside: most ask that their text goes with every copy. */
+/** Collects the licence texts of bundled packages. Most licences require their text to accompany every copy. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 const named = /^(?:licen[cs]e|copying|notice)(?:[.-][\w.-]+)?$/i;
-/** Of packages that bring no text, by how their names begin. */
+/** Licence files for packages that ship without one, keyed by package name prefix. */
 const texts = { "@bufbuild/protobuf": "protobuf.txt", "@oven/bun-": "bun.txt" };
 
-/** One text for the packages in some folders. Throws if one of them has no licence. */
+/** Returns the concatenated licences of the packages in `folders`. Throws if a package has no licence text. */
 export function licencesOf(folders) {
   return `${folders.map((folder) => section(folder)).join(`\n${"=".repeat(80)}\n\n`)}`;
 }
@@ -19,7 +19,7 @@ function section(folder) {
   if (files.length === 0 && own !== undefined) files.push(new URL(`licences/${texts[own]}`, import.meta.url));
   if (files.length === 0) {
     throw new Error(
-      `${name} brings no licence text: put it into scripts/release/licences, and its name into licences.mjs`,
+      `${name} has no licence text: add the text to scripts/release/licences and list the package in licences.mjs`,
     );
   }
   const read = files.map((file) => readFileSync(file, "utf8").replaceAll("\r\n", "\n").trim());

@@ -1,6 +1,6 @@
-/** The notes of a release: its section of the changelog, without the heading. */
+/** Extracts release notes from the changelog: the version's section without its heading. */
 
-/** As GitHub shows them, where a line that ends is a new one. Undefined if the changelog has no such section, or nothing in it. */
+/** Returns the notes, or undefined if the section is missing or empty. Joins wrapped lines, since GitHub renders line breaks. */
 export function notesOf(changelog, version) {
   const section = changelog.split(/^## /m).find((text) => text.startsWith(`[${version}] - `));
   const notes = section?.slice(section.indexOf("\n")).trim();

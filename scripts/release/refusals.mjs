@@ -1,10 +1,10 @@
-/** Why a clone cannot be released as it is. */
+/** Preflight checks for a release: required tools, a clean working tree and consistent version numbers. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { notesOf } from "./notes.mjs";
 
-/** Where else the version of package.json stands. */
+/** Other files that must contain the version from package.json. */
 const places = {
   "package-lock.json": /"version": "(.+)"/,
   "src/base/versions.ts": /litecdVersion = "(.+)"/,
@@ -12,32 +12,32 @@ const places = {
   "deploy/kubernetes.yml": /image: litecd:(\S+)/,
 };
 
-/** Makers of Debian packages, and compilers for both processors. */
+/** The Debian package builder and the compilers for both architectures. */
 const programs = ["dpkg-deb", "x86_64-linux-gnu-g++", "aarch64-linux-gnu-g++"];
 
-/** What this machine lacks to make a release, and what helps; undefined if it has all. */
+/** Returns a message that lists the missing build tools and how to install them, or undefined if none are missing. */
 export function lack() {
   const missing = programs.filter((name) => spawnSync(name, ["--version"]).error !== undefined);
   if (missing.length === 0) return undefined;
-  return `${missing.join(", ")} missing: ".ci/programs release" installs it on Debian and Ubuntu`;
+  return `missing ${missing.join(", ")}: on Debian or Ubuntu, run ".ci/programs release"`;
 }
 
-/** What is wrong with the clone in a folder and what helps, or undefined if all is well. */
+/** Returns a message that explains why the clone in `folder` cannot be released, or undefined if it is ready. */
 export function refusal(folder) {
   const read = (name) => readFileSync(join(folder, name), "utf8");
   const git = (...args) => execFileSync("git", args, { cwd: folder, encoding: "utf8" }).trim();
   const { version } = JSON.parse(read("package.json"));
   const changes = git("status", "--porcelain");
-  if (changes !== "") return `the clone has changes that are not committed: commit them or put them away\n${changes}`;
+  if (changes !== "") return `the clone has uncommitted changes: commit or stash them\n${changes}`;
   if (git("tag", "--list", `v${version}`) !== "") {
-    return `version ${version} exists, as the tag v${version}: give package.json the next one`;
+    return `tag v${version} already exists: increase the version in package.json`;
   }
   for (const [name, pattern] of Object.entries(places)) {
     const found = pattern.exec(read(name))?.[1];
-    if (found !== version) return `package.json has version ${version}, but ${name} has ${found}: write the same there`;
+    if (found !== version) return `package.json has version ${version}, but ${name} has ${found}: update it to match`;
   }
   if (notesOf(read("CHANGELOG.md"), version) === undefined) {
-    return `CHANGELOG.md does not say what is new: write it under "## [${version}] - YYYY-MM-DD"`;
+    return `CHANGELOG.md has no release notes: add them under "## [${version}] - YYYY-MM-DD"`;
   }
   return undefined;
 }

@@ -1,18 +1,18 @@
 /**
- * better-sqlite3's own binary for Linux needs the library of GNU's C++, which a system that has only a C library lacks. Here it is compiled
- * once more with that library inside, for such systems alone: it asks for a newer C library.
+ * Compiles better-sqlite3 with libstdc++ linked statically, for Linux systems that lack the library. The package's prebuilt addon is still
+ * preferred elsewhere, because this build requires a newer glibc.
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, utimesSync } from "node:fs";
 import { join, resolve } from "node:path";
 
-/** Debian's names; each is in the package g++ or g++-NAME. */
+/** Debian's compiler prefixes. Each compiler is in the package g++ or g++-NAME. */
 const compilers = { "linux-x64": "x86_64-linux-gnu", "linux-arm64": "aarch64-linux-gnu" };
 
 const flags = process.env.CFLAGS ?? "-O2";
 const optimization = flags.split(" ");
 
-/** Compiles it if it is not there yet. Returns its path, or undefined for a system that needs none. */
+/** Returns the path of the addon, compiling it if necessary, or undefined if the platform does not need it. */
 export function addonWithLibrary(system, modules) {
   const name = compilers[system];
   if (name === undefined) return undefined;
@@ -44,7 +44,7 @@ export function addonWithLibrary(system, modules) {
         "-fvisibility-inlines-hidden",
       ],
       ...["-static-libstdc++", "-static-libgcc", "-Wl,-Bsymbolic", "-Wl,--exclude-libs,ALL", "-Wl,--build-id=none"],
-      // Otherwise the folder of the build would be in it.
+      // Keep the build directory out of the binary.
       `-ffile-prefix-map=${resolve(modules)}=.`,
       ...["-DNAPI_VERSION=10", "-DNAPI_DISABLE_CPP_EXCEPTIONS", "-DNODE_API_SWALLOW_UNTHROWABLE_EXCEPTIONS"],
       ...["node-api-headers/include", "node-addon-api", "better-sqlite3/deps/sqlite3"].map(
@@ -60,7 +60,7 @@ export function addonWithLibrary(system, modules) {
   }
 }
 
-/** How the package itself compiles SQLite. */
+/** Returns the preprocessor flags with which better-sqlite3 compiles SQLite. */
 function definesOf(source) {
   const text = readFileSync(join(source, "deps/defines.gypi"), "utf8");
   return [...text.matchAll(/^\s*'([A-Z]\w+(?:=[^']*)?)',$/gm)].map(([, define]) => `-D${define}`);
@@ -71,7 +71,7 @@ function run(program, args) {
     execFileSync(program, args, { stdio: "inherit" });
   } catch (error) {
     if (error.code !== "ENOENT") throw error;
-    throw new Error(`${program} is missing: install g++, and for another processor g++-aarch64-linux-gnu`, {
+    throw new Error(`${program} not found: install g++, and g++-aarch64-linux-gnu to cross-compile`, {
       cause: error,
     });
   }

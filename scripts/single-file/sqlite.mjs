@@ -1,10 +1,11 @@
-/** better-sqlite3 inside of the single file: its native part lies where a system's loader cannot read it. */
+/** Loads better-sqlite3 in the standalone binary, where the system's dynamic loader cannot read the embedded addon directly. */
 import { dlopen } from "bun:ffi";
 import { existsSync, readdirSync, readFileSync, readlinkSync, writeSync } from "node:fs";
 
 /**
- * The driver. `addons` are files inside: the package's own native part and, for some systems, one that needs no library of C++. `load` has
- * Bun load one, from a copy that stays in the temporary directory. `libc` is the name of the C library, on Linux.
+ * Returns the SQLite driver. `addons` are the embedded addons: the package's prebuilt one and, on some platforms, a fallback with static
+ * libstdc++. `load` loads an addon through Bun, which leaves a copy in the temporary directory. `libc` is the name of the C library on
+ * Linux.
  */
 export function driverOf({ createDatabase, SqliteError, addons, load, libc }) {
   const isFromMemory = libc !== undefined && existsSync(folder);
@@ -23,7 +24,7 @@ export function driverOf({ createDatabase, SqliteError, addons, load, libc }) {
   );
 }
 
-/** src/server/sqlite/driver.ts recognizes the code, and reports the message in place of its advice for npm. */
+/** src/server/sqlite/driver.ts recognizes this error code and reports the message instead of its npm hint. */
 function loadError(cause, advice) {
   const message = `the standalone binary cannot load its embedded SQLite library: ${advice} (${cause.message})`;
   return Object.assign(new Error(message, { cause }), { code: "ERR_EMBEDDED_SQLITE" });
@@ -32,7 +33,7 @@ function loadError(cause, advice) {
 function remedy({ lacksLibrary, isFromMemory, isLinux }) {
   if (lacksLibrary) return "install libstdc++";
   if (isFromMemory) return "allow the process to create and execute in-memory files (memfd_create)";
-  const directory = "set TMPDIR to a writable directory whose files may be executed";
+  const directory = "set TMPDIR to a writable directory that allows executable files";
   return isLinux ? `mount /proc, or ${directory}` : `${directory} (TEMP on Windows)`;
 }
 
@@ -40,8 +41,8 @@ const folder = "/proc/self/fd";
 const closeOnExec = 1;
 
 /**
- * Linux takes it from memory, so that no directory has to be writable. Each thread finds the file that the first one has made: two copies
- * of SQLite would drop each other's locks.
+ * Loads the addon from a memfd on Linux, so that no writable directory is needed. All threads reuse the first thread's memfd, because two
+ * copies of SQLite in one process would release each other's file locks.
  */
 function fromMemory(addon, libc) {
   const name = `litecd-${addon.split("/").at(-1)}`;
@@ -55,14 +56,14 @@ function linkOf(file) {
   try {
     return readlinkSync(`${folder}/${file}`);
   } catch {
-    return ""; // closed since the folder was read
+    return ""; // closed after the directory was listed
   }
 }
 
 function newFile(name, addon, libc) {
   const { symbols } = dlopen(libc, { memfd_create: { args: ["cstring", "u32"], returns: "i32" } });
   const descriptor = symbols.memfd_create(Buffer.from(`${name}\0`), closeOnExec);
-  if (descriptor < 0) throw new Error("the system gives no file in memory to load SQLite from");
+  if (descriptor < 0) throw new Error("failed to create an in-memory file for the SQLite library");
   const bytes = readFileSync(addon);
   for (let at = 0; at < bytes.length; ) at += writeSync(descriptor, bytes, at);
   return descriptor;
