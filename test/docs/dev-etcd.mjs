@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * What a guide types as `litecd --dev N`, with etcd as the server: node dev-etcd.mjs ETCD --dev N. Members on free ports, in a
- * directory that goes with them, until Ctrl-C.
+ * Imitates `litecd --dev N` with etcd as the server. Usage: node dev-etcd.mjs ETCD --dev [N]. Runs the members on free ports and in a
+ * temporary directory until Ctrl-C.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,15 +16,15 @@ const directory = mkdtempSync(join(tmpdir(), "litecd-dev-etcd-"));
 
 async function freeUrls(number) {
   const servers = Array.from({ length: number }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
+  await Promise.all(servers.map((server) => once(server, "clientFlags")));
   const urls = servers.map((server) => `http://127.0.0.1:${server.address().port}`);
   await Promise.all(servers.map((server) => once(server.close(), "close")));
   return urls;
 }
 
-async function statusOf(url) {
-  const asked = { method: "POST", body: "{}", signal: AbortSignal.timeout(1_000) };
-  const response = await fetch(`${url}/v3/maintenance/status`, asked).catch(() => undefined);
+async function fetchStatus(url) {
+  const request = { method: "POST", body: "{}", signal: AbortSignal.timeout(1_000) };
+  const response = await fetch(`${url}/v3/maintenance/status`, request).catch(() => undefined);
   return response?.ok ? response.json() : undefined;
 }
 
@@ -34,8 +34,8 @@ while (urls.length > 0) members.push({ name: `m${members.length + 1}`, client: u
 const cluster = members.map(({ name, peer }) => `${name}=${peer}`).join(",");
 for (const member of members) {
   const { name, client, peer } = member;
-  const listening = [`--listen-client-urls=${client}`, `--advertise-client-urls=${client}`];
-  const joining = [
+  const clientFlags = [`--listen-client-urls=${client}`, `--advertise-client-urls=${client}`];
+  const peerFlags = [
     `--listen-peer-urls=${peer}`,
     `--initial-advertise-peer-urls=${peer}`,
     `--initial-cluster=${cluster}`,
@@ -44,36 +44,36 @@ for (const member of members) {
     `--name=${name}`,
     `--data-dir=${join(directory, name)}`,
     "--unsafe-no-fsync",
-    ...listening,
-    ...joining,
+    ...clientFlags,
+    ...peerFlags,
   ];
-  // Not in the group that the terminal interrupts: this program ends them.
+  // Detached, so that Ctrl-C reaches only this script, which then kills the members.
   member.child = spawn(etcd, flags, { stdio: "ignore", detached: true });
 }
 
-function end() {
+function killMembers() {
   for (const { child } of members) child.kill("SIGKILL");
 }
-process.once("exit", end);
-process.once("SIGINT", end);
-process.once("SIGHUP", end);
-const ended = Promise.all(members.map(({ child }) => once(child, "close")));
+process.once("exit", killMembers);
+process.once("SIGINT", killMembers);
+process.once("SIGHUP", killMembers);
+const exited = Promise.all(members.map(({ child }) => once(child, "close")));
 
 let leader;
 while (leader === undefined && members.every(({ child }) => child.exitCode === null && child.signalCode === null)) {
-  const statuses = await Promise.all(members.map(({ client }) => statusOf(client)));
+  const statuses = await Promise.all(members.map(({ client }) => fetchStatus(client)));
   const isReady = statuses.every((status) => status !== undefined && status.leader !== "0");
   if (isReady) leader = members[statuses.findIndex((status) => status.leader === status.header.member_id)];
   else await new Promise((resolve) => setTimeout(resolve, 20));
 }
-const places = members.map(
+const memberLines = members.map(
   (member) =>
     `  ${member.name}  ${member.client}  (process ${member.child.pid}${members.length > 1 && member === leader ? ", the leader" : ""})`,
 );
 console.log(`${members.length === 1 ? "One member is" : `${members.length} members are`} ready after ${Math.round(performance.now() - startedMs)} ms:
-${places.join("\n")}
+${memberLines.join("\n")}
 export ETCDCTL_ENDPOINTS=${members.map(({ client }) => client).join(",")}
-The data is in ${directory} and goes when this ends. Stop with Ctrl-C.
-With that variable, 'litectl console' shows the cluster in a browser.`);
-await ended;
+The data is in ${directory} and is deleted on exit. Stop with Ctrl-C.
+With that variable set, run 'litectl console' to view the cluster in a browser.`);
+await exited;
 rmSync(directory, { recursive: true });

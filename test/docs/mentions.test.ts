@@ -1,4 +1,4 @@
-/** Whatever pages say of litectl's commands and flags exists. */
+/** Checks that the litectl commands and flags mentioned in the docs exist. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -22,17 +22,17 @@ const pages = [
   ...readdirSync(join(root, "docs/guides")).map((name) => `docs/guides/${name}`),
 ];
 
-/** Command lines in code: from the program's name to where the line, the code or the command ends. */
-function mentions(text: string): string[] {
+/** Returns the arguments of each litectl command line, up to the end of the line, code span or shell command. */
+function findMentions(text: string): string[] {
   const found = [...text.matchAll(/(?:^|`|\$ |npx --no -- |\S \| |\()litectl ([a-z][^`\n|;#<>)]*)/gm)];
   return found.map(([, line = ""]) => line.trim());
 }
 
-/** What is wrong with a mention; undefined if all of it exists. */
-async function wrongWith(line: string): Promise<string | undefined> {
+/** Returns the problem with a command line, or undefined if its command and flags exist. */
+async function checkMention(line: string): Promise<string | undefined> {
   const words = line.split(/ -- /)[0]?.split(/\s+/) ?? [];
   const { node, path } = resolveCommand<Root | Group | Leaf | HelpNode>(commandTree, words);
-  if (path[0] !== words[0]) return `${words[0]} is short for a command, or none`;
+  if (path[0] !== words[0]) return `${words[0]} is abbreviated or is not a command`;
   const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
   const table = acceptedFlags(commandTree, path, CommandClass);
   const unknown = words.flatMap((word) => /^--([a-z-]+)/.exec(word)?.[1] ?? []).filter((name) => !(name in table));
@@ -41,21 +41,21 @@ async function wrongWith(line: string): Promise<string | undefined> {
 
 describe.each(pages)("%s", (page) => {
   it("mentions commands and flags that exist", async () => {
-    for (const line of mentions(readFileSync(join(root, page), "utf8"))) {
-      expect(await wrongWith(line), line).toBeUndefined();
+    for (const line of findMentions(readFileSync(join(root, page), "utf8"))) {
+      expect(await checkMention(line), line).toBeUndefined();
     }
   });
 });
 
-describe("a mention", () => {
-  it("of what does not exist is found", async () => {
-    const lines = mentions("$ litectl get k --nosuch\nSee `litectl getx k`, `litectl lease list`.\n");
+describe("the mention checker", () => {
+  it("detects unknown commands and flags", async () => {
+    const lines = findMentions("$ litectl get k --nosuch\nSee `litectl getx k`, `litectl lease list`.\n");
     expect(lines).toEqual(["get k --nosuch", "getx k", "lease list"]);
-    await expect(wrongWith(lines[0] ?? "")).resolves.toBe("get has no --nosuch");
-    await expect(wrongWith(lines[1] ?? "")).rejects.toThrow('unknown command "getx"');
+    await expect(checkMention(lines[0] ?? "")).resolves.toBe("get has no --nosuch");
+    await expect(checkMention(lines[1] ?? "")).rejects.toThrow('unknown command "getx"');
   });
 
-  it("is there to be found", () => {
-    expect(mentions(readFileSync(join(root, "README.md"), "utf8")).length).toBeGreaterThan(5);
+  it("finds the command lines in the README", () => {
+    expect(findMentions(readFileSync(join(root, "README.md"), "utf8")).length).toBeGreaterThan(5);
   });
 });

@@ -1,25 +1,25 @@
-/** Types the guide on moving, between a cluster that is there and one that is to take its place. */
+/** Runs the migration guide between an old and a new cluster. */
 import { Member, type Program } from "../support/member.js";
-import type { Desk } from "./desk.js";
-import { Names, type Step } from "./transcript.js";
+import type { Sandbox } from "./sandbox.js";
+import { type Step, Substitutions } from "./transcript.js";
 
-/** Blocks with this mark are for an old cluster of etcd's, and typed where the others are. */
+/** Blocks marked `console etcd` run in the main terminal, and only if the old cluster is etcd. */
 const etcdOnly = "etcd";
 
-export async function move(
-  desk: Desk,
+export async function runMigrationGuide(
+  sandbox: Sandbox,
   steps: readonly Step[],
   programs: { from: Program; to: Program },
 ): Promise<void> {
   await using old = await Member.create(programs.from);
   await using next = await Member.create(programs.to);
   await Promise.all([old.start(), next.start()]);
-  const names = new Names();
-  names.set("127.0.0.1:2379", old.endpoint);
-  names.set("127.0.0.1:12379", next.endpoint);
-  const typed = steps.flatMap((step) => {
+  const substitutions = new Substitutions();
+  substitutions.set("127.0.0.1:2379", old.endpoint);
+  substitutions.set("127.0.0.1:12379", next.endpoint);
+  const applicable = steps.flatMap((step) => {
     if (step.terminal !== etcdOnly) return step;
     return programs.from.name === "etcd" ? { ...step, terminal: "" } : [];
   });
-  await desk.play(typed, names);
+  await sandbox.run(applicable, substitutions);
 }

@@ -1,4 +1,4 @@
-/** Runs every program in the README and the guides as it stands there, each against a server of its own. */
+/** Runs and type-checks every sample program in the README and the guides. Each program gets its own server. */
 import { execFile } from "node:child_process";
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,10 +7,10 @@ import { promisify } from "node:util";
 import { transform } from "esbuild";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { startTestServer } from "../../src/server/testing/index.js";
-import { type Sample, samplesIn } from "./samples.js";
+import { readSamples, type Sample } from "./samples.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
-/** Inside the package, so that `import "litecd"` means this one, as built. */
+/** Inside the package, so that `import "litecd"` resolves to the local build. */
 const directory = join(root, "dist/samples");
 
 const files = [
@@ -27,13 +27,13 @@ afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** Runs a program whose endpoint is that of a new server; resolves with what it printed. */
+/** Runs a program against a new server, and resolves with its stdout. */
 async function run({ name, language, code }: Sample): Promise<string> {
   await using server = await startTestServer();
-  const here = code.replaceAll("127.0.0.1:2379", server.endpoint);
+  const source = code.replaceAll("127.0.0.1:2379", server.endpoint);
   const options = { loader: "ts", target: "node20", format: "esm", supported: { "top-level-await": true } } as const;
   const program = join(directory, `${name.replaceAll(/[^\w]/g, "-")}.mjs`);
-  writeFileSync(program, language === "js" ? here : (await transform(here, options)).code);
+  writeFileSync(program, language === "js" ? source : (await transform(source, options)).code);
   const { stdout, stderr } = await promisify(execFile)(process.execPath, [program], {
     cwd: directory,
     timeout: 20_000,
@@ -42,17 +42,17 @@ async function run({ name, language, code }: Sample): Promise<string> {
   return stdout;
 }
 
-const filesWithPrograms = files.filter((file) => samplesIn(root, file).length > 0);
+const filesWithPrograms = files.filter((file) => readSamples(root, file).length > 0);
 
 describe.each(filesWithPrograms)("%s", (file) => {
-  const samples = samplesIn(root, file);
+  const samples = readSamples(root, file);
   it.concurrent.each(samples)("$name", async (sample) => {
     const printed = await run(sample);
     if (sample.prints !== undefined) expect(printed).toBe(sample.prints);
   });
 });
 
-/** What the compiler says of them as programs in TypeScript. */
+/** Type-checks the programs as TypeScript, and resolves with the compiler's output. */
 async function compile(samples: readonly Sample[]): Promise<string> {
   const programs = samples.map(({ name, code }) => {
     const program = join(directory, `${name.replaceAll(/[^\w]/g, "-")}.mts`);
@@ -77,15 +77,15 @@ async function compile(samples: readonly Sample[]): Promise<string> {
   );
 }
 
-it("every program is TypeScript", async () => {
-  const samples = files.flatMap((file) => samplesIn(root, file));
+it("every program type-checks as strict TypeScript", async () => {
+  const samples = files.flatMap((file) => readSamples(root, file));
   expect(samples.length).toBeGreaterThan(10);
   expect(await compile(samples)).toBe("");
 });
 
-it("every program of the guides is JavaScript for Node 20, too, but the one that shows `await using`", () => {
-  const newer = files.filter((file) => file !== "README.md").flatMap((file) => samplesIn(root, file));
-  expect(newer.filter(({ language }) => language !== "js")).toMatchObject([
+it("every program in the guides is JavaScript for Node 20, except the `await using` example", () => {
+  const guideSamples = files.filter((file) => file !== "README.md").flatMap((file) => readSamples(root, file));
+  expect(guideSamples.filter(({ language }) => language !== "js")).toMatchObject([
     { name: expect.stringMatching(/^docs\/guides\/connecting\.md:/), code: expect.stringContaining("await using") },
   ]);
 });

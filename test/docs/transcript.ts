@@ -1,122 +1,122 @@
 /**
- * Console sessions in Markdown files. In a block marked `console` a line after `$ ` is typed at a shell, on a terminal, and
- * the lines up to the next one are what has to appear; lines after `> ` belong to the command, `^C` is the key. `console
- * server` is another terminal, by that name. A command that has not ended with its block goes on in the next one of its
- * terminal.
+ * Parses and runs the console sessions in Markdown files. In a `console` block, a line that starts with `$ ` is typed into a shell on a
+ * terminal, and the following lines are its expected output. Lines that start with `> ` continue the input, and `^C` presses Ctrl-C. A
+ * block marked `console NAME` uses a separate terminal of that name. If a command is still running at the end of its block, its output
+ * continues in the next block of the same terminal.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 
-/** What Ctrl-C sends. */
+/** The character that Ctrl-C sends. */
 const interrupt = "\u0003";
 
 export interface Step {
   readonly terminal: string;
-  /** Number of the line in the file. */
+  /** Line number in the Markdown file. */
   readonly line: number;
-  /** What is typed; undefined if only more output is to come. */
-  readonly typed: string | undefined;
-  /** What has to appear then, line ends included. */
-  readonly shown: string;
-  /** Whether the command may still run when its output is there. */
+  /** The text to type. Undefined if the step only expects more output from a running command. */
+  readonly input: string | undefined;
+  /** The expected output, including newlines. */
+  readonly output: string;
+  /** Whether this is the last step of its block. If so, the command may keep running after its output has appeared. */
   readonly isLast: boolean;
 }
 
-/** The steps of a text in their order. */
-export function stepsIn(text: string): Step[] {
-  const steps: { terminal: string; line: number; typed: string | undefined; shown: string; isLast: boolean }[] = [];
+/** Returns the steps of all console blocks, in order. */
+export function parseSteps(text: string): Step[] {
+  const steps: { terminal: string; line: number; input: string | undefined; output: string; isLast: boolean }[] = [];
   let terminal: string | undefined;
   for (const [index, line] of text.split("\n").entries()) {
     const step = steps.at(-1);
-    const begin = { terminal: terminal ?? "", line: index + 1, shown: "", isLast: false };
+    const begin = { terminal: terminal ?? "", line: index + 1, output: "", isLast: false };
     if (terminal === undefined) {
       terminal = /^```console *(.*)$/.exec(line)?.[1];
-      if (terminal !== undefined) steps.push({ ...begin, terminal, typed: undefined, isLast: true });
+      if (terminal !== undefined) steps.push({ ...begin, terminal, input: undefined, isLast: true });
     } else if (line === "```") terminal = undefined;
     else if (line.startsWith("$ ")) {
       if (step !== undefined) step.isLast = false;
-      steps.push({ ...begin, typed: `${line.slice(2)}\n`, isLast: true });
-    } else if (line === "^C") steps.push({ ...begin, typed: interrupt, isLast: true });
-    else if (step?.typed !== undefined && step.shown === "" && line.startsWith("> "))
-      step.typed += `${line.slice(2)}\n`;
-    else if (step?.typed !== undefined && step.shown === "" && line === ">") step.typed += "\n";
-    else if (step !== undefined) step.shown += `${line}\n`;
+      steps.push({ ...begin, input: `${line.slice(2)}\n`, isLast: true });
+    } else if (line === "^C") steps.push({ ...begin, input: interrupt, isLast: true });
+    else if (step?.input !== undefined && step.output === "" && line.startsWith("> "))
+      step.input += `${line.slice(2)}\n`;
+    else if (step?.input !== undefined && step.output === "" && line === ">") step.input += "\n";
+    else if (step !== undefined) step.output += `${line}\n`;
   }
-  return steps.filter(({ typed, shown }) => typed !== undefined || shown !== "");
+  return steps.filter(({ input, output }) => input !== undefined || output !== "");
 }
 
-/** What differs from run to run by its nature. Those of a `same` kind stand for one thing wherever they appear. */
-const kinds: Readonly<Record<string, { readonly pattern: string; readonly isSame: boolean }>> = {
-  id: { pattern: String.raw`\b[0-9a-f]{12,16}\b`, isSame: true },
-  number: { pattern: String.raw`\b\d{17,20}\b`, isSame: true },
-  sum: { pattern: String.raw`\b\d{5,10}(?=, \d+(?:, -1)?$)`, isSame: true },
-  endpoint: { pattern: String.raw`127\.0\.0\.1:\d+`, isSame: true },
+/** Output that varies between runs. If `isStable` is set, a value in the guide must match the same actual value everywhere. */
+const variables: Readonly<Record<string, { readonly pattern: string; readonly isStable: boolean }>> = {
+  id: { pattern: String.raw`\b[0-9a-f]{12,16}\b`, isStable: true },
+  number: { pattern: String.raw`\b\d{17,20}\b`, isStable: true },
+  sum: { pattern: String.raw`\b\d{5,10}(?=, \d+(?:, -1)?$)`, isStable: true },
+  endpoint: { pattern: String.raw`127\.0\.0\.1:\d+`, isStable: true },
   took: {
     pattern: String.raw`(?<=took = )\S+|(?<=after )\d+(?= ms)|(?<=remaining\()\d+|(?<=seconds=)[\d.]+`,
-    isSame: false,
+    isStable: false,
   },
   time: {
     pattern: String.raw`\b\d{4}-\d\d-\d\dT\d\d[:-]\d\d[:-]\d\d(?:\.\d+)?Z|(?<=^|^seen )\d\d:\d\d:\d\d(?=  )|\b\d{1,2} [A-Z][a-z]+ \d\d:\d\d:\d\d`,
-    isSame: false,
+    isStable: false,
   },
-  size: { pattern: String.raw`\b\d+(?:\.\d+)? (?:kB|MB)|(?<=bytes=)\d+`, isSame: false },
-  process: { pattern: String.raw`(?<=process )\d+(?:, the leader)?`, isSame: false },
-  directory: { pattern: String.raw`(?<=The data is in )/\S+`, isSame: false },
-  hash: { pattern: String.raw`\b[0-9a-f]{1,8}(?=, \d+, \d+, )`, isSame: false },
-  version: { pattern: String.raw`(?<=litectl\.)\d+\.\d+\.\d+`, isSame: false },
+  size: { pattern: String.raw`\b\d+(?:\.\d+)? (?:kB|MB)|(?<=bytes=)\d+`, isStable: false },
+  process: { pattern: String.raw`(?<=process )\d+(?:, the leader)?`, isStable: false },
+  directory: { pattern: String.raw`(?<=The data is in )/\S+`, isStable: false },
+  hash: { pattern: String.raw`\b[0-9a-f]{1,8}(?=, \d+, \d+, )`, isStable: false },
+  version: { pattern: String.raw`(?<=litectl\.)\d+\.\d+\.\d+`, isStable: false },
 };
-const different = new RegExp(
-  Object.entries(kinds)
+const variablePattern = new RegExp(
+  Object.entries(variables)
     .map(([kind, { pattern }]) => `(?<${kind}>${pattern})`)
     .join("|"),
   "gm",
 );
 
-/** What the words of the page are in this run: ids and endpoints. */
-export class Names {
+/** Maps the IDs and endpoints in a guide to their actual values in this run. */
+export class Substitutions {
   private readonly actual = new Map<string, string>();
 
-  /** Says that a word of the page is this one here. */
-  set(written: string, actual: string): void {
-    this.actual.set(written, actual);
+  /** Maps a value in the guide to its actual value. */
+  set(documented: string, actual: string): void {
+    this.actual.set(documented, actual);
   }
 
-  /** The page's text with the words of this run. */
-  here(text: string): string {
-    return text.replace(different, (word) => this.actual.get(word) ?? word);
+  /** Replaces the guide's values in `text` with the actual ones. */
+  apply(text: string): string {
+    return text.replace(variablePattern, (value) => this.actual.get(value) ?? value);
   }
 
-  /** Whether the output is what the page says, but for what may differ; learns the words that appear for the first time. */
-  fits(written: string, shown: string): boolean {
-    if (skeleton(written) !== skeleton(shown)) return false;
-    const learnt = new Map(this.actual);
-    const words = [...shown.matchAll(different)];
-    for (const [at, match] of [...written.matchAll(different)].entries()) {
-      const [kind = ""] = Object.entries(match.groups ?? {}).find(([, word]) => word !== undefined) ?? [];
-      if (kinds[kind]?.isSame !== true) continue;
-      const actual = words[at]?.[0] ?? "";
-      if ((learnt.get(match[0]) ?? actual) !== actual) return false;
-      learnt.set(match[0], actual);
+  /** Whether the output matches the guide, apart from variable values. On a match, records the values that are new. */
+  matches(documented: string, printed: string): boolean {
+    if (maskVariables(documented) !== maskVariables(printed)) return false;
+    const mapping = new Map(this.actual);
+    const values = [...printed.matchAll(variablePattern)];
+    for (const [at, match] of [...documented.matchAll(variablePattern)].entries()) {
+      const [kind = ""] = Object.entries(match.groups ?? {}).find(([, value]) => value !== undefined) ?? [];
+      if (variables[kind]?.isStable !== true) continue;
+      const actual = values[at]?.[0] ?? "";
+      if ((mapping.get(match[0]) ?? actual) !== actual) return false;
+      mapping.set(match[0], actual);
     }
-    if (new Set(learnt.values()).size !== learnt.size) return false; // two words of the page for one thing
-    for (const [word, actual] of learnt) this.actual.set(word, actual);
+    if (new Set(mapping.values()).size !== mapping.size) return false; // two guide values for one actual value
+    for (const [value, actual] of mapping) this.actual.set(value, actual);
     return true;
   }
 }
 
-function skeleton(text: string): string {
-  return text.replace(different, (...found) => {
+function maskVariables(text: string): string {
+  return text.replace(variablePattern, (...found) => {
     const groups = found.at(-1) as Record<string, string | undefined>;
     return `<${Object.keys(groups).find((kind) => groups[kind] !== undefined)}>`;
   });
 }
 
-/** Takes a shell to a terminal of its own, without echo: what is written to it is typed, what it shows is read. */
-const bridge = `
+/** A Python script that runs bash on a pseudo-terminal without echo, and connects that terminal to its own stdin and stdout. */
+const ptyScript = `
 import os, pty, sys, select, termios, signal
 pid, master = pty.fork()
 if pid == 0:
-    # Before the shell begins, which goes back to the mode that it has found when a command is interrupted.
+    # Set the mode before bash starts, because bash restores its initial mode after an interrupted command.
     mode = termios.tcgetattr(0); mode[3] &= ~termios.ECHO; mode[1] &= ~termios.ONLCR; termios.tcsetattr(0, termios.TCSANOW, mode)
     os.execvp("bash", ["bash", "--norc", "--noprofile", "--noediting", "-i"])
 while True:
@@ -126,64 +126,65 @@ while True:
         if not data: os.kill(pid, signal.SIGHUP); sys.exit()
         os.write(master if fd == 0 else 1, data)
 `;
-/** The shell's prompt: nothing else prints a byte that no text holds. */
+/** The shell prompt. Its control characters distinguish it from command output. */
 const prompt = "\u0001ready\u0001";
-const patienceMs = 30_000;
+const timeoutMs = 30_000;
 
 /** A shell on a terminal. */
 export class Terminal {
   private readonly child: ChildProcess;
-  /** What has appeared since the last command was typed. */
+  /** The output since the last command was typed. */
   private output = "";
   private expected = "";
-  /** Where the last command is in the file; 0 before the first one, when a shell shows what it likes. */
+  /** Line number of the last command. 0 before the first command, so that the shell's startup output is ignored. */
   private line = 0;
   private wake: () => void = () => {};
 
   constructor(directory: string, env: Readonly<Record<string, string>>) {
-    const plain = { TERM: "xterm", LANG: "C.UTF-8", HISTFILE: "" };
-    this.child = spawn("python3", ["-c", bridge], { cwd: directory, env: { ...plain, ...env } });
+    const defaults = { TERM: "xterm", LANG: "C.UTF-8", HISTFILE: "" };
+    this.child = spawn("python3", ["-c", ptyScript], { cwd: directory, env: { ...defaults, ...env } });
     this.child.stdout?.on("data", (data: Buffer) => {
       this.output += data.toString();
       this.wake();
     });
-    // Octal, so that what is typed, which a terminal may show, is no prompt.
+    // Use octal escapes, so that an echo of this line is not mistaken for the prompt.
     this.child.stdin?.write("PS2= PS1=$'\\001ready\\001'\n");
   }
 
-  /** Types once the last command has ended, and waits for what has to appear. Rejects with what appeared instead. */
-  async play(step: Step, names: Names): Promise<void> {
-    const isInterrupt = step.typed === interrupt;
-    if (step.typed !== undefined && !isInterrupt) {
-      await this.ended(names);
+  /** Waits for the previous command to exit, types the input, and waits for the expected output. Rejects on a mismatch. */
+  async run(step: Step, substitutions: Substitutions): Promise<void> {
+    const isInterrupt = step.input === interrupt;
+    if (step.input !== undefined && !isInterrupt) {
+      await this.waitForExit(substitutions);
       this.output = "";
       this.expected = "";
     }
-    if (step.typed !== undefined) this.child.stdin?.write(names.here(step.typed));
-    this.expected += step.shown;
+    if (step.input !== undefined) this.child.stdin?.write(substitutions.apply(step.input));
+    this.expected += step.output;
     this.line = step.line;
-    if (isInterrupt || !step.isLast) return this.ended(names);
-    await this.until(() => this.isEnded() || names.fits(this.expected, shownIn(this.output)));
-    this.check(names);
+    if (isInterrupt || !step.isLast) return this.waitForExit(substitutions);
+    await this.until(() => this.isAtPrompt() || substitutions.matches(this.expected, visibleText(this.output)));
+    this.check(substitutions);
   }
 
-  /** Waits until the shell is ready; then nothing else may have appeared. */
-  async ended(names: Names): Promise<void> {
-    await this.until(() => this.isEnded());
-    if (this.line > 0) this.check(names);
+  /** Waits for the prompt, and checks the complete output of the last command. */
+  async waitForExit(substitutions: Substitutions): Promise<void> {
+    await this.until(() => this.isAtPrompt());
+    if (this.line > 0) this.check(substitutions);
   }
 
-  /** The line feed after an interrupted command is the shell's. */
-  private check(names: Names): void {
-    const shown = shownIn(this.output);
-    if (names.fits(this.expected, shown) || names.fits(this.expected, shown.replace(/\n$/, ""))) return;
-    throw new Error(`line ${this.line} shows\n${shown}instead of\n${names.here(this.expected)}`);
+  /** Throws on a mismatch. Allows the extra newline that the shell prints after an interrupted command. */
+  private check(substitutions: Substitutions): void {
+    const printed = visibleText(this.output);
+    if (substitutions.matches(this.expected, printed)) return;
+    if (substitutions.matches(this.expected, printed.replace(/\n$/, ""))) return;
+    throw new Error(`line ${this.line} printed\n${printed}instead of\n${substitutions.apply(this.expected)}`);
   }
 
   /** Presses Ctrl-C if a command is still running, and waits for the prompt. */
   async interrupt(): Promise<void> {
-    if (!this.isEnded()) this.child.stdin?.write(interrupt);
-    await this.until(() => this.isEnded());
+    if (!this.isAtPrompt()) this.child.stdin?.write(interrupt);
+    await this.until(() => this.isAtPrompt());
   }
 
   async close(): Promise<void> {
@@ -192,30 +193,30 @@ export class Terminal {
     await closed;
   }
 
-  private isEnded(): boolean {
+  private isAtPrompt(): boolean {
     return this.output.endsWith(prompt);
   }
 
-  private async until(isThere: () => boolean): Promise<void> {
-    const deadline = setTimeout(() => this.wake(), patienceMs);
-    const endMs = performance.now() + patienceMs;
+  private async until(condition: () => boolean): Promise<void> {
+    const deadline = setTimeout(() => this.wake(), timeoutMs);
+    const endMs = performance.now() + timeoutMs;
     try {
-      while (!isThere() && performance.now() < endMs) await new Promise<void>((resolve) => (this.wake = resolve));
+      while (!condition() && performance.now() < endMs) await new Promise<void>((resolve) => (this.wake = resolve));
     } finally {
       clearTimeout(deadline);
     }
-    if (!isThere()) throw new Error(`nothing more appears after ${JSON.stringify(this.output)}`);
+    if (!condition()) throw new Error(`timed out waiting for output after ${JSON.stringify(this.output)}`);
   }
 }
 
-/** How a line of progress goes away. */
-const wipe = "\r\u001b[J";
+/** The escape sequence that erases a progress line. */
+const eraseLine = "\r\u001b[J";
 
-/** What colours text, which a page does not show. It begins with a character before the blank. */
+/** ANSI colour sequences, which guides omit. The first character class matches ESC without a literal control character. */
 const colour = /[^ -\uffff]\[[\d;]*m/g;
 
-/** What stays on the screen: neither what was wiped away, nor a return to the start of a line, nor the prompt. */
-function shownIn(output: string): string {
+/** Returns the text that remains on the screen, without erased progress lines, colours, carriage returns and prompts. */
+function visibleText(output: string): string {
   const lines = output.replaceAll(prompt, "").replaceAll(colour, "").split("\n");
-  return lines.map((line) => (line.split(wipe).at(-1) ?? "").replace(/\r$/, "")).join("\n");
+  return lines.map((line) => (line.split(eraseLine).at(-1) ?? "").replace(/\r$/, "")).join("\n");
 }

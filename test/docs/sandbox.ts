@@ -1,11 +1,11 @@
-/** Where console sessions are typed: a home directory, the programs as they are installed, and terminals that stay open. */
+/** The environment for a guide's console sessions: a temporary home directory, litecd and litectl on PATH, and named terminals. */
 import { chmod, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inShell, litecd, litectl, type Program } from "../support/member.js";
-import { type Names, type Step, Terminal } from "./transcript.js";
+import { type Step, type Substitutions, Terminal } from "./transcript.js";
 
-export class Desk implements AsyncDisposable {
+export class Sandbox implements AsyncDisposable {
   private readonly directory: string;
   private readonly home: string;
   private readonly terminals = new Map<string, Terminal>();
@@ -16,16 +16,16 @@ export class Desk implements AsyncDisposable {
     this.home = join(directory, "home");
   }
 
-  /** With another program in litecd's place, if one is named with its first arguments. The caller disposes of it. */
-  static async create(server: Program = litecd): Promise<Desk> {
-    const desk = new Desk(await mkdtemp(join(tmpdir(), "litecd-transcript-")));
-    await mkdir(desk.home);
+  /** `server` is the program that the `litecd` command runs. The caller must dispose of the sandbox. */
+  static async create(server: Program = litecd): Promise<Sandbox> {
+    const sandbox = new Sandbox(await mkdtemp(join(tmpdir(), "litecd-transcript-")));
+    await mkdir(sandbox.home);
     for (const program of [litectl, { ...server, name: "litecd" }]) {
-      const file = join(desk.directory, program.name);
+      const file = join(sandbox.directory, program.name);
       await writeFile(file, `#!/bin/sh\nexec ${inShell(program)} "$@"\n`);
       await chmod(file, 0o755);
     }
-    return desk;
+    return sandbox;
   }
 
   /** Sets a variable in the terminals that open after this call. */
@@ -37,9 +37,9 @@ export class Desk implements AsyncDisposable {
    * Runs each step in its terminal, and rejects if the output differs from the guide's. At the end, the main terminal's command must
    * finish by itself; servers and watches that still run in named terminals are interrupted.
    */
-  async play(steps: readonly Step[], names: Names): Promise<void> {
-    for (const step of steps) await this.terminal(step.terminal).play(step, names);
-    await this.terminals.get("")?.ended(names);
+  async run(steps: readonly Step[], substitutions: Substitutions): Promise<void> {
+    for (const step of steps) await this.terminal(step.terminal).run(step, substitutions);
+    await this.terminals.get("")?.waitForExit(substitutions);
     for (const terminal of this.terminals.values()) await terminal.interrupt();
   }
 
@@ -52,8 +52,8 @@ export class Desk implements AsyncDisposable {
     // On Node 22 and later the programs keep a compile cache. Keep it out of the directory that the guides list.
     const cache = join(this.directory, "cache");
     const env = { PATH: `${this.directory}:${process.env["PATH"]}`, HOME: this.home, XDG_CACHE_HOME: cache };
-    const found = this.terminals.get(name) ?? new Terminal(this.home, { ...env, ...this.variables });
-    this.terminals.set(name, found);
-    return found;
+    const terminal = this.terminals.get(name) ?? new Terminal(this.home, { ...env, ...this.variables });
+    this.terminals.set(name, terminal);
+    return terminal;
   }
 }
