@@ -16,7 +16,7 @@ const directory = mkdtempSync(join(tmpdir(), "litecd-dev-etcd-"));
 
 async function freeUrls(number) {
   const servers = Array.from({ length: number }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "clientFlags")));
+  await Promise.all(servers.map((server) => once(server, "listening")));
   const urls = servers.map((server) => `http://127.0.0.1:${server.address().port}`);
   await Promise.all(servers.map((server) => once(server.close(), "close")));
   return urls;
