@@ -1,6 +1,6 @@
 /**
- * Checks the guarantees of leases: none ends early, each one ends, and a renewal of one that has ended says so.
- * Times are milliseconds of the observer's clock.
+ * Checks the lease guarantees: no lease expires early, every lease eventually expires, and renewing an ended lease fails. Times are in ms
+ * on the observer's clock.
  */
 
 export interface LeaseFinding {
@@ -9,20 +9,20 @@ export interface LeaseFinding {
 }
 
 export interface LeaseTolerance {
-  /** How much faster than the observer's a member's clock may go: 1.05 for 5 %. */
+  /** Maximum rate of a member's clock relative to the observer's: 1.05 for 5% faster. */
   readonly rateMax: number;
-  /** What a healthy cluster may take to revoke an expired lease. */
+  /** Maximum time that a healthy cluster may take to revoke an expired lease. */
   readonly lateMs: number;
 }
 
 interface LeaseRecord {
   readonly ttlMs: number;
-  /** The lease can not end before this time plus its TTL: when the last renewal that succeeded was asked for. */
+  /** Request time of the last successful renewal. The lease must not expire before this time plus its TTL. */
   renewedMs: number;
   endedMs: number | undefined;
 }
 
-/** Follows all leases of a run. */
+/** Tracks all leases of a run. */
 export class LeaseValidator {
   readonly findings: LeaseFinding[] = [];
   private readonly tolerance: LeaseTolerance;
@@ -32,24 +32,24 @@ export class LeaseValidator {
     this.tolerance = tolerance;
   }
 
-  /** The grant was applied somewhere. */
+  /** Records that some member applied the grant. */
   granted(id: bigint, ttlSeconds: number, nowMs: number): void {
     this.leases.set(id, { ttlMs: ttlSeconds * 1000, renewedMs: nowMs, endedMs: undefined });
   }
 
-  /** A renewal that was asked for at `askedMs` was answered. */
+  /** Records the response to a renewal that was requested at `requestedMs`. */
   renewed(id: bigint, ttlSeconds: number, askedMs: number): void {
     const lease = this.leases.get(id);
     if (ttlSeconds === 0 || lease === undefined) return;
     if (ttlSeconds * 1000 !== lease.ttlMs)
       this.find("ttl", `lease ${id} was renewed for ${ttlSeconds} s, not ${lease.ttlMs} ms`);
     if (lease.endedMs !== undefined && lease.endedMs < askedMs) {
-      this.find("undead", `lease ${id} ended at ${lease.endedMs}, a renewal asked for at ${askedMs} succeeded`);
+      this.find("undead", `lease ${id} ended at ${lease.endedMs}, but a renewal requested at ${askedMs} succeeded`);
     }
     lease.renewedMs = Math.max(lease.renewedMs, askedMs);
   }
 
-  /** A revocation was applied for the first time, by its own time or by a client. */
+  /** Records the first time that a revocation is applied, whether by expiry or at a client's request. */
   revoked(id: bigint, why: "expired" | "asked", nowMs: number): void {
     const lease = this.leases.get(id);
     if (lease === undefined || lease.endedMs !== undefined) return;
@@ -62,14 +62,17 @@ export class LeaseValidator {
     }
   }
 
-  /** The cluster has been healthy since `sinceMs`: what should have ended by now must have. */
+  /** Checks that every lease that is due has expired, given that the cluster has been healthy since `sinceMs`. */
   settled(sinceMs: number, nowMs: number): void {
     for (const [id, lease] of this.leases) {
       if (lease.endedMs !== undefined) continue;
       const latestMs =
         Math.max(lease.renewedMs, sinceMs) + lease.ttlMs * this.tolerance.rateMax + this.tolerance.lateMs;
       if (nowMs > latestMs)
-        this.find("late", `lease ${id} should have ended at ${latestMs.toFixed(0)}, it is ${nowMs.toFixed(0)}`);
+        this.find(
+          "late",
+          `lease ${id} should have expired by ${latestMs.toFixed(0)}, but is alive at ${nowMs.toFixed(0)}`,
+        );
     }
   }
 

@@ -1,15 +1,15 @@
-/** The checker of locks: what it accepts, and what it finds. */
+/** Tests that the lock validator accepts correct histories and detects violations. */
 import { describe, expect, it } from "vitest";
 import { type LockHistory, LockValidator } from "./lock-validator.js";
 
 interface Life {
   readonly key: string;
   readonly createRevision: number;
-  /** Gone from this revision on. */
+  /** The revision at which the key is deleted. */
   readonly deleteRevision: number;
 }
 
-/** A store in which these keys lived. */
+/** Returns the history of a store that contained these keys. */
 function historyOf(lives: readonly Life[]): LockHistory {
   const alive = (from: string, rangeEnd: string, revision: number): readonly Life[] =>
     lives.filter(
@@ -26,8 +26,8 @@ function validator(...lives: readonly Life[]): LockValidator {
   return new LockValidator(historyOf(lives), "lock/");
 }
 
-describe("the checker of locks", () => {
-  it("lets one holder follow the other", () => {
+describe("LockValidator", () => {
+  it("accepts consecutive holders", () => {
     const locks = validator(first, second);
     locks.claimed({ ...first, revision: 5 });
     locks.claimed({ ...second, revision: 9 });
@@ -36,40 +36,40 @@ describe("the checker of locks", () => {
     expect(locks.findings).toEqual([]);
   });
 
-  it("finds a holder whose key was gone", () => {
+  it("detects a holder whose key was deleted", () => {
     const locks = validator(first, second);
     locks.claimed({ ...first, revision: 9 });
     expect(locks.findings.map(({ problem }) => problem)).toEqual(["lost"]);
   });
 
-  it("finds a key of the same name that was created anew", () => {
+  it("detects a holder whose key was deleted and created again", () => {
     const locks = validator({ ...first, createRevision: 7 });
     locks.claimed({ key: first.key, createRevision: 5, revision: 8 });
     expect(locks.findings.map(({ problem }) => problem)).toEqual(["lost"]);
   });
 
-  it("finds one who did not wait, and two who hold it", () => {
+  it("detects a client that skipped the wait queue, and the resulting two holders", () => {
     const locks = validator(first, second);
     locks.claimed({ ...first, revision: 5 });
     locks.claimed({ ...second, revision: 8 });
     expect(locks.findings.map(({ problem }) => problem)).toEqual(["queue", "two holders"]);
   });
 
-  it("finds two who hold it, in whatever order they are told", () => {
+  it("detects two holders regardless of the order in which the claims are reported", () => {
     const locks = validator(first, { ...second, createRevision: 4 });
     locks.claimed({ ...second, createRevision: 4, revision: 8 });
     locks.claimed({ ...first, revision: 5 });
     expect(locks.findings.map(({ problem }) => problem)).toContain("two holders");
   });
 
-  it("finds a write of a former holder after one of a later one", () => {
+  it("detects a former holder writing after a later holder", () => {
     const locks = validator(first, second);
     locks.fenced({ ...second, revision: 9 }, 12);
     locks.fenced({ ...first, revision: 5 }, 13);
     expect(locks.findings.map(({ problem }) => problem)).toEqual(["fencing"]);
   });
 
-  it("finds it too if the earlier write is told of later", () => {
+  it("detects a former holder's write when the writes are reported out of order", () => {
     const locks = validator(first, second);
     locks.fenced({ ...first, revision: 5 }, 13);
     locks.fenced({ ...second, revision: 9 }, 12);

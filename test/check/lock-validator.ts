@@ -1,28 +1,28 @@
 /**
- * Checks locks made of leases and keys (the recipe of etcd's clients): no client may believe that it holds the lock while an
- * older key exists, and no two may hold it while both their leases live. Revisions decide, not clocks.
+ * Checks locks built from leases and keys (the etcd client recipe). No client may claim the lock while an older key exists, and two clients
+ * may not hold it while both leases are alive. Ordering is by revision, not by clock.
  */
 
-/** A key as one revision left it. */
+/** A key as of one revision. */
 interface LockKey {
   readonly key: string;
   readonly createRevision: number;
 }
 
-/** What the committed log says. */
+/** The key history according to the committed log. */
 export interface LockHistory {
-  /** The living key at a revision. */
+  /** Returns the key as of a revision, if it exists. */
   at(key: string, revision: number): LockKey | undefined;
-  /** All living keys in a range at a revision. */
+  /** Returns all keys in a range as of a revision. */
   alive(from: string, rangeEnd: string, revision: number): readonly LockKey[];
 }
 
-/** A client's belief that it holds the lock. */
+/** A client's claim that it holds the lock. */
 export interface LockClaim {
   readonly key: string;
-  /** The create revision of its key, which guards its writes. */
+  /** Create revision of the client's key, which is the fencing token for its writes. */
   readonly createRevision: number;
-  /** The revision of the store from which on it believes so. */
+  /** The store revision from which the client claims the lock. */
   readonly revision: number;
 }
 
@@ -31,16 +31,16 @@ export interface LockFinding {
   readonly detail: string;
 }
 
-/** Follows one lock through a run. */
+/** Tracks one lock through a run. */
 export class LockValidator {
   readonly findings: LockFinding[] = [];
   private readonly history: LockHistory;
   private readonly prefix: string;
-  /** Claims whose keys may still be there. */
+  /** Claims whose keys may still exist. */
   private claims: LockClaim[] = [];
   private lastFenced = { createRevision: 0, revision: 0 };
 
-  /** All keys of the lock begin with the prefix, and nothing else does. */
+  /** The lock's keys, and no other keys, must begin with `prefix`. */
   constructor(history: LockHistory, prefix: string) {
     this.history = history;
     this.prefix = prefix;
@@ -48,18 +48,18 @@ export class LockValidator {
 
   claimed(claim: LockClaim): void {
     const { key, createRevision, revision } = claim;
-    const text = `${key} of ${createRevision} is taken for the holder at ${revision}`;
-    if (!this.isThere(claim, revision)) this.find("lost", `${text}, and its key is gone`);
+    const text = `${key} (created at ${createRevision}) claims the lock at ${revision}`;
+    if (!this.isThere(claim, revision)) this.find("lost", `${text}, but its key is deleted`);
     for (const other of this.history.alive(this.prefix, endOf(this.prefix), revision)) {
-      if (other.createRevision < createRevision) this.find("queue", `${text} before ${other.key}`);
+      if (other.createRevision < createRevision) this.find("queue", `${text} ahead of ${other.key}`);
     }
     this.claims = this.claims.filter((other) => this.isThere(other, revision) || other.revision > revision);
     const [other] = this.claims;
-    if (other !== undefined) this.find("two holders", `${text}, and ${other.key} since ${other.revision}`);
+    if (other !== undefined) this.find("two holders", `${text}, but ${other.key} has held it since ${other.revision}`);
     this.claims.push(claim);
   }
 
-  /** A write that was to happen only while this key is there has happened at this revision. */
+  /** Records that a write conditional on the claim's key succeeded at `revision`. */
   fenced({ createRevision }: LockClaim, revision: number): void {
     const last = this.lastFenced;
     const backwards = revision > last.revision !== createRevision >= last.createRevision;
@@ -77,7 +77,7 @@ export class LockValidator {
   }
 }
 
-/** The end of all keys that begin with a prefix, whose last character is none of the last. */
+/** Returns the range end for a prefix. The last character of the prefix must be below the maximum value. */
 export function endOf(prefix: string): string {
   return prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
 }

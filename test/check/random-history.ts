@@ -1,4 +1,4 @@
-/** Correct histories for testing the checker: concurrent clients of a store that does each request at one instant. */
+/** Generates linearizable histories for testing the checker: concurrent clients of a store that executes each request atomically. */
 import type { Change, KeyState, Revision } from "../crash/history.js";
 import { Dice } from "../crash/plan.js";
 import type { Operation, Request, Response, Result, Step } from "./wing-gong-model.js";
@@ -8,13 +8,13 @@ export interface HistoryPlan {
   readonly operations: number;
   readonly keys: number;
   readonly clients: number;
-  /** How many answers get lost. Half of those requests happen all the same. */
+  /** Percentage of responses that are lost. Half of those requests still take effect. */
   readonly unknownPercent: number;
 }
 
 export interface RandomHistory {
   readonly operations: readonly Operation[];
-  /** What the store went through, as a watch would tell it. */
+  /** The store's changes, as a watch would report them. */
   readonly history: readonly Revision[];
 }
 
@@ -55,7 +55,7 @@ function randomRequest(value: string, { dice, store, keys }: Setting): Request {
   const other = `k${dice.below(keys)}`;
   const draw = dice.below(20);
   if (draw < 8) return { steps: [{ kind: "put", key, value }] };
-  // With many keys, requests that join them are left out, so that the partitions stay apart.
+  // With many keys, omit multi-key requests so that the history splits into independent partitions.
   if (draw < 15 || keys > 6) return { steps: [{ kind: "get", key }] };
   if (draw < 16) return { steps: [{ kind: "delete", key }] };
   if (draw < 17) return { steps: [{ kind: "list", prefix: "k" }] };
@@ -65,7 +65,7 @@ function randomRequest(value: string, { dice, store, keys }: Setting): Request {
   return { guards: [{ key, modRevision }], steps, otherwise: [{ kind: "get", key }] };
 }
 
-/** The store itself, one request after the other. */
+/** A store that executes requests sequentially. */
 class Store {
   readonly keys = new Map<string, KeyState>();
   readonly history: Revision[] = [];

@@ -1,6 +1,6 @@
 /**
- * A model of the store that executes one command after another: it has the right answer to every command of the log, and the
- * whole history for checking reads and watches. Written for speed; keys and values are latin1 text.
+ * A sequential reference model of the store. It computes the expected response to every command in the log and keeps the whole history for
+ * checking reads and watches. Optimized for speed; keys and values are latin1 strings.
  */
 import type { KeyValue } from "../../proto/gen/etcd/kv.js";
 import type {
@@ -16,7 +16,7 @@ import type {
 import { status } from "../../proto/status.js";
 import type { CommandBody } from "../../src/server/state/types.js";
 
-/** A key as one revision left it. */
+/** A key as of one revision. */
 export interface Version {
   readonly kind: "put" | "delete";
   readonly key: string;
@@ -25,18 +25,18 @@ export interface Version {
   readonly version: number;
   readonly value: string;
   readonly lease: bigint;
-  /** The living version that it replaced, as of one revision earlier. */
+  /** The key's version at the previous revision, if the key existed. */
   readonly previous: Version | undefined;
 }
 
-/** What one command did. */
+/** The result of one command. */
 export interface ModelResult {
-  /** The error text, if it failed. */
+  /** The error text, if the command failed. */
   readonly failure: string | undefined;
   readonly revision: number;
-  /** The response in words; see {@link describeTxn} and its like. */
+  /** The response as text; see {@link describeTxn} and the other `describe…` functions. */
   readonly answer: string;
-  /** Changes of the new revision; empty if the revision did not move. */
+  /** Changes in the new revision; empty if the command created no revision. */
   readonly changes: readonly Version[];
 }
 
@@ -46,17 +46,17 @@ function fail({ message }: { readonly message: string }): never {
   throw new Failure(message);
 }
 
-/** Node's own conversion, without a Buffer around the bytes first. */
+/** Node's internal conversion, which avoids wrapping the bytes in a Buffer. */
 const { latin1Slice } = Buffer.prototype as unknown as {
   readonly latin1Slice: (this: Uint8Array, from: number, to: number) => string;
 };
 
-/** Bytes as text of one character each, which sorts as they do. */
+/** Decodes bytes as one character each, which preserves their sort order. */
 export function latin1(data: Uint8Array): string {
   return latin1Slice.call(data, 0, data.length);
 }
 
-/** Whether a range that starts at `from` holds the key. */
+/** Whether the range that starts at `from` contains the key. */
 export function inRange(key: string, from: string, rangeEnd: string): boolean {
   if (rangeEnd === "") return key === from;
   return key >= from && (rangeEnd === "\0" || key < rangeEnd);
@@ -81,7 +81,7 @@ export class SequentialModel {
   private readonly history: (readonly Version[])[] = [];
   private changes: Version[] = [];
 
-  /** Does one command that the log holds in an entry of this term. */
+  /** Applies one command from a log entry of the given term. */
   apply(body: CommandBody, term: number): ModelResult {
     this.changes = [];
     try {
@@ -94,7 +94,7 @@ export class SequentialModel {
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       if (this.changes.length > 0)
-        throw new Error(`a failed command has changed the model: ${error.message}`, { cause: error });
+        throw new Error(`a failed command modified the model: ${error.message}`, { cause: error });
       return { failure: error.message, revision: this.revision, answer: "", changes: noVersions };
     }
   }
@@ -104,7 +104,7 @@ export class SequentialModel {
     return this.history[revision - firstRevision - 1] ?? noVersions;
   }
 
-  /** The living version of a key at a revision. */
+  /** Returns the version of a key as of a revision, if the key exists. */
   at(key: string, revision = Number.POSITIVE_INFINITY): Version | undefined {
     const version = this.versions.get(key)?.findLast((one) => one.revision <= revision);
     return version?.kind === "put" ? version : undefined;
@@ -123,7 +123,7 @@ export class SequentialModel {
     return found;
   }
 
-  /** The answer to a range when the store stood at revision `newest`; an error's text if it must be refused. */
+  /** Returns the expected range response for a store at revision `newest`, or the error text if the request must fail. */
   range(request: RangeRequest, newest: number): string {
     const wanted = Number(request.revision);
     if (wanted > newest) return status.FutureRev.message;
@@ -158,7 +158,7 @@ export class SequentialModel {
         this.removedMembers.add(body.value.id);
         return "";
       case "memberPublish":
-        // Asked for before the removal, and in the log behind it.
+        // The publish was proposed before the member's removal but committed after it.
         if (this.removedMembers.has(body.value.id)) fail(status.MemberNotFound);
         return "";
       case "alarm":
@@ -309,7 +309,7 @@ function compareText<T extends string | number | bigint>(a: T, b: T): number {
   return a < b ? -1 : 1;
 }
 
-/** One line that says all about a version. */
+/** Formats all fields of a version on one line. */
 export function versionText(version: Version, keysOnly = false): string {
   const { key, createRevision, revision, version: count, value, lease } = version;
   return keysOnly
@@ -317,7 +317,7 @@ export function versionText(version: Version, keysOnly = false): string {
     : `${key}=${value} c${createRevision} m${revision} v${count} l${lease}`;
 }
 
-/** The same words for a pair as a member sends it. */
+/** Formats a `KeyValue` from a member in the same way as `versionText`. */
 export function pairText({ key, value, createRevision, modRevision, version, lease }: KeyValue): string {
   return `${latin1(key)}=${latin1(value)} c${createRevision} m${modRevision} v${version} l${lease}`;
 }
@@ -330,7 +330,7 @@ function deletionText(count: number, lines: readonly string[]): string {
   return `${count}: ${lines.join(", ")}`;
 }
 
-/** A range response in the model's words. */
+/** Formats a range response for comparison with the model. */
 export function describeRange(response: {
   readonly kvs: readonly KeyValue[];
   readonly count: bigint;
@@ -339,17 +339,17 @@ export function describeRange(response: {
   return rangeText(response.kvs.map(pairText), Number(response.count), response.more);
 }
 
-/** A put response in the model's words. */
+/** Formats a put response for comparison with the model. */
 export function describePut({ prevKv }: { readonly prevKv?: KeyValue | undefined }): string {
   return prevKv === undefined ? "" : pairText(prevKv);
 }
 
-/** A delete response in the model's words. */
+/** Formats a delete response for comparison with the model. */
 export function describeDelete(response: { readonly deleted: bigint; readonly prevKvs: readonly KeyValue[] }): string {
   return deletionText(Number(response.deleted), response.prevKvs.map(pairText));
 }
 
-/** A transaction's response in the model's words. */
+/** Formats a transaction response for comparison with the model. */
 export function describeTxn({ succeeded, responses }: Pick<TxnResponse, "succeeded" | "responses">): string {
   return `${succeeded} [${responses.map(describeOp).join("; ")}]`;
 }

@@ -1,4 +1,4 @@
-/** Shows that the validators of watches and leases accept correct histories and find every planted fault. */
+/** Tests that the watch and lease validators accept correct histories and detect every injected fault. */
 import { describe, expect, it } from "vitest";
 import { LeaseValidator } from "./lease-validators.js";
 import { type HistoricalChange, type WatchedEvent, WatchValidator, type WatchWish } from "./watch-validators.js";
@@ -45,7 +45,7 @@ const seen = (change: HistoricalChange | undefined, more: Partial<WatchedEvent> 
 };
 const at = (revision: number, position = 0): WatchedEvent => seen(changes.get(revision)?.[position]);
 
-/** Feeds messages to a new watcher and returns the problems that it finds. */
+/** Feeds messages to a new validator and returns the problems that it finds. */
 function problems(messages: readonly (readonly WatchedEvent[] | number)[], wish: Partial<WatchWish> = {}): string[] {
   const validator = new WatchValidator({ ...everything, ...wish }, 5, history, describeChange);
   for (const message of messages) {
@@ -55,14 +55,14 @@ function problems(messages: readonly (readonly WatchedEvent[] | number)[], wish:
   return validator.findings.map(({ problem }) => problem);
 }
 
-describe("a watch", () => {
-  it("that tells everything in order passes, and so does one that starts later or resumes", () => {
+describe("WatchValidator", () => {
+  it("accepts a watch that delivers all events in order, and one that starts later or resumes", () => {
     expect(problems([[at(2)], [at(3), at(3, 1)], 3, [at(4)], [at(5)], 5])).toEqual([]);
     expect(problems([[at(3), at(3, 1), at(4), at(5)]], { startRevision: 3 })).toEqual([]);
     expect(problems([5], { startRevision: 0 })).toEqual([]);
   });
 
-  it("in fragments passes, and its revision may go on in the next message", () => {
+  it("accepts a revision that is split across fragments", () => {
     const validator = new WatchValidator(everything, 5, history, describeChange);
     validator.events([at(2), at(3)], { fragment: true });
     validator.events([at(3, 1), at(4)], whole);
@@ -86,11 +86,11 @@ describe("a watch", () => {
     ["reliable", [[at(2)], 4], {}],
     ["prevKv", [[seen(a3, { previous: "other" }), at(3, 1)]], { startRevision: 3, previousKv: true }],
     ["isCreate", [[seen(a3, { createRevision: 3 }), at(3, 1)]], { startRevision: 3 }],
-  ] as const)("that is not %s is found out", (problem, messages, wish) => {
+  ] as const)("detects a violation of the %s guarantee", (problem, messages, wish) => {
     expect(problems(messages, wish)).toContain(problem);
   });
 
-  it("that ends too early misses what came before its end", () => {
+  it("detects events that are missing when the watch ends", () => {
     const validator = new WatchValidator(everything, 5, history, describeChange);
     validator.events([at(2)], whole);
     validator.quiet(5);
@@ -105,8 +105,8 @@ const lease = (): LeaseValidator => {
 };
 const found = ({ findings }: LeaseValidator): string[] => findings.map(({ problem }) => problem);
 
-describe("a lease", () => {
-  it("may end when its time is over by the fastest clock, and whenever it is asked to", () => {
+describe("LeaseValidator", () => {
+  it("accepts expiry once the TTL has elapsed on the fastest clock, and revocation at any time", () => {
     const expired = lease();
     expired.revoked(7n, "expired", 9600);
     const asked = lease();
@@ -114,14 +114,14 @@ describe("a lease", () => {
     expect([...found(expired), ...found(asked)]).toEqual([]);
   });
 
-  it("must not end before that, counted from its last renewal", () => {
+  it("detects expiry before the TTL has elapsed since the last renewal", () => {
     const validator = lease();
     validator.renewed(7n, 10, 5000);
     validator.revoked(7n, "expired", 12_000);
     expect(found(validator)).toEqual(["early"]);
   });
 
-  it("must end in a healthy cluster", () => {
+  it("detects a lease that does not expire in a healthy cluster", () => {
     const validator = lease();
     validator.settled(0, 12_000);
     expect(found(validator)).toEqual([]);
@@ -129,7 +129,7 @@ describe("a lease", () => {
     expect(found(validator)).toEqual(["late"]);
   });
 
-  it("must not be renewed once it has ended, or for another time than its own", () => {
+  it("detects a renewal with the wrong TTL and a renewal of an ended lease", () => {
     const validator = lease();
     validator.renewed(7n, 9, 1000);
     validator.revoked(7n, "asked", 2000);

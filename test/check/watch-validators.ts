@@ -1,10 +1,10 @@
 /**
- * Checks nine guarantees of a watch against the history of the store: filter, ordered, unique, atomic, reliable, resumable,
- * bookmarkable, prevKv and isCreate. Feed it everything that one watcher got, in order.
+ * Checks nine watch guarantees against the store's history: filter, ordered, unique, atomic, reliable, resumable, bookmarkable, prevKv and
+ * isCreate. Pass the validator every message that one watcher received, in order.
  */
 import { inRange } from "./sequential-model.js";
 
-/** A change as the history knows it. */
+/** A change as recorded in the history. */
 export interface HistoricalChange {
   readonly kind: "put" | "delete";
   readonly key: string;
@@ -16,26 +16,26 @@ export interface HistoricalChange {
   readonly previous: HistoricalChange | undefined;
 }
 
-/** The known part of the history. The validator only asks for revisions that a member has reported. */
+/** The known part of the history. The validator only looks up revisions that a member has reported. */
 export interface WatchHistory {
   readonly revision: number;
-  /** Whether some member may have compacted away what is before this revision. */
+  /** Some member may have compacted the history before this revision. */
   readonly compactRevision: number;
   changesAt(revision: number): readonly HistoricalChange[];
 }
 
-/** What was asked for. Keys are latin1 text. */
+/** The parameters of the watch request. Keys are latin1 strings. */
 export interface WatchWish {
   readonly key: string;
   readonly rangeEnd: string;
-  /** 0: from the first revision after the one that the creation answered with. */
+  /** 0 starts at the revision after the one in the creation response. */
   readonly startRevision: number;
   readonly puts: boolean;
   readonly deletes: boolean;
   readonly previousKv: boolean;
 }
 
-/** One event as the watcher got it. */
+/** One event as the watcher received it. */
 export interface WatchedEvent {
   readonly kind: "put" | "delete";
   readonly key: string;
@@ -44,7 +44,7 @@ export interface WatchedEvent {
   readonly version: number;
   readonly value: string;
   readonly lease: bigint;
-  /** In the words of `describe`; undefined if there was none. */
+  /** The previous key-value, formatted like `describe`; undefined if there was none. */
   readonly previous: string | undefined;
 }
 
@@ -64,22 +64,22 @@ export interface WatchFinding {
   readonly detail: string;
 }
 
-/** Follows one watcher from its creation to its end. */
+/** Tracks one watcher from creation to end. */
 export class WatchValidator {
   readonly findings: WatchFinding[] = [];
   private readonly wish: WatchWish;
   private readonly history: WatchHistory;
   private readonly describe: (change: HistoricalChange) => string;
-  /** First revision that was not accounted for. */
+  /** First revision that has not been checked yet. */
   private next: number;
   private started = false;
   private readonly startRevision: number;
   private lastRevision = 0;
   private bookmark = 0;
-  /** The last message was a fragment: its revision goes on in the next one. */
+  /** Whether the last message was a fragment, so that its revision continues in the next message. */
   private fragmented = false;
 
-  /** `createdRevision` is that of the header that answered the creation. */
+  /** `createdRevision` is the header revision of the creation response. */
   constructor(
     wish: WatchWish,
     createdRevision: number,
@@ -93,12 +93,12 @@ export class WatchValidator {
     this.startRevision = this.next;
   }
 
-  /** The revision to go on from with a new watch. */
+  /** The start revision for a new watch that resumes this one. */
   get resumeRevision(): number {
     return Math.max(this.next, this.bookmark + 1);
   }
 
-  /** A message with events. */
+  /** Checks a message with events. */
   events(events: readonly WatchedEvent[], { fragment }: { readonly fragment: boolean }): void {
     const first = events[0];
     if (first === undefined) return;
@@ -116,16 +116,16 @@ export class WatchValidator {
     this.started = true;
   }
 
-  /** A message that says: everything up to this revision was sent. */
+  /** Checks a progress notification: all events up to `revision` must have been delivered. */
   progress(revision: number): void {
     if (revision < this.bookmark) this.find("bookmarkable", `progress went from ${this.bookmark} to ${revision}`);
     this.bookmark = Math.max(this.bookmark, revision);
     this.skipTo(revision, "progress");
   }
 
-  /** The watch ends while the member had told of everything up to `revision`; nothing of it may be missing. */
+  /** Checks, when the watch ends, that all events up to `revision` were delivered. */
   quiet(revision: number): void {
-    this.skipTo(revision, "the end");
+    this.skipTo(revision, "watch ended at");
   }
 
   private find(problem: WatchProblem, detail: string): void {
@@ -138,7 +138,7 @@ export class WatchValidator {
     for (const { revision, key, kind } of events) {
       if (revision < last) this.find("ordered", `revision ${revision} after ${last}`);
       const name = `${revision} ${kind} ${key}`;
-      if (seen.has(name) || revision < this.lastRevision) this.find("unique", `again: ${name}`);
+      if (seen.has(name) || revision < this.lastRevision) this.find("unique", `duplicate event: ${name}`);
       seen.add(name);
       last = Math.max(last, revision);
     }
@@ -148,7 +148,7 @@ export class WatchValidator {
   private checkEvent(event: WatchedEvent): void {
     const { wish } = this;
     if (!inRange(event.key, wish.key, wish.rangeEnd) || !(event.kind === "put" ? wish.puts : wish.deletes)) {
-      this.find("filter", `${event.kind} ${event.key} was not asked for`);
+      this.find("filter", `${event.kind} ${event.key} does not match the watch request`);
     }
     const truth = this.history
       .changesAt(event.revision)
@@ -160,13 +160,13 @@ export class WatchValidator {
     this.checkPrevious(event, truth);
     if (event.kind === "delete") return;
     const same = event.value === truth.value && event.version === truth.version && event.lease === truth.lease;
-    if (!same) this.find("reliable", `${event.key} at ${event.revision} is ${event.value}, it was ${truth.value}`);
+    if (!same) this.find("reliable", `${event.key} at ${event.revision} is ${event.value}, expected ${truth.value}`);
     if (event.createRevision !== truth.createRevision) {
-      this.find("isCreate", `${event.key} at ${event.revision} says it was created at ${event.createRevision}`);
+      this.find("isCreate", `${event.key} at ${event.revision} has the wrong create revision ${event.createRevision}`);
     }
   }
 
-  /** It may be missing once the revision before is compacted; it may never be wrong. */
+  /** The previous key-value may be missing once the previous revision is compacted, but must never be wrong. */
   private checkPrevious(event: WatchedEvent, truth: HistoricalChange): void {
     const { previous } = truth;
     const expected = previous === undefined || !this.wish.previousKv ? undefined : this.describe(previous);
@@ -178,7 +178,7 @@ export class WatchValidator {
     );
   }
 
-  /** Between what came before and these events nothing may be missing, and of their revisions all must be there. */
+  /** Checks that no event is missing since the last message, and that each revision in this message is complete. */
   private checkComplete(events: readonly WatchedEvent[], fragment: boolean): void {
     const last = events.at(-1)?.revision ?? 0;
     const got = new Set(events.map(({ kind, key, revision }) => `${revision} ${kind} ${key}`));

@@ -1,25 +1,25 @@
 /**
- * Compares operations with the history of the store, read at the end: finds the revision of each write whose outcome was unknown,
- * and reports what was lost, repeated, invented or changed. All puts must have different values.
+ * Compares operations with the store's history, read at the end of a run. Finds the revision of each write whose outcome was unknown, and
+ * reports lost, repeated, invented or changed writes. All puts must have distinct values.
  */
 import type { Change, Revision } from "../crash/history.js";
 import { describeOperation, type Operation, type Request, writes } from "./wing-gong-model.js";
 
 export interface Settled {
-  /** The operations with the unknown ones settled, and without those that never happened. */
+  /** The operations with unknown outcomes resolved, excluding those that never took effect. */
   readonly operations: readonly Operation[];
-  /** What is wrong, in words. */
+  /** Descriptions of the violations found. */
   readonly wrong: readonly string[];
 }
 
-/** `owned` tells which keys only the operations write; changes of other keys (leased ones, say) are left alone. */
+/** `owned` selects the keys that only these operations write. Changes to other keys, such as leased keys, are ignored. */
 export function settle(
   operations: readonly Operation[],
   history: readonly Revision[],
   owned: (key: string) => boolean = () => true,
 ): Settled {
   const book = new Book(history, owned);
-  // First what values tell; what is left over can only be lone deletes.
+  // Match writes by value first. Only single-key deletes can remain after that.
   const byValue = operations.flatMap((operation) => book.settle(operation));
   const settled = book.settleDeletes(byValue);
   return { operations: settled, wrong: [...book.wrong, ...book.unexplained()] };
@@ -29,7 +29,7 @@ class Book {
   readonly wrong: string[] = [];
   readonly #owned: (key: string) => boolean;
   readonly #byRevision = new Map<number, readonly Change[]>();
-  /** Where each put is, by key and value. */
+  /** The revision of each put, by key and value. */
   readonly #byPut = new Map<string, number>();
   readonly #explained = new Set<number>();
 
@@ -43,7 +43,7 @@ class Book {
     }
   }
 
-  /** The operation as it is to be checked: nothing if it surely never happened. */
+  /** Returns the operation in the form to check, or nothing if it certainly never took effect. */
   settle(operation: Operation): Operation[] {
     if (!writes(operation.request)) return operation.response === undefined ? [] : [operation];
     if (operation.response !== undefined) {
@@ -59,9 +59,8 @@ class Book {
   }
 
   /**
-   * Lone deletes carry no value to find them by. Those of one key differ in nothing but the time of their call, so each
-   * delete in the history that no other operation explains goes to the one that was called first. One that gets none did not
-   * happen, or found nothing to delete.
+   * Single-key deletes have no value to match by. Deletes of the same key differ only in call time, so each unexplained delete in the
+   * history is assigned to the earliest call. A delete with no match never took effect or found nothing to delete.
    */
   settleDeletes(operations: readonly Operation[]): Operation[] {
     const left = this.#unexplainedDeletes();
@@ -85,11 +84,11 @@ class Book {
     return [...this.#byRevision].flatMap(([revision, changes]) => {
       const strange = changes.filter((change) => this.#owned(change.key));
       if (strange.length === 0 || this.#explained.has(revision)) return [];
-      return [`invented: nobody wrote revision ${revision} ${JSON.stringify(strange)}`];
+      return [`invented: no operation wrote revision ${revision} ${JSON.stringify(strange)}`];
     });
   }
 
-  /** By key, in order, those that are alone in their revision. */
+  /** Returns the unexplained revisions that consist of a single delete, by key and in order. */
   #unexplainedDeletes(): Map<string, number[]> {
     const byKey = new Map<string, number[]>();
     for (const revision of [...this.#byRevision.keys()].toSorted((a, b) => a - b)) {
@@ -131,19 +130,18 @@ class Book {
   }
 }
 
-/** Whether it is still unknown what became of it. */
+/** Whether the operation's outcome is still unknown. */
 function isOpen({ response, settledRevision }: Operation): boolean {
   return response === undefined && settledRevision === undefined;
 }
 
 function loneKey({ request }: Operation): string {
   const [only, ...others] = request.steps;
-  if (only?.kind !== "delete" || others.length > 0)
-    throw new Error("only requests of a single delete are without a value");
+  if (only?.kind !== "delete" || others.length > 0) throw new Error("a write without a put must be a single delete");
   return only.key;
 }
 
-/** What may be in its revision: its puts, and the deletes of what was there. */
+/** Returns the changes that the operation's revision may contain: its puts, and its deletes of existing keys. */
 function expectedChanges({ request }: Operation): Set<string> {
   const deletes = request.steps.flatMap((one) =>
     one.kind === "delete" ? [textOf({ kind: "delete", key: one.key })] : [],

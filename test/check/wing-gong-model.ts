@@ -1,6 +1,6 @@
 /**
- * The sequential model that a linearizable key-value store must agree with: what each request does to the keys, and
- * which answers it may give. Header revisions are part of the answers, and they prune the search for an order.
+ * The sequential model that a linearizable key-value store must match: how each request changes the keys and which responses are valid.
+ * Responses include the header revision, which prunes the search for a linearization.
  */
 import type { KeyState } from "../crash/history.js";
 
@@ -11,21 +11,21 @@ export type Step =
   | { readonly kind: "put"; readonly key: string; readonly value: string }
   | { readonly kind: "delete"; readonly key: string };
 
-/** A condition of a transaction: the key was last changed at this revision; 0 says that it is not there. */
+/** A transaction compare: the key's mod revision must equal `modRevision`, where 0 means that the key does not exist. */
 export interface Guard {
   readonly key: string;
   readonly modRevision: number;
 }
 
-/** Any request is a transaction here: a plain put is one step without a guard. */
+/** Every request is modeled as a transaction: a plain put is one step with no compares. */
 export interface Request {
   readonly guards?: readonly Guard[];
   readonly steps: readonly Step[];
-  /** Done instead when a guard does not hold. May only read: see {@link step}. */
+  /** Steps to run if a compare fails. They must be read-only: see {@link step}. */
   readonly otherwise?: readonly Step[];
 }
 
-/** What one step answered. */
+/** The result of one step. */
 export type Result =
   | { readonly kind: "get"; readonly found: KeyState | undefined }
   | { readonly kind: "list"; readonly found: readonly (readonly [key: string, state: KeyState])[] }
@@ -33,7 +33,7 @@ export type Result =
   | { readonly kind: "delete"; readonly deleted: number };
 
 export interface Response {
-  /** Of the header: the revision of the store when the request was done. */
+  /** The header revision: the store's revision when the request was executed. */
   readonly revision: number;
   readonly succeeded: boolean;
   readonly results: readonly Result[];
@@ -42,19 +42,19 @@ export interface Response {
 /** One call of one client. */
 export interface Operation {
   readonly client: string;
-  /** When it was called and when it returned, by any one clock; `returnedAt` is Infinity if the outcome is unknown. */
+  /** Call and return times, on a clock shared by all operations. `returnedAt` is Infinity if the outcome is unknown. */
   readonly calledAt: number;
   readonly returnedAt: number;
   readonly request: Request;
-  /** Absent if the outcome is unknown: it may have happened at any time after the call, or never. */
+  /** Absent if the outcome is unknown: the request may have taken effect at any time after the call, or never. */
   readonly response?: Response;
-  /** Of a write of unknown outcome that a final reading of the history found: the revision it got. */
+  /** For a write with an unknown outcome, the revision at which it was found in the final history. */
   readonly settledRevision?: number;
 }
 
 /**
- * A revision as far as it is known: a positive number is exact, a negative one says "greater than its absolute value",
- * which is all that is known of a write whose outcome no client saw.
+ * An exact revision if positive, or a lower bound if negative ("greater than the absolute value"). Only a lower bound is known for a write
+ * whose outcome no client saw.
  */
 type Bound = number;
 
@@ -66,19 +66,19 @@ interface Cell {
   readonly hash: number;
 }
 
-/** The store at one point of an order. Never changed: a step makes a new one. */
+/** The store at one point in a linearization. Immutable: each step creates a new state. */
 export interface State {
-  /** The store stands at this revision or above it. */
+  /** Lower bound of the store's revision. */
   readonly revision: number;
   readonly cells: ReadonlyMap<string, Cell>;
-  /** Of all the cells, independent of how they came about. */
+  /** Hash of all cells, independent of the order of the writes. */
   readonly hash: number;
 }
 
-/** A fresh store. */
+/** An empty store. */
 export const emptyState: State = { revision: 1, cells: new Map(), hash: 0 };
 
-/** What a request does, and what it would answer. */
+/** The effect of a request on the keys. */
 interface Outcome {
   readonly cells: ReadonlyMap<string, Cell>;
   readonly hash: number;
@@ -86,9 +86,9 @@ interface Outcome {
 }
 
 /**
- * The state after `operation`, or undefined if it cannot come next: its answer is not the one that the model gives.
- * An unknown outcome is taken as success; that it failed its guards is the same as that it never happened, which is why
- * `otherwise` may not write.
+ * Returns the state after `operation`, or undefined if the operation cannot come next because its response differs from the model's. An
+ * unknown outcome is treated as success. Failed compares are equivalent to a request that never ran, which is why `otherwise` must not
+ * write.
  */
 export function step(state: State, operation: Operation): State | undefined {
   const { request, response, settledRevision } = operation;
@@ -100,12 +100,12 @@ export function step(state: State, operation: Operation): State | undefined {
   const outcome = run(state, succeeded ? request.steps : (request.otherwise ?? []), { bound, response });
   if (outcome === undefined) return undefined;
   if (!outcome.changed) return { ...state, revision: revision ?? state.revision };
-  // A change raises the revision, so a known one must lie above everything before.
+  // A write increments the revision, so a known revision must exceed all earlier ones.
   if (revision !== undefined && revision === state.revision) return undefined;
   return { revision: revision ?? state.revision + 1, cells: outcome.cells, hash: outcome.hash };
 }
 
-/** Whether the guards can have held, or can have failed. Of a key with an open revision both may be. */
+/** Whether the compares can have had this result. Both results are possible for a key whose revision is only a lower bound. */
 function guardsMay({ cells }: State, guards: readonly Guard[], succeeded: boolean): boolean {
   if (guards.length === 0) return succeeded;
   if (succeeded) return guards.every(({ key, modRevision }) => mayBe(cells.get(key)?.mod, modRevision));
@@ -126,7 +126,7 @@ interface Running {
   readonly response: Response | undefined;
 }
 
-/** Does the steps one after the other and compares each with its answer, if there is one. */
+/** Runs the steps in order and compares each with its result in the response, if there is a response. */
 function run(state: State, steps: readonly Step[], { bound, response }: Running): Outcome | undefined {
   let cells = state.cells;
   let { hash } = state;
@@ -196,14 +196,14 @@ function agreesAll(
   return present === found.length && found.every(([key, state]) => agrees(cells.get(key), state));
 }
 
-/** Hashes are added up, so they must stay exact integers: 2^50 leaves room for the sums. */
+/** Hashes are summed and must remain exact integers. 2^50 leaves headroom for the sums. */
 const hashModulus = 2 ** 50;
 
 function wrapped(sum: number): number {
   return ((sum % hashModulus) + hashModulus) % hashModulus;
 }
 
-/** Two 32-bit mixes of the text, put together to 50 bits. */
+/** Returns a 50-bit hash, combined from two 32-bit hashes of the text. */
 export function hashOf(text: string): number {
   let one = 0x811c9dc5;
   let other = 0x9e3779b9;
@@ -222,7 +222,7 @@ export function writes({ steps }: Request): boolean {
   return steps.some(({ kind }) => kind === "put" || kind === "delete");
 }
 
-/** In one line, for a report. */
+/** Formats an operation on one line, for reports. */
 export function describeOperation({
   client,
   calledAt,

@@ -1,4 +1,4 @@
-/** Shows that the linearizability checker accepts correct histories in reasonable time, and finds every planted fault. */
+/** Tests that the linearizability checker accepts correct histories in reasonable time and detects every injected fault. */
 import { describe, expect, it } from "vitest";
 import { Dice } from "../crash/plan.js";
 import { randomHistory } from "./random-history.js";
@@ -19,7 +19,7 @@ interface Told {
   readonly succeeded?: boolean;
 }
 
-/** One call of `client` from `calledAt` to `returnedAt` with one step. */
+/** Builds a single-step operation. */
 function call(client: string, [calledAt, returnedAt]: [number, number], one: Step, told: Told): Operation {
   const { revision, results = [{ kind: "put" }], succeeded = true } = told;
   return { client, calledAt, returnedAt, request: { steps: [one] }, response: { revision, succeeded, results } };
@@ -37,7 +37,7 @@ const absent: Result[] = [{ kind: "get", found: undefined }];
 const a2 = call("a", [0, 1], put("1"), { revision: 2 });
 const a3 = call("a", [2, 3], put("2"), { revision: 3 });
 
-/** Writes if the key is still at revision 2. */
+/** A compare-and-swap that writes if the key's mod revision is 2. */
 const cas = (client: string, value: string, revision: number): Operation => ({
   client,
   calledAt: 4,
@@ -46,26 +46,26 @@ const cas = (client: string, value: string, revision: number): Operation => ({
   response: { revision, succeeded: true, results: [{ kind: "put" }] },
 });
 
-/** A revision in which the key got a value. */
+/** Builds a revision in which the key was set to `value`. */
 const revisionOf = (revision: number, value: string) => ({
   revision,
   changes: [{ kind: "put" as const, key: "x", value }],
 });
 
 describe("the checker accepts", () => {
-  it("nothing at all, and reads of nothing", () => {
+  it("an empty history, and a read of a missing key", () => {
     expect(checkLinearizable([])).toEqual({ kind: "linearizable" });
     expect(checkLinearizable([call("a", [0, 1], get, { revision: 1, results: absent })]).kind).toBe("linearizable");
   });
 
-  it("a read that runs beside a write, before it and after it", () => {
+  it("a read concurrent with a write that returns either the old or the new value", () => {
     const before = call("b", [1.5, 4], get, { revision: 2, results: found("1", [2, 2, 1]) });
     const after = call("b", [1.5, 4], get, { revision: 3, results: found("2", [2, 3, 2]) });
     expect(checkLinearizable([a2, a3, before]).kind).toBe("linearizable");
     expect(checkLinearizable([a2, a3, after]).kind).toBe("linearizable");
   });
 
-  it("a write of unknown outcome that is seen later, and one that never is", () => {
+  it("a write with an unknown outcome, whether or not a later read sees it", () => {
     const unknown = lost("b", 1.5, put("b"));
     const read = call("a", [5, 6], get, { revision: 3, results: found("b", [2, 3, 2]) });
     const old = call("a", [5, 6], get, { revision: 2, results: found("1", [2, 2, 1]) });
@@ -73,13 +73,13 @@ describe("the checker accepts", () => {
     expect(checkLinearizable([a2, unknown, old]).kind).toBe("linearizable");
   });
 
-  it("an unknown delete that explains an absence", () => {
+  it("a delete with an unknown outcome that explains a missing key", () => {
     const gone = call("a", [5, 6], get, { revision: 3, results: absent });
     expect(checkLinearizable([a2, lost("b", 2, { kind: "delete", key: "x" }), gone]).kind).toBe("linearizable");
     expect(checkLinearizable([a2, gone]).kind).toBe("violation");
   });
 
-  it("a guard that failed for a good reason", () => {
+  it("a compare that failed because the key had changed", () => {
     const failed: Operation = {
       client: "b",
       calledAt: 4,
@@ -91,19 +91,22 @@ describe("the checker accepts", () => {
     expect(checkLinearizable([a2, failed]).kind).toBe("violation");
   });
 
-  it.each([1, 2, 3, 4, 5, 6, 7, 8])("random right histories with txns, lists and unknown outcomes, seed %i", (seed) => {
-    const { operations, history } = randomHistory({ seed, operations: 400, keys: 6, clients: 6, unknownPercent: 5 });
-    const settled = settle(operations, history);
-    expect(settled.wrong).toEqual([]);
-    expect(checkLinearizable(settled.operations)).toEqual({ kind: "linearizable" });
-  });
+  it.each([1, 2, 3, 4, 5, 6, 7, 8])(
+    "random correct histories with txns, lists and unknown outcomes, seed %i",
+    (seed) => {
+      const { operations, history } = randomHistory({ seed, operations: 400, keys: 6, clients: 6, unknownPercent: 5 });
+      const settled = settle(operations, history);
+      expect(settled.wrong).toEqual([]);
+      expect(checkLinearizable(settled.operations)).toEqual({ kind: "linearizable" });
+    },
+  );
 });
 
-describe("the checker refuses", () => {
+describe("the checker rejects", () => {
   it("a stale read", () => {
     const stale = call("b", [4, 5], get, { revision: 2, results: found("1", [2, 2, 1]) });
     expect(checkRevisions([a2, a3, stale])).toEqual([expect.stringMatching(/^went back/)]);
-    // With a header that lies as well, the value alone must give it away.
+    // If the header revision is also falsified, the checker must detect the stale value alone.
     const dressed = call("b", [4, 5], get, { revision: 3, results: found("1", [2, 2, 1]) });
     const verdict = checkLinearizable([a2, a3, dressed]);
     expect(verdict).toMatchObject({
@@ -112,7 +115,7 @@ describe("the checker refuses", () => {
     });
   });
 
-  it("a stale absence and a stale list", () => {
+  it("a stale read of a missing key, and a stale list", () => {
     const missing = call("b", [4, 5], get, { revision: 3, results: absent });
     const list = call(
       "b",
@@ -124,19 +127,19 @@ describe("the checker refuses", () => {
     expect(checkLinearizable([a2, a3, list]).kind).toBe("violation");
   });
 
-  it("a lost update: two compare-and-sets that both held", () => {
+  it("a lost update: two compare-and-swaps that both succeeded", () => {
     expect(checkLinearizable([a2, cas("b", "b", 3)]).kind).toBe("linearizable");
     expect(checkLinearizable([a2, cas("b", "b", 3), cas("c", "c", 4)]).kind).toBe("violation");
   });
 
-  it("a write that was done twice: the version gives it away, and so does the history", () => {
+  it("a write that was applied twice, detected by both the version and the history", () => {
     const twice = call("b", [4, 5], get, { revision: 4, results: found("2", [2, 4, 3]) });
     expect(checkLinearizable([a2, a3, twice]).kind).toBe("violation");
     const history = [2, 3, 4].map((revision) => revisionOf(revision, revision === 2 ? "1" : "2"));
     expect(settle([a2, a3], history).wrong).toContainEqual(expect.stringMatching(/^repeated/));
   });
 
-  it("two changes at one revision, and a write below what was acknowledged", () => {
+  it("two writes at the same revision, and a write that does not exceed an acknowledged revision", () => {
     const other = call("b", [0, 1], { kind: "put", key: "y", value: "y" }, { revision: 2 });
     expect(checkLinearizable([a2, other]).kind).toBe("violation");
     const late = call("b", [4, 5], { kind: "put", key: "y", value: "y" }, { revision: 3 });
@@ -149,13 +152,13 @@ describe("the checker refuses", () => {
     expect(checkLinearizable([first, second]).kind).toBe("violation");
   });
 
-  it("an acknowledged write that a settled unknown one must have overwritten", () => {
+  it("a read of a value that a write with an unknown outcome is known to have overwritten", () => {
     const unknown = { ...lost("b", 1.5, put("b")), settledRevision: 4 };
     const read = call("a", [9, 10], get, { revision: 5, results: found("2", [2, 3, 2]) });
     expect(checkLinearizable([a2, a3, unknown, read]).kind).toBe("violation");
   });
 
-  it.each([11, 12, 13, 14, 15, 16, 17, 18])("one lie in a random history, seed %i", (seed) => {
+  it.each([11, 12, 13, 14, 15, 16, 17, 18])("one falsified response in a random history, seed %i", (seed) => {
     const { operations, history } = randomHistory({ seed, operations: 400, keys: 4, clients: 6, unknownPercent: 3 });
     const settled = settle(operations, history).operations;
     const lie = withOldAnswer(settled, new Dice(seed));
@@ -163,7 +166,7 @@ describe("the checker refuses", () => {
   });
 });
 
-/** One get answers what the key held before the last write that surely was over when the get began. */
+/** Falsifies one get response by decrementing the version of its key. */
 function withOldAnswer(operations: readonly Operation[], dice: Dice): Operation[] {
   const gets = operations.filter(({ response }) => {
     const [result] = response?.results ?? [];
@@ -179,15 +182,15 @@ function withOldAnswer(operations: readonly Operation[], dice: Dice): Operation[
   });
 }
 
-describe("holding operations against the history", () => {
-  it("settles unknown writes by their values and forgets those that never happened", () => {
+describe("matching operations against the history", () => {
+  it("resolves writes with unknown outcomes by value and drops those that never took effect", () => {
     const [seen, unseen] = [lost("b", 1, put("b")), lost("c", 1, put("c"))];
     const settled = settle([a2, seen, unseen], [revisionOf(2, "1"), revisionOf(3, "b")]);
     expect(settled.wrong).toEqual([]);
     expect(settled.operations).toEqual([a2, { ...seen, settledRevision: 3 }]);
   });
 
-  it("gives a delete that nobody owns up to to the unknown delete that was called first", () => {
+  it("assigns an unexplained delete to the earliest delete with an unknown outcome", () => {
     const [late, early] = [lost("b", 2, { kind: "delete", key: "x" }), lost("c", 1, { kind: "delete", key: "x" })];
     const gone = { revision: 3, changes: [{ kind: "delete" as const, key: "x" }] };
     const settled = settle([a2, late, early], [revisionOf(2, "1"), gone]);
@@ -195,7 +198,7 @@ describe("holding operations against the history", () => {
     expect(settled.operations).toEqual([a2, { ...early, settledRevision: 3 }]);
   });
 
-  it("notices what was lost, changed and invented", () => {
+  it("reports lost, changed and invented writes", () => {
     expect(settle([a2, a3], [revisionOf(2, "1")]).wrong).toEqual([expect.stringMatching(/^lost/)]);
     expect(settle([a2], [revisionOf(2, "other")]).wrong).toContainEqual(expect.stringMatching(/^changed/));
     expect(settle([a2], [revisionOf(2, "1"), revisionOf(3, "?")]).wrong).toEqual([expect.stringMatching(/^invented/)]);
@@ -205,7 +208,7 @@ describe("holding operations against the history", () => {
     expect(settle([a2, maybe], [revisionOf(2, "1"), stray]).wrong).toEqual([]);
   });
 
-  it("leaves keys of others alone", () => {
+  it("ignores keys that the operations do not own", () => {
     const leased = { revision: 3, changes: [{ kind: "delete" as const, key: "lease/x" }] };
     expect(settle([a2], [revisionOf(2, "1"), leased], (key) => key === "x").wrong).toEqual([]);
   });
@@ -218,7 +221,7 @@ describe("the search", () => {
     expect(checkLinearizable(operations, { stepsMax: 100_000 })).toEqual({ kind: "linearizable" });
   });
 
-  it("takes 3 000 operations on one key with unknown outcomes once the history has settled them", () => {
+  it("handles 3 000 operations on one key after their unknown outcomes are resolved from the history", () => {
     const { operations, history } = randomHistory({
       seed: 6,
       operations: 3_000,
@@ -231,7 +234,7 @@ describe("the search", () => {
     expect(checkLinearizable(settled.operations)).toEqual({ kind: "linearizable" });
   });
 
-  it("takes a long history on keys that all belong together, half of whose writes were never answered", () => {
+  it("handles a long history in a single partition in which half of the responses were lost", () => {
     const { operations, history } = randomHistory({
       seed: 8,
       operations: 5_000,
@@ -244,7 +247,7 @@ describe("the search", () => {
     expect(checkLinearizable(settled.operations)).toEqual({ kind: "linearizable" });
   });
 
-  it("says so when it gives up", () => {
+  it("returns undecided when it reaches the step limit", () => {
     const { operations } = randomHistory({ seed: 7, operations: 100, keys: 1, clients: 4, unknownPercent: 0 });
     expect(checkLinearizable(operations, { stepsMax: 10 }).kind).toBe("undecided");
   });

@@ -1,26 +1,26 @@
 /**
- * Is there an order of these operations that respects real time and agrees with the model? The search is Wing and Gong's
- * with Lowe's memo: linearize any operation that was called before the first return, undo what leads nowhere, and never
- * visit the same set of done operations in the same state twice. Linearizability is local, so keys that no operation
- * touches together are searched apart; what is not local, the store's one revision, is checked on its own.
+ * A linearizability checker: searches for an order of the operations that respects real time and matches the model. It uses Wing and Gong's
+ * algorithm with Lowe's memoization: linearize any operation called before the first pending return, backtrack at dead ends, and never
+ * revisit the same set of linearized operations in the same state. Linearizability is a local property, so keys that share no operation are
+ * searched separately. The store-wide revision is not local and has its own check.
  */
 import { describeOperation, emptyState, hashOf, type Operation, type State, step } from "./wing-gong-model.js";
 
 export type Verdict =
   | { readonly kind: "linearizable" }
-  /** `report` shows how far the longest order got and what could not come next. */
+  /** `report` shows the longest partial linearization and the operations that could not follow it. */
   | { readonly kind: "violation"; readonly report: string }
-  /** The search was given up after {@link Limits.stepsMax}: too many unknown outcomes. */
+  /** The search was abandoned after {@link Limits.stepsMax} steps, because of too many unknown outcomes. */
   | { readonly kind: "undecided"; readonly report: string };
 
 export interface Limits {
-  /** Steps of the model over all partitions. */
+  /** Maximum model steps, summed over all partitions. */
   readonly stepsMax: number;
 }
 
 const defaultLimits: Limits = { stepsMax: 20_000_000 };
 
-/** Checks a whole history: the revisions first, which is cheap, and then every partition. */
+/** Checks a whole history: first the revisions, which is cheap, and then each partition. */
 export function checkLinearizable(operations: readonly Operation[], limits: Limits = defaultLimits): Verdict {
   const [wrong] = checkRevisions(operations);
   if (wrong !== undefined) return { kind: "violation", report: wrong };
@@ -35,8 +35,8 @@ export function checkLinearizable(operations: readonly Operation[], limits: Limi
 }
 
 /**
- * The store has one revision for all keys: an operation that began after another had returned may not stand at an older
- * one, two changes never share one, and what began after a change was acknowledged writes above it.
+ * Checks the store-wide revision. An operation that starts after another has returned must not have an older revision, and must have a
+ * newer one if it writes. Two writes never share a revision.
  */
 export function checkRevisions(operations: readonly Operation[]): string[] {
   const known = operations.filter((operation) => operation.response !== undefined);
@@ -51,7 +51,7 @@ export function checkRevisions(operations: readonly Operation[]): string[] {
     }
     const floor = revisionOf(newest) + (changes(operation) ? 1 : 0);
     if (newest !== undefined && revisionOf(operation) < floor) {
-      wrong.push(`went back: ${describeOperation(operation)}\n  after it had returned: ${describeOperation(newest)}`);
+      wrong.push(`went back: ${describeOperation(operation)}\n  after this had returned: ${describeOperation(newest)}`);
     }
   }
   return [...wrong, ...sharedRevisions(known)];
@@ -71,7 +71,7 @@ function revisionOf(operation: Operation | undefined): number {
   return operation?.response?.revision ?? 0;
 }
 
-/** Whether its answer shows that it changed something. */
+/** Whether the response shows that the operation changed the store. */
 function changes({ request, response }: Operation): boolean {
   if (response === undefined || !response.succeeded) return false;
   return request.steps.some((one, position) => {
@@ -80,7 +80,7 @@ function changes({ request, response }: Operation): boolean {
   });
 }
 
-/** Operations that share keys, directly or through others, together; the others apart. */
+/** Groups operations that share keys, directly or transitively. */
 function partitions(operations: readonly Operation[]): Operation[][] {
   const keys = new Set(operations.flatMap((operation) => keysOf(operation)));
   const groups = new Groups();
@@ -91,7 +91,7 @@ function partitions(operations: readonly Operation[]): Operation[][] {
   const found = new Map<string, Operation[]>();
   for (const operation of operations) {
     const [first] = [...keysOf(operation), ...listedKeys(operation, keys)];
-    // A read of keys that were never written: it forms a partition with others of its kind.
+    // Reads of keys that were never written form one partition of their own.
     const root = first === undefined ? "" : groups.rootOf(first);
     const partition = found.get(root);
     if (partition === undefined) found.set(root, [operation]);
@@ -117,7 +117,7 @@ function listedKeys({ request, response }: Operation, all: ReadonlySet<string>):
   return [...[...all].filter((key) => prefixes.some((prefix) => key.startsWith(prefix))), ...answered];
 }
 
-/** Sets that grow together. */
+/** Disjoint sets (union-find). */
 class Groups {
   readonly #parents = new Map<string, string>();
 
@@ -134,13 +134,13 @@ class Groups {
   }
 }
 
-/** The call or the return of an operation, in a list ordered by time from which done operations are lifted out. */
+/** The call or return of an operation, in a time-ordered linked list from which linearized operations are removed. */
 interface Entry {
   readonly operation: Operation;
-  /** Of a call: its return, unless the outcome is unknown. Of a return: undefined. */
+  /** For a call, its return entry. Undefined for a return, or if the outcome is unknown. */
   readonly answer: Entry | undefined;
   readonly isCall: boolean;
-  /** Random numbers that stand for "this operation is done" in the memo. */
+  /** Pseudorandom numbers that are XORed into the memo key while this operation is linearized. */
   readonly mark: readonly [number, number];
   before: Entry | undefined;
   after: Entry | undefined;
@@ -160,7 +160,7 @@ class Search {
   readonly #turns: Turns;
   #state = emptyState;
   #marks: [number, number] = [0, 0];
-  /** Operations that must be in any order and are not yet in this one. */
+  /** Number of required operations that are not linearized yet. */
   #missing: number;
   #deepest: { readonly done: number; readonly report: string } = { done: -1, report: "" };
   steps = 0;
@@ -181,7 +181,7 @@ class Search {
         entry = this.#linearize(entry) ? this.#head.after : entry.after;
         continue;
       }
-      // A return of something that is not done, or the end: what was done last has to be undone.
+      // Reached the return of an operation that is not linearized, or the end of the list: backtrack.
       this.#remember();
       const last = this.#done.pop();
       if (last === undefined) return { kind: "violation", report: this.#furthest() };
@@ -191,7 +191,7 @@ class Search {
     return { kind: "linearizable" };
   }
 
-  /** Puts the operation next in the order, if the model agrees and this was not tried before. */
+  /** Appends the operation to the linearization if the model allows it and the result was not visited before. */
   #linearize(entry: Entry): boolean {
     if (!this.#turns.mayBeNext(entry.operation)) return false;
     const next = step(this.#state, entry.operation);
@@ -221,7 +221,7 @@ class Search {
     return [this.#marks[0] ^ mark[0], this.#marks[1] ^ mark[1]];
   }
 
-  /** Keeps what the longest order so far looked like where it got stuck. */
+  /** Records a report of the current dead end if it is the deepest so far. */
   #remember(): void {
     if (this.#done.length <= this.#deepest.done) return;
     const candidates: string[] = [];
@@ -232,7 +232,7 @@ class Search {
     const report = [
       `after ${this.#done.length} of ${this.#total} operations at revision ${this.#state.revision}`,
       `  keys: ${cells.join(" ")}`,
-      ...this.#done.slice(-3).map(({ entry }) => `  done last: ${describeOperation(entry.operation)}`),
+      ...this.#done.slice(-3).map(({ entry }) => `  last linearized: ${describeOperation(entry.operation)}`),
       "none of these can come next:",
       ...candidates,
     ].join("\n");
@@ -246,14 +246,14 @@ class Search {
 }
 
 /**
- * Known revisions never go down along an order, and a change comes before the reads of its revision. So of the operations
- * that an order must hold, one of the lowest is next: without this the search would pass over a change that has no return,
- * and find out at the very end.
+ * Prunes the search by revision. Known revisions never decrease along a linearization, and a write precedes the reads at its revision, so
+ * the next required operation must have the lowest rank. Without this rule the search would skip a write that never returned and detect the
+ * mistake only at the very end.
  */
 class Turns {
   readonly #sorted: readonly Operation[];
   readonly #taken = new Set<Operation>();
-  /** All before this one are taken. */
+  /** Index of the first operation that is not linearized. */
   #lowest = 0;
 
   constructor(operations: readonly Operation[]) {
@@ -281,18 +281,18 @@ class Turns {
   }
 }
 
-/** Where an operation with a known revision stands: changes on even places, reads on the odd ones after them. */
+/** Returns the sort rank of an operation with a known revision: even for a write, and the next odd number for a read. */
 function turnOf(operation: Operation): number {
   const { response, settledRevision = 0 } = operation;
   return 2 * (response?.revision ?? settledRevision) + (response === undefined || changes(operation) ? 0 : 1);
 }
 
-/** Whether every order must hold it: it was answered, or it was found in the store. */
+/** Whether every linearization must include the operation, because it got a response or was found in the store. */
 function isRequired({ response, settledRevision }: Operation): boolean {
   return response !== undefined || settledRevision !== undefined;
 }
 
-/** All calls and returns in a doubly linked list behind a head of its own. */
+/** Builds a doubly linked list of all calls and returns, and returns its dummy head. */
 function linked(operations: readonly Operation[]): Entry {
   const entries: { at: number; entry: Entry }[] = [];
   for (const [position, operation] of operations.entries()) {
@@ -302,7 +302,7 @@ function linked(operations: readonly Operation[]): Entry {
     if (answer !== undefined) entries.push({ at: operation.returnedAt, entry: answer });
     entries.push({ at: operation.calledAt, entry: newEntry({ operation, mark, isCall: true, answer }) });
   }
-  // At one instant calls come first: then neither precedes the other, and both orders are allowed.
+  // At equal times, calls sort first. The operations then count as concurrent, and both orders are allowed.
   entries.sort((a, b) => a.at - b.at || Number(b.entry.isCall) - Number(a.entry.isCall));
   const nobody: Operation = { client: "", calledAt: 0, returnedAt: 0, request: { steps: [] } };
   const head = newEntry({ operation: nobody, mark: [0, 0], isCall: false, answer: undefined });
@@ -315,7 +315,7 @@ function linked(operations: readonly Operation[]): Entry {
   return head;
 }
 
-function newEntry(content: Pick<Entry, "operation" | "mark" | "isCall" | "answer">): Entry {
+function newEntry(content: Pick<Entry, "operation" | "mark" | "isCall" | "returnEntry">): Entry {
   return { ...content, before: undefined, after: undefined };
 }
 
@@ -326,7 +326,7 @@ function lift(entry: Entry): void {
   }
 }
 
-/** Undoes {@link lift}: an entry still knows where it was. */
+/** Undoes {@link lift}, using the links that the removed entries still hold. */
 function putBack(entry: Entry): void {
   for (const one of [entry.answer, entry]) {
     if (one?.before !== undefined) one.before.after = one;
