@@ -1,4 +1,4 @@
-/** Addresses of members: those that the cluster knows, and those that callers name. */
+/** Tests the address book, which merges the peer URLs in the membership with those that inbound peers advertise. */
 import { beforeEach, describe, expect, it } from "vitest";
 import { AddressBook } from "../../../src/server/peer/peers.js";
 
@@ -9,12 +9,12 @@ describe("AddressBook", () => {
     book.setMembers([{ id: 1n, peerUrls: ["http://one"] }]);
   });
 
-  it("has the members where the cluster has them", () => {
+  it("lists members at the URLs in the cluster membership", () => {
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
     expect([book.isMember(1n), book.isMember(2n)]).toEqual([true, false]);
   });
 
-  it("has a caller that is no member until it hangs up, and does not take it for one", () => {
+  it("lists a non-member caller until it disconnects, without treating it as a member", () => {
     expect(book.called(2n, ["http://two"])).toBe(true);
     expect(book.called(2n, ["http://two"])).toBe(false);
     expect(book.addresses()).toContainEqual({ id: 2n, peerUrls: ["http://two"] });
@@ -24,7 +24,7 @@ describe("AddressBook", () => {
     expect(book.hungUp(2n)).toBe(false);
   });
 
-  it("has a member that moved at both places, and forgets the new one when it hangs up", () => {
+  it("lists both URLs of a member that moved, and drops the new URL when the member disconnects", () => {
     expect(book.called(1n, ["http://one"])).toBe(false);
     expect(book.called(1n, ["http://elsewhere"])).toBe(true);
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one", "http://elsewhere"] }]);
@@ -32,7 +32,7 @@ describe("AddressBook", () => {
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
   });
 
-  it("keeps a caller that becomes a member, once", () => {
+  it("keeps a single entry for a caller that becomes a member", () => {
     book.called(2n, ["http://two"]);
     book.setMembers([{ id: 2n, peerUrls: ["http://two"] }]);
     expect(book.addresses()).toEqual([{ id: 2n, peerUrls: ["http://two"] }]);
@@ -40,7 +40,7 @@ describe("AddressBook", () => {
     expect(book.addresses()).toHaveLength(1);
   });
 
-  it("learns nothing of a caller that says nothing, and takes only so many strangers", () => {
+  it("ignores a caller that advertises no URLs, and limits the number of unknown callers", () => {
     expect(book.called(2n, [])).toBe(false);
     for (let id = 100n; id < 200n; id++) book.called(id, [`http://${id}`]);
     expect(book.addresses()).toHaveLength(17);

@@ -1,4 +1,4 @@
-/** Raft messages as bytes, and bytes as Raft messages. */
+/** Tests the encoding and decoding of Raft messages in peer frames. */
 
 import { describe, expect, it } from "vitest";
 import { EntryKind, Frame, ProposeRejectReason, type RaftMessage } from "../../../proto/gen/internal/raft.js";
@@ -96,7 +96,7 @@ const body = fc.oneof(
   }),
 );
 
-/** A frame with one message, changed on the way. */
+/** Encodes a frame with one arbitrary, possibly invalid message. */
 function forged(kind: RaftMessage["kind"], options: { readonly term?: bigint; readonly data?: Uint8Array[] } = {}) {
   const { term = 9n, data = [] } = options;
   return Frame.encode({ to: 2n, messages: [{ term, kind }], pingMs: 0, data }).finish();
@@ -115,7 +115,7 @@ const run = { term: 5n, kind: EntryKind.ENTRY_KIND_COMMAND, count: 1 };
 const beyond = 2n ** 53n;
 
 describe("a frame", () => {
-  it("reports a lack of disk space with a reason that older members know", () => {
+  it("reports a lack of disk space with a reason that older members understand", () => {
     const ends = { from: 1n, to: 2n, term: 1, boot: 1, requestId: 1 };
     const frame = encodeFrame({
       to: 2n,
@@ -126,7 +126,7 @@ describe("a frame", () => {
     expect(Frame.decode(frame).messages[0]?.kind?.value).toMatchObject({ reason, noSpace: true });
   });
 
-  it("arrives as it was sent, whatever it holds", () => {
+  it("round-trips arbitrary messages", () => {
     fc.assert(
       fc.property(id, id, fc.array(body, { maxLength: 5 }), fc.nat(), (from, to, bodies, pingMs) => {
         const messages = bodies.map((each) => ({ ...each, from, to }));
@@ -135,7 +135,7 @@ describe("a frame", () => {
     );
   });
 
-  it("gives entries that share one exact buffer, and no view into the frame", () => {
+  it("decodes entries into one shared buffer of the exact size, not views into the frame", () => {
     const entries = [3, 0, 5].map((length, offset) => ({
       index: offset + 1,
       term: 1,
@@ -163,7 +163,7 @@ describe("a frame", () => {
     expect(messages).toEqual([message]);
   });
 
-  it("gives a proposal of its own bytes", () => {
+  it("decodes a small proposal into its own buffer", () => {
     const data = new Uint8Array(10).fill(3);
     const message: Message = {
       kind: "proposeForward",
@@ -195,7 +195,7 @@ describe("a frame", () => {
     expect(memory).toEqual([frame.length, data.length]);
   });
 
-  it("is what the schema says, however long its data are", () => {
+  it("matches the protobuf schema for any payload length", () => {
     for (const length of [0, 1, 127, 128, 16_383, 16_384, 2_097_152]) {
       const data = new Uint8Array(length).fill(9);
       const head = { from: 1n, to: 2n, term: 1, previousIndex: 0, previousTerm: 0, commit: 0 };
@@ -208,46 +208,43 @@ describe("a frame", () => {
     }
   });
 
-  it("cannot be made of entries with a gap", () => {
+  it("cannot be encoded from non-contiguous entries", () => {
     const entries = [1, 3].map((index) => ({ index, term: 1, kind: "noop" as const, data: new Uint8Array() }));
     const head = { from: 1n, to: 2n, term: 1, previousIndex: 0, previousTerm: 0, commit: 0 };
     const frame = { to: 2n, messages: [{ kind: "append" as const, ...head, entries }], pingMs: 0 };
-    expect(() => encodeFrame(frame)).toThrow("entries to be sent have a gap");
+    expect(() => encodeFrame(frame)).toThrow("entries to send are not contiguous");
   });
 });
 
-describe("a forged frame is refused if", () => {
-  it("nothing is wrong with it, it is not", () => {
+describe("decodeFrame", () => {
+  it("accepts the valid frame that the invalid cases are derived from", () => {
     expect(decodeFrame(forgedAppend({}), 1n).messages).toMatchObject([{ kind: "append", previousIndex: 4 }]);
   });
 
   it.each<[string, Uint8Array]>([
-    ["it is noise", new Uint8Array([255, 255, 255, 255])],
-    ["it is cut short", forgedAppend({}, [new Uint8Array(40)]).subarray(0, 50)],
-    ["its clock is no number", Frame.encode({ to: 2n, messages: [], pingMs: Number.NaN, data: [] }).finish()],
-    ["it holds a message of no kind", forged(undefined)],
-    ["its term is beyond 2^53", forged({ $case: "timeoutNow", value: {} }, { term: beyond })],
-    ["a number is beyond 2^53", forged({ $case: "heartbeat", value: { commit: beyond, readRound: 0n, space: 0 } })],
-    ["an index is beyond 2^53", forgedAppend({ previousIndex: beyond })],
-    ["its last entry would be beyond 2^53", forgedAppend({ previousIndex: beyond - 1n })],
-    ["it holds fewer entries than it says", forgedAppend({ runs: [{ ...run, count: 2 }] })],
-    ["it holds more entries than it says", forgedAppend({}, [oneByte, oneByte])],
-    ["it holds data of no message", forged({ $case: "timeoutNow", value: {} }, { data: [oneByte] })],
+    ["garbage bytes", new Uint8Array([255, 255, 255, 255])],
+    ["a truncated frame", forgedAppend({}, [new Uint8Array(40)]).subarray(0, 50)],
+    ["a ping time that is NaN", Frame.encode({ to: 2n, messages: [], pingMs: Number.NaN, data: [] }).finish()],
+    ["a message without a kind", forged(undefined)],
+    ["a term beyond 2^53", forged({ $case: "timeoutNow", value: {} }, { term: beyond })],
+    ["a commit index beyond 2^53", forged({ $case: "heartbeat", value: { commit: beyond, readRound: 0n, space: 0 } })],
+    ["a previous index beyond 2^53", forgedAppend({ previousIndex: beyond })],
+    ["a last entry index beyond 2^53", forgedAppend({ previousIndex: beyond - 1n })],
+    ["fewer entries than declared", forgedAppend({ runs: [{ ...run, count: 2 }] })],
+    ["more entries than declared", forgedAppend({}, [oneByte, oneByte])],
+    ["a payload that belongs to no message", forged({ $case: "timeoutNow", value: {} }, { data: [oneByte] })],
     [
-      "it holds no data for a proposal",
+      "a proposal without a payload",
       forged({ $case: "proposeForward", value: { boot: 1n, requestId: 1n, sequence: 1n } }),
     ],
-    ["it holds an empty run", forgedAppend({ runs: [run, { ...run, count: 0 }] })],
+    ["an empty run of entries", forgedAppend({ runs: [run, { ...run, count: 0 }] })],
+    ["a declared entry count of 2^32 - 1", forgedAppend({ runs: [{ ...run, count: 4_294_967_295 }] })],
+    ["an unspecified entry kind", forgedAppend({ runs: [{ ...run, kind: EntryKind.ENTRY_KIND_UNSPECIFIED }] })],
+    ["an unknown entry kind", forgedAppend({ runs: [{ ...run, kind: 77 as EntryKind }] })],
+    ["decreasing terms", forgedAppend({ runs: [{ ...run, term: 4n }] })],
+    ["an entry with a later term than the message", forgedAppend({ runs: [{ ...run, term: 10n }] })],
     [
-      "it says to hold as many entries as there are numbers",
-      forgedAppend({ runs: [{ ...run, count: 4_294_967_295 }] }),
-    ],
-    ["an entry is of no kind", forgedAppend({ runs: [{ ...run, kind: EntryKind.ENTRY_KIND_UNSPECIFIED }] })],
-    ["an entry is of an unknown kind", forgedAppend({ runs: [{ ...run, kind: 77 as EntryKind }] })],
-    ["terms go backwards", forgedAppend({ runs: [{ ...run, term: 4n }] })],
-    ["an entry is of a later term than the message", forgedAppend({ runs: [{ ...run, term: 10n }] })],
-    [
-      "a reason is unknown",
+      "an unknown rejection reason",
       forged({
         $case: "proposeRejected",
         value: {
@@ -258,11 +255,11 @@ describe("a forged frame is refused if", () => {
         },
       }),
     ],
-  ])("%s", (_why, frame) => {
+  ])("rejects %s", (_why, frame) => {
     expect(() => decodeFrame(frame, 1n)).toThrow(FrameError);
   });
 
-  it("it is any bytes at all, or it is a frame", () => {
+  it("throws only FrameError on arbitrary bytes", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (noise) => {
         try {

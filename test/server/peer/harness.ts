@@ -1,4 +1,4 @@
-/** Members' transports on real sockets, with listeners that record what they hear. */
+/** Test harness for the peer transport: real sockets, and listeners that record what they receive. */
 import { Metadata } from "@grpc/grpc-js";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { helloHeaders } from "../../../src/server/peer/handshake.js";
@@ -11,19 +11,19 @@ import { createLogger, type Logger } from "../../../src/server/runtime/logger.js
 
 export const clusterId = 0xc1n;
 
-/** A greeting as gRPC's own client takes it. */
+/** Returns the handshake headers as grpc-js metadata. */
 export function helloMetadata(ids?: Parameters<typeof helloHeaders>[0]): Metadata {
   const metadata = new Metadata();
   for (const [key, value] of Object.entries(helloHeaders(ids))) metadata.set(key, value);
   return metadata;
 }
 
-/** The codec of grpc-js' clients and servers in these tests, which take encoded messages. */
+/** Identity codec for the grpc-js clients and servers in these tests, which handle already encoded messages. */
 export function sameBytes(bytes: Buffer): Buffer {
   return bytes;
 }
 
-/** Records everything that it hears, and answers as the test says. */
+/** A listener that records every callback and responds as the test configures. */
 export class Ear implements PeerListener {
   readonly heard: Message[] = [];
   readonly unreachableIds: MemberId[] = [];
@@ -32,7 +32,7 @@ export class Ear implements PeerListener {
   removedCount = 0;
   readonly questions: { readonly from: MemberId | undefined; readonly question: Question }[] = [];
   sink: (head: SnapshotHead) => SnapshotSink = () => {
-    throw new Error("no snapshot is wanted");
+    throw new Error("unexpected snapshot");
   };
   reply: (question: Question) => Promise<Answer> = () => Promise.resolve({ kind: undefined });
 
@@ -71,11 +71,11 @@ export interface TestRoom extends AsyncDisposable {
   readonly ear: Ear;
   readonly id: MemberId;
   readonly url: string;
-  /** Lines of the log, as JSON. */
+  /** Log lines, as JSON. */
   readonly lines: string[];
 }
 
-/** A room with an election timeout of 200 ms on a free port. The caller disposes it. */
+/** Starts a transport on a free port with an election timeout of 200 ms. The caller must dispose it. */
 export async function startRoom(id: MemberId, options: Partial<PeerOptions> = {}): Promise<TestRoom> {
   const ear = new Ear();
   const lines: string[] = [];
@@ -96,7 +96,7 @@ export async function startRoom(id: MemberId, options: Partial<PeerOptions> = {}
   return { room, ear, id, url, lines, [Symbol.asyncDispose]: () => room.close() };
 }
 
-/** Gives each room a link to all others. */
+/** Links every peer to all others. */
 export function linkAll(rooms: readonly TestRoom[]): void {
   for (const { id, room } of rooms) {
     room.setMembers(rooms.filter((other) => other.id !== id).map((other) => ({ id: other.id, peerUrls: [other.url] })));
@@ -107,14 +107,14 @@ export function heartbeat(from: MemberId, to: MemberId, readRound: number): Mess
   return { kind: "heartbeat", from, to, term: 1, commit: 0, readRound };
 }
 
-/** A proposal of so many bytes on its way to the leader. */
+/** Builds a forwarded proposal of the given size. */
 export function proposal(from: MemberId, to: MemberId, size: { readonly requestId: number; readonly bytes: number }) {
   const { requestId, bytes } = size;
   const data = new Uint8Array(bytes).fill(requestId % 251);
   return { kind: "proposeForward", from, to, term: 1, boot: 1, sequence: requestId, requestId, data } as const;
 }
 
-/** One entry of so many bytes. */
+/** Builds an append with one entry of the given size. */
 export function append(
   from: MemberId,
   to: MemberId,

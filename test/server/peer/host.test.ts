@@ -1,4 +1,4 @@
-/** What a member does with callers that break the protocol, and what its observer sees of the traffic. */
+/** Tests how a member handles callers that violate the peer protocol, and what the traffic observer reports. */
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { Client, type ClientDuplexStream, credentials, type Metadata, type StatusObject } from "@grpc/grpc-js";
@@ -12,7 +12,7 @@ import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startRoom, typ
 
 const polling = { timeout: 10_000, interval: 2 };
 
-/** A stream as a member opens it, opened by a client of grpc-js. */
+/** A Raft stream like the one that a member opens, but opened by a grpc-js client. */
 class RawStream implements Disposable {
   readonly call: ClientDuplexStream<Buffer, Buffer>;
   readonly ended: Promise<StatusObject>;
@@ -41,22 +41,22 @@ const fine = encodeFrame({ to: 2n, messages: [heartbeat(1n, 2n, 1)], pingMs: 0 }
 describe("a caller", () => {
   it.each<[string, Uint8Array]>([
     ["noise", new Uint8Array([255, 254, 253])],
-    ["a frame for somebody else", encodeFrame({ to: 3n, messages: [heartbeat(1n, 3n, 1)], pingMs: 0 })],
-  ])("that sends %s is cut off, and the member goes on", async (_what, bytes) => {
+    ["a frame addressed to another member", encodeFrame({ to: 3n, messages: [heartbeat(1n, 3n, 1)], pingMs: 0 })],
+  ])("that sends %s is disconnected, and the member keeps serving", async (_what, bytes) => {
     await using b = await startRoom(2n);
     using raw = new RawStream(b);
     raw.write(fine);
     await expect.poll(() => b.ear.heard.length, polling).toBe(1);
     raw.write(bytes);
     raw.write(fine);
-    expect(await raw.ended).toMatchObject({ code: 3, details: expect.stringContaining("a frame is wrong") as string });
+    expect(await raw.ended).toMatchObject({ code: 3, details: expect.stringContaining("invalid frame") as string });
     expect(b.ear.heard).toHaveLength(1);
     using next = new RawStream(b);
     next.write(fine);
     await expect.poll(() => b.ear.heard.length, polling).toBe(2);
   });
 
-  it("that sends a frame longer than may be is cut off", async () => {
+  it("that sends a frame over the size limit is disconnected", async () => {
     await using b = await startRoom(2n, { frameBytesMax: 1_000 });
     using raw = new RawStream(b);
     raw.write(new Uint8Array(1_001));
@@ -64,26 +64,30 @@ describe("a caller", () => {
   });
 
   it.each<[string, string, Metadata]>([
-    ["says nothing of itself", "its cluster is none", helloMetadata()],
-    ["speaks a much later protocol", "version 3 of the protocol", strange("litecd-protocol", "3")],
-    ["speaks no protocol", "version undefined of the protocol", strange("litecd-protocol", "x")],
-    ["has no cluster", "its cluster is none", strange("litecd-cluster", "xyz")],
-    ["has no name", "it does not say who speaks to whom", strange("litecd-from", "12345678123456781")],
-  ])("that %s is turned away", async (_what, reason, metadata) => {
+    ["sends no identity", "cluster id mismatch: the caller has none", helloMetadata()],
+    ["is two protocol versions ahead", "peer protocol version 3", strange("litecd-protocol", "3")],
+    ["sends an invalid protocol version", "peer protocol version undefined", strange("litecd-protocol", "x")],
+    ["sends an invalid cluster id", "cluster id mismatch: the caller has none", strange("litecd-cluster", "xyz")],
+    [
+      "sends an invalid member id",
+      "the sender or recipient id is missing",
+      strange("litecd-from", "12345678123456781"),
+    ],
+  ])("that %s is rejected", async (_what, reason, metadata) => {
     await using b = await startRoom(2n);
     using raw = new RawStream(b, metadata);
     expect(await raw.ended).toMatchObject({ code: 9, details: expect.stringContaining(reason) as string });
     expect(b.lines.some((line) => line.includes(reason))).toBe(true);
   });
 
-  it("that is one version of the protocol ahead is heard", async () => {
+  it("that is one protocol version ahead is accepted", async () => {
     await using b = await startRoom(2n);
     using raw = new RawStream(b, strange("litecd-protocol", "2"));
     raw.write(fine);
     await expect.poll(() => b.ear.heard.length, polling).toBe(1);
   });
 
-  it("gets a receipt when it asks for one, with its own clock", async () => {
+  it("that sends a ping gets a receipt with the same timestamp", async () => {
     await using b = await startRoom(2n);
     using raw = new RawStream(b);
     const receipts: Receipt[] = [];
@@ -93,7 +97,7 @@ describe("a caller", () => {
     await expect.poll(() => receipts, polling).toEqual([{ pingMs: 123.5 }]);
   });
 
-  it("that is not even HTTP/2 does no harm", async () => {
+  it("that does not use HTTP/2 does not affect other callers", async () => {
     await using b = await startRoom(2n);
     for (const text of ["GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\u0016\u0003\u0001", ""]) {
       const socket = connect(Number(new URL(b.url).port), "127.0.0.1");
@@ -107,7 +111,7 @@ describe("a caller", () => {
     await expect.poll(() => b.ear.heard.length, polling).toBe(1);
   });
 
-  it("may have much on its way, so that a long line is filled", async () => {
+  it("gets a large flow-control window, so that it can fill a high-latency link", async () => {
     await using b = await startRoom(2n);
     const session = connectHttp2(b.url);
     try {
@@ -127,7 +131,7 @@ function strange(key: string, value: string): Metadata {
 }
 
 describe("the observer", () => {
-  it("sees bytes, round trips, failures and links", async () => {
+  it("is notified of bytes, round trips, send failures and link state", async () => {
     const counts = { sent: 0, received: 0, failed: 0, trips: [] as number[], links: [] as string[] };
     const observer: PeerObserver = {
       sent: (to, bytes) => {

@@ -1,4 +1,4 @@
-/** Messages between members over real sockets: what arrives, what is dropped, and what is reported. */
+/** Tests the peer transport over real sockets: which messages are delivered, which are dropped, and what is reported. */
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ import { startThrottle } from "./throttle.js";
 
 const polling = { timeout: 15_000, interval: 2 };
 
-/** Waits until messages pass both ways. */
+/** Waits until all peers are connected in both directions. */
 async function connected(...rooms: readonly TestRoom[]): Promise<void> {
   for (const { room, id } of rooms) {
     for (const other of rooms) {
@@ -30,12 +30,12 @@ function pollAdvancing<T>(clock: ManualClock, read: () => T) {
   }, polling);
 }
 
-/** The rounds of the heartbeats that came. */
+/** Returns the read rounds of the received heartbeats. */
 function rounds(room: TestRoom): readonly number[] {
   return room.ear.heard.flatMap((message) => (message.kind === "heartbeat" ? [message.readRound] : []));
 }
 
-/** Indexes of the appends that came. */
+/** Returns the indexes of the received appends. */
 function indexes(room: TestRoom): readonly number[] {
   return room.ear.heard.flatMap((message) => (message.kind === "append" ? [message.previousIndex + 1] : []));
 }
@@ -51,13 +51,13 @@ async function passes(from: TestRoom, to: TestRoom): Promise<void> {
     .toBeGreaterThan(before);
 }
 
-/** Lines of the log with this text. */
+/** Counts the log lines that contain `text`. */
 function said(room: TestRoom, text: string): number {
   return room.lines.filter((line) => line.includes(text)).length;
 }
 
 describe("messages", () => {
-  it("are answered to a member that was not heard of, where it says it is, as long as it calls", async () => {
+  it("reach an unknown member at its advertised URL for as long as it stays connected", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     a.room.setMembers([{ id: 2n, peerUrls: [b.url] }]);
@@ -74,7 +74,7 @@ describe("messages", () => {
     await expect.poll(asked, polling).toBe("no link");
   });
 
-  it("are answered to a member that has moved, where it says it is now", async () => {
+  it("reach a member that has moved at its advertised URL", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     b.room.setMembers([{ id: 1n, peerUrls: [`http://127.0.0.1:${await freePort()}`] }]);
@@ -83,15 +83,15 @@ describe("messages", () => {
     await passes(b, a);
   });
 
-  it("are not answered to one that was removed", async () => {
+  it("are not sent to a removed member", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n, { isRemoved: (id) => id === 1n });
     a.room.setMembers([{ id: 2n, peerUrls: [b.url] }]);
     await expect.poll(() => a.ear.removedCount, polling).toBeGreaterThan(0);
-    expect(said(b, "the link to a member stands")).toBe(0);
+    expect(said(b, "connected to peer")).toBe(0);
   });
 
-  it("reach the members they are for, each lane in order", async () => {
+  it("reach their recipients, in order within each lane", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     await using c = await startRoom(3n);
@@ -110,7 +110,7 @@ describe("messages", () => {
     expect([a, b, c].flatMap(({ ear }) => ear.unreachableIds)).toEqual([]);
   });
 
-  it("may be as large as an entry may be", async () => {
+  it("can carry an entry of 20 MiB", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     linkAll([a, b]);
@@ -118,14 +118,14 @@ describe("messages", () => {
     const large = append(1n, 2n, { index: 1, bytes: 20 * 1024 * 1024 });
     a.room.send([large]);
     await expect.poll(() => b.ear.heard.length, polling).toBe(1);
-    // toEqual takes very long with so many bytes.
+    // `toEqual` is very slow on this many bytes.
     const [heard] = b.ear.heard;
     const [sent] = large.kind === "append" ? large.entries : [];
     const [came] = heard?.kind === "append" ? heard.entries : [];
     expect(Buffer.compare(came?.data ?? Buffer.alloc(0), sent?.data ?? Buffer.alloc(0))).toBe(0);
   });
 
-  it("are heard only when there is somebody to hear them", async () => {
+  it("are delivered once a listener is attached, without reconnecting", async () => {
     await using a = await startRoom(1n, { electionMs: 2_000 });
     await using b = await startRoom(2n, { listener: undefined as never, electionMs: 2_000 });
     linkAll([a, b]);
@@ -138,12 +138,14 @@ describe("messages", () => {
     expect(b.room.connectedSinceMs(1n)).toBe(before);
   });
 
-  it("of another member are never sent", async () => {
+  it("cannot be sent on behalf of another member", async () => {
     await using a = await startRoom(1n);
-    expect(() => a.room.send([heartbeat(5n, 2n, 1)])).toThrow("a message of another member is to be sent");
+    expect(() => a.room.send([heartbeat(5n, 2n, 1)])).toThrow(
+      "attempted to send a message on behalf of another member",
+    );
   });
 
-  it("of a member that is not known yet are taken", async () => {
+  it("are accepted from a member that is not in the membership yet", async () => {
     await using a = await startRoom(1n);
     await using joiner = await startRoom(4n);
     joiner.room.setMembers([{ id: 1n, peerUrls: [a.url] }]);
@@ -151,7 +153,7 @@ describe("messages", () => {
     expect(joiner.room.connectedSinceMs(1n)).toBeUndefined();
   });
 
-  it("to nobody are dropped in silence", async () => {
+  it("to an unknown member are silently dropped", async () => {
     await using a = await startRoom(1n);
     a.room.send([heartbeat(1n, 9n, 1)]);
     expect(a.ear.unreachableIds).toEqual([]);
@@ -171,24 +173,24 @@ describe("messages", () => {
     await expect.poll(() => rounds(b), polling).toEqual([1]);
     expect(indexes(b).length).toBeLessThan(entries.length);
     await expect.poll(() => indexes(b).length, polling).toBe(entries.length);
-    expect(said(a, "the link to a member broke")).toBe(0);
+    expect(said(a, "lost connection to peer")).toBe(0);
   });
 });
 
 describe("a link that is down", () => {
-  it("drops messages and says so, but not for each of them, and not in the middle of a turn", async () => {
+  it("drops messages and reports the peer as unreachable asynchronously, not once per message", async () => {
     await using a = await startRoom(1n);
     a.room.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${await freePort()}`] }]);
     for (let turn = 1; turn <= 100; turn += 1) a.room.send([heartbeat(1n, 2n, turn)]);
     expect(a.ear.unreachableIds).toEqual([]);
     await expect.poll(() => a.ear.unreachableIds, polling).toContain(2n);
-    // One for the messages of a turn, and one more for each time that the link is tried again.
+    // One report for the batch of messages, and one more for each reconnection attempt.
     expect(a.ear.unreachableIds.length).toBeLessThan(20);
     expect(a.room.connectedSinceMs(2n)).toBeUndefined();
     expect(a.ear.refusals).toEqual([]);
   });
 
-  it("stands again after it broke", async () => {
+  it("reconnects after the connection is lost", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     await using proxy = await startTcpProxy(b.url);
@@ -205,8 +207,8 @@ describe("a link that is down", () => {
     expect(a.ear.refusals).toEqual([]);
   });
 
-  it("stands again when the peer comes back and calls, however long the pause between attempts", async () => {
-    // The fourth pause of a lane is 400 ms, and never ends by itself here.
+  it("reconnects without waiting for the backoff when the peer restarts and dials in", async () => {
+    // A lane's fourth backoff is 400 ms. This clock never fires that timer.
     let endlessPauses = 0;
     const clock: Clock = {
       ...systemClock,
@@ -229,8 +231,8 @@ describe("a link that is down", () => {
   });
 });
 
-describe("proposals for the leader", () => {
-  it("that no link takes are given back, and nothing else is, and not in the middle of a turn", async () => {
+describe("forwarded proposals", () => {
+  it("are reported as unsent, asynchronously, if no link accepts them; other messages are not", async () => {
     await using a = await startRoom(1n);
     a.room.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${await freePort()}`] }]);
     const first = proposal(1n, 2n, { requestId: 1, bytes: 10 });
@@ -241,7 +243,7 @@ describe("proposals for the leader", () => {
     expect(a.ear.unsentProposals).toEqual([first, second]);
   });
 
-  it("that arrive are not given back", async () => {
+  it("are not reported as unsent if they are delivered", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     linkAll([a, b]);
@@ -252,7 +254,7 @@ describe("proposals for the leader", () => {
     expect(a.ear.unsentProposals).toEqual([]);
   });
 
-  it("that wait behind others, or find no room, are given back when the link breaks; each one arrives, or is given back, or was on its way", async () => {
+  it("are reported as unsent once if the queue is full or the link breaks while they are queued, but not if they were in flight", async () => {
     await using a = await startRoom(1n, { electionMs: 5_000 });
     await using b = await startRoom(2n, { electionMs: 5_000 });
     await using proxy = await startTcpProxy(b.url);
@@ -266,7 +268,7 @@ describe("proposals for the leader", () => {
     await Promise.resolve();
     const givenBack = (): number[] => a.ear.unsentProposals.map(({ requestId }) => requestId);
     const refused = givenBack();
-    // The first ones leave at once, 16 MiB wait.
+    // The first few are sent immediately, and 16 MiB are queued.
     expect(refused.length).toBeGreaterThan(15);
     expect(refused).toEqual(proposals.slice(-refused.length).map(({ requestId }) => requestId));
     proxy.cut();
@@ -277,14 +279,14 @@ describe("proposals for the leader", () => {
   });
 });
 
-describe("a peer whose process is gone", () => {
-  it("is reported without a backoff, and again as long as it is gone", async () => {
+describe("a peer whose process has exited", () => {
+  it("is reported as refusing connections without a backoff, and repeatedly while it is down", async () => {
     const clock = new ManualClock();
     await using a = await startRoom(1n, { clock });
     const b = await startRoom(2n);
     linkAll([a, b]);
     await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
-    // Long enough for the link to count as steady.
+    // Long enough for the link to count as stable.
     clock.advance(100);
     await b.room.close();
     await expect.poll(() => a.ear.refusals, polling).toEqual([2n]);
@@ -300,12 +302,12 @@ describe("a peer whose process is gone", () => {
     await passes(a, b);
     proxy.admit("refuse");
     proxy.cut();
-    // The proxy accepts and resets, as a host does whose process is there.
-    await expect.poll(() => a.lines.some((line) => line.includes("no link to a member")), polling).toBe(true);
+    // The proxy accepts and then resets the connection, which indicates that the process is running.
+    await expect.poll(() => a.lines.some((line) => line.includes("failed to connect to peer")), polling).toBe(true);
     expect(a.ear.refusals).toEqual([]);
   });
 
-  it("is not reported while another of its URLs answers", async () => {
+  it("is not reported while another of its URLs is reachable", async () => {
     await using a = await startRoom(1n);
     const dead = `http://127.0.0.1:${await freePort()}`;
     await using b = await startRoom(2n);
@@ -318,9 +320,9 @@ describe("a peer whose process is gone", () => {
   });
 });
 
-describe("a peer that has gone silent", () => {
+describe("an unresponsive peer", () => {
   it.each(["requests", "replies"] as const)(
-    "(%s are swallowed) is not connected for long, and is dialled anew",
+    "(%s are dropped) soon counts as disconnected and is redialed",
     async (way) => {
       const clock = new ManualClock();
       await using a = await startRoom(1n, { clock });
@@ -334,7 +336,7 @@ describe("a peer that has gone silent", () => {
       await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeUndefined();
       // One election timeout, and some time for receipts in flight.
       expect(clock.monotonicMs() - cutMs).toBeLessThan(300);
-      await pollAdvancing(clock, () => said(a, "silent for")).toBe(1);
+      await pollAdvancing(clock, () => said(a, "no response to pings for")).toBe(1);
       expect(a.ear.unreachableIds).toContain(2n);
       proxy.flow({ [way]: "pass" });
       await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
@@ -343,7 +345,7 @@ describe("a peer that has gone silent", () => {
     },
   );
 
-  it("for less than 5 s has been there all the time, unlike one whose connection broke", async () => {
+  it("stays active through less than 5 s of silence, but not through a broken connection", async () => {
     const clock = new ManualClock();
     await using a = await startRoom(1n, { clock });
     await using b = await startRoom(2n, { clock });
@@ -353,7 +355,7 @@ describe("a peer that has gone silent", () => {
     await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
     const sinceMs = a.room.activeSinceMs(2n) ?? Infinity;
     proxy.flow({ replies: "swallow" });
-    await pollAdvancing(clock, () => said(a, "silent for")).toBe(1);
+    await pollAdvancing(clock, () => said(a, "no response to pings for")).toBe(1);
     proxy.flow({ replies: "pass" });
     await pollAdvancing(clock, () => a.room.connectedSinceMs(2n)).toBeDefined();
     expect(a.room.activeSinceMs(2n)).toBe(sinceMs);
@@ -361,7 +363,7 @@ describe("a peer that has gone silent", () => {
     await pollAdvancing(clock, () => a.room.activeSinceMs(2n)).toBeGreaterThan(sinceMs);
   });
 
-  it("from the beginning is dialled again and again, without leaving connections behind", async () => {
+  it("that never responds is redialed repeatedly without leaking connections", async () => {
     await using a = await startRoom(1n);
     const open = new Set<Socket>();
     let accepted = 0;
@@ -374,7 +376,7 @@ describe("a peer that has gone silent", () => {
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
     const { port } = silent.address() as AddressInfo;
     a.room.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${port}`] }]);
-    // Two lanes, each with a look at the port and then a stream.
+    // Each of the two lanes probes the port and then opens a stream.
     await expect.poll(() => accepted, polling).toBeGreaterThan(11);
     await expect.poll(() => open.size, polling).toBeLessThanOrEqual(2);
     await a.room.close();
@@ -382,7 +384,7 @@ describe("a peer that has gone silent", () => {
     await new Promise((resolve) => silent.close(resolve));
   });
 
-  it("gets no more than the queue holds, and drops are reported", async () => {
+  it("has a bounded send queue, and dropped messages are reported", async () => {
     await using a = await startRoom(1n, { electionMs: 5_000 });
     await using b = await startRoom(2n, { electionMs: 5_000 });
     await using proxy = await startTcpProxy(b.url);
@@ -402,7 +404,7 @@ describe("a peer that has gone silent", () => {
         { timeout: 10_000, interval: 1 },
       )
       .toContain(2n);
-    // 16 MiB in the queue, two on their way, and what windows and the system's buffers hold.
+    // 16 MiB in the queue, 2 MiB in flight, plus the flow-control windows and socket buffers.
     expect(sent).toBeGreaterThan(16);
     expect(sent).toBeLessThan(40);
     proxy.flow({ requests: "pass" });
@@ -411,7 +413,7 @@ describe("a peer that has gone silent", () => {
 });
 
 describe("members", () => {
-  it("are linked, re-addressed and let go as they are set", async () => {
+  it("are connected, readdressed and disconnected according to setMembers", async () => {
     await using a = await startRoom(1n, { electionMs: 5_000 });
     await using b = await startRoom(2n);
     await using proxy = await startTcpProxy(b.url);
@@ -421,10 +423,10 @@ describe("members", () => {
     await expect.poll(() => proxy.connectionCount, polling).toBe(2);
     a.room.setMembers([{ id: 2n, peerUrls: [b.url] }]);
     await passes(a, b);
-    // The open streams lead to the right member, wherever it has moved.
+    // Open streams still reach the right member after its URL changes, so they stay open.
     expect(proxy.connectionCount).toBe(2);
     proxy.cut();
-    await expect.poll(() => said(a, "the link to a member stands"), polling).toBe(2);
+    await expect.poll(() => said(a, "connected to peer"), polling).toBe(2);
     await passes(a, b);
     expect(proxy.connectionCount).toBe(0);
     const lines = a.lines.length;
@@ -439,7 +441,7 @@ describe("members", () => {
     expect(b.ear.heard.length).toBe(heard);
   });
 
-  it("with a URL that nobody can dial do no harm", async () => {
+  it("with an invalid URL do not affect other URLs or members", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     a.room.setMembers([
@@ -447,11 +449,11 @@ describe("members", () => {
       { id: 3n, peerUrls: ["http://no-port"] },
     ]);
     await passes(a, b);
-    expect(a.lines.some((line) => line.includes("gopher://2 is no peer URL"))).toBe(true);
+    expect(a.lines.some((line) => line.includes("invalid peer URL gopher://2"))).toBe(true);
     expect(a.room.connectedSinceMs(3n)).toBeUndefined();
   });
 
-  it("talk over sockets in the file system too", async () => {
+  it("can connect over Unix domain sockets", async () => {
     const path = join(tmpdir(), `litecd-peer-${process.pid}.sock`);
     await using a = await startRoom(1n);
     await using b = await startRoom(2n, { listenUrls: [`unix://${path}`] });
@@ -460,38 +462,41 @@ describe("members", () => {
   });
 });
 
-describe("a member turns away", () => {
-  it("a member of another cluster, and both say why, once", async () => {
+describe("a member rejects", () => {
+  it("a member of another cluster, and both sides log the reason once", async () => {
     await using a = await startRoom(1n, { clusterId: 0xc2n });
     await using b = await startRoom(2n);
     a.room.setMembers([{ id: 2n, peerUrls: [b.url] }]);
-    await expect.poll(() => said(a, "its cluster is c2, this member's is c1"), polling).toBe(1);
-    await expect.poll(() => said(b, "its cluster is c2, this member's is c1"), polling).toBe(1);
+    await expect.poll(() => said(a, "cluster id mismatch: the caller has c2, the receiver has c1"), polling).toBe(1);
+    await expect.poll(() => said(b, "cluster id mismatch: the caller has c2, the receiver has c1"), polling).toBe(1);
     a.room.send([heartbeat(1n, 2n, 1)]);
     const sinceMs = performance.now();
     await expect.poll(() => performance.now() - sinceMs, polling).toBeGreaterThan(300);
-    expect(said(a, "its cluster is c2")).toBe(1);
-    expect(said(b, "its cluster is c2")).toBe(1);
+    expect(said(a, "the caller has c2")).toBe(1);
+    expect(said(b, "the caller has c2")).toBe(1);
     expect(b.ear.heard).toEqual([]);
     expect(a.ear.removedCount).toBe(0);
   });
 
-  it("a member that looks for somebody else", async () => {
+  it("a caller that expects a different member id", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     a.room.setMembers([{ id: 3n, peerUrls: [b.url] }]);
     await expect
-      .poll(() => a.lines.some((line) => line.includes("it looks for 3, this member is 2")), polling)
+      .poll(
+        () => a.lines.some((line) => line.includes("member id mismatch: the caller expected 3, but reached 2")),
+        polling,
+      )
       .toBe(true);
     expect(b.ear.heard).toEqual([]);
   });
 
-  it("a member that was removed, and tells it so", async () => {
+  it("a removed member, and notifies it of its removal", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n, { isRemoved: (id) => id === 1n });
     a.room.setMembers([{ id: 2n, peerUrls: [b.url] }]);
     await expect.poll(() => a.ear.removedCount, polling).toBeGreaterThan(0);
-    expect(b.lines.some((line) => line.includes("it was removed from the cluster"))).toBe(true);
+    expect(b.lines.some((line) => line.includes("the caller was removed from the cluster"))).toBe(true);
   });
 
   it("a member that is removed while it is connected", async () => {
@@ -510,8 +515,8 @@ describe("a member turns away", () => {
   });
 });
 
-describe("a closed room", () => {
-  it("is silent, and leaves its port to others", async () => {
+describe("a transport", () => {
+  it("sends and receives nothing after close, and releases its port", async () => {
     await using a = await startRoom(1n);
     const b = await startRoom(2n);
     linkAll([a, b]);
@@ -527,7 +532,7 @@ describe("a closed room", () => {
     expect(rounds(a)).toEqual([]);
   });
 
-  it("is not opened when one of its URLs is taken, and lets go of the others", async () => {
+  it("fails to start if one of its URLs is in use, and releases the others", async () => {
     await using a = await startRoom(1n);
     const port = await freePort();
     const free = `http://127.0.0.1:${port}`;
@@ -536,7 +541,7 @@ describe("a closed room", () => {
     expect(b.url).toBe(free);
   });
 
-  it("is not opened at an address without a certificate for it", async () => {
+  it("fails to start on an https URL without a certificate", async () => {
     await expect(startRoom(2n, { listenUrls: ["https://127.0.0.1:0"] })).rejects.toThrow("no certificate and key");
   });
 });

@@ -1,4 +1,4 @@
-/** Questions between members, and from servers that are not members yet. */
+/** Tests unary peer RPCs, both between members and from servers that are not members yet. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { peerUrlAsker } from "../../../src/server/peer/connection.js";
@@ -26,8 +26,8 @@ async function linked(from: TestRoom, to: TestRoom): Promise<void> {
   await expect.poll(() => from.room.connectedSinceMs(to.id), polling).toBeDefined();
 }
 
-describe("a question", () => {
-  it("is answered, and the answer names who asked", async () => {
+describe("a unary peer RPC", () => {
+  it("returns the response, and passes the caller's id to the handler", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     linkAll([a, b]);
@@ -37,7 +37,7 @@ describe("a question", () => {
     expect(b.ear.questions).toEqual([{ from: 1n, question: renew }]);
   });
 
-  it("without an answer fails in time, and is asked once", async () => {
+  it("times out without a response, and is not retried", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     linkAll([a, b]);
@@ -49,14 +49,14 @@ describe("a question", () => {
     await expect.poll(() => b.ear.questions, polling).toHaveLength(1);
   });
 
-  it("to a member that is gone fails at once", async () => {
+  it("to a member that is down or unknown fails immediately", async () => {
     await using a = await startRoom(1n);
     a.room.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${await freePort()}`] }]);
     await expect(a.room.ask(2n, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     await expect(a.room.ask(3n, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
   });
 
-  it("whose connection breaks fails, and is not asked again", async () => {
+  it("fails when its connection breaks, and is not retried", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     await using proxy = await startTcpProxy(b.url);
@@ -72,7 +72,7 @@ describe("a question", () => {
     expect(b.ear.questions).toHaveLength(1);
   });
 
-  it("of somebody who is no member here is not answered", async () => {
+  it("from a member that the receiver does not know is limited to the cluster view", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     a.room.setMembers([{ id: 2n, peerUrls: [b.url] }]);
@@ -80,27 +80,27 @@ describe("a question", () => {
       a.room.ask(2n, question, { timeoutMs: hourMs }).catch((error: unknown) => error);
     b.ear.reply = () => Promise.resolve(viewed);
     await expect.poll(() => asked(view), polling).toEqual(viewed);
-    expect(await asked(renew)).toMatchObject({ cause: { message: "a stranger may only ask for the cluster view" } });
+    expect(await asked(renew)).toMatchObject({ cause: { message: "a non-member may only request the cluster view" } });
     expect(b.ear.questions.at(-1)).toEqual({ from: undefined, question: view });
   });
 });
 
-describe("a stranger", () => {
-  it("is told what the cluster looks like", async () => {
+describe("a non-member", () => {
+  it("can request the cluster view", async () => {
     await using b = await startRoom(2n);
     b.ear.reply = () => Promise.resolve(viewed);
     expect(await askStranger(b.url, view, { timeoutMs: hourMs })).toEqual(viewed);
     expect(b.ear.questions).toEqual([{ from: undefined, question: view }]);
   });
 
-  it("is told nothing else", async () => {
+  it("cannot send any other request", async () => {
     await using b = await startRoom(2n);
     await expect(askStranger(b.url, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     await expect(askStranger(b.url, { kind: undefined }, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     expect(b.ear.questions).toEqual([]);
   });
 
-  it("hears soon that nobody is there, and in time that nobody answers", async () => {
+  it("fails immediately on a closed port or an invalid URL, and times out on an unresponsive peer", async () => {
     const dead = `http://127.0.0.1:${await freePort()}`;
     await expect(askStranger(dead, view, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     await using b = await startRoom(2n);
@@ -111,10 +111,10 @@ describe("a stranger", () => {
     const asked = askStranger(proxy.endpoint, view, { timeoutMs: 200 }).catch((error: unknown) => error);
     await vi.advanceTimersByTimeAsync(200);
     expect(await asked).toMatchObject(unreachable);
-    await expect(askStranger("nonsense", view, { timeoutMs: 200 })).rejects.toThrow("nonsense is no peer URL");
+    await expect(askStranger("nonsense", view, { timeoutMs: 200 })).rejects.toThrow("invalid peer URL nonsense");
   });
 
-  it("is told to come back while nobody listens", async () => {
+  it("gets a not-ready error until a listener is attached", async () => {
     await using b = await startRoom(2n, { listener: undefined as never });
     await expect(askStranger(b.url, view, { timeoutMs: hourMs })).rejects.toMatchObject({
       ...unreachable,

@@ -1,11 +1,11 @@
-/** The queue of a lane, and the pulse that tells since when a link has been alive. */
+/** Tests a lane's send queue, and the liveness tracker that reports since when a link has been alive. */
 import { describe, expect, it } from "vitest";
 import { Pulse } from "../../../src/server/peer/link.js";
 import { SendQueue } from "../../../src/server/peer/stream.js";
 import { append, heartbeat } from "./harness.js";
 
 describe("the send queue", () => {
-  it("gives messages back in order, as many as fit", () => {
+  it("returns messages in order, up to the byte budget", () => {
     const queue = new SendQueue({ messagesMax: 10, bytesMax: 10_000 });
     const messages = [1, 2, 3].map((index) => append(1n, 2n, { index, bytes: 1_000 }));
     for (const message of messages) expect(queue.push(message)).toBe("queued");
@@ -16,21 +16,21 @@ describe("the send queue", () => {
     expect(queue.bytes).toBe(0);
   });
 
-  it("drops what is too many", () => {
+  it("drops messages over the count limit", () => {
     const queue = new SendQueue({ messagesMax: 3, bytesMax: 10_000 });
     const results = [1, 2, 3, 4].map((round) => queue.push(heartbeat(1n, 2n, round)));
     expect(results).toEqual(["queued", "queued", "queued", "dropped"]);
     expect(queue.take(10_000)).toHaveLength(3);
   });
 
-  it("drops what is too much, and still takes what fits", () => {
+  it("drops a message over the byte limit, but still accepts a smaller one", () => {
     const queue = new SendQueue({ messagesMax: 10, bytesMax: 3_000 });
     expect(queue.push(append(1n, 2n, { index: 1, bytes: 2_000 }))).toBe("queued");
     expect(queue.push(append(1n, 2n, { index: 2, bytes: 2_000 }))).toBe("dropped");
     expect(queue.push(append(1n, 2n, { index: 2, bytes: 500 }))).toBe("queued");
   });
 
-  it("takes one message that is larger than itself, and gives it out whole", () => {
+  it("accepts one oversized message when empty, and returns it whole", () => {
     const queue = new SendQueue({ messagesMax: 10, bytesMax: 3_000 });
     expect(queue.push(append(1n, 2n, { index: 1, bytes: 5_000 }))).toBe("queued");
     expect(queue.push(heartbeat(1n, 2n, 1))).toBe("dropped");
@@ -38,7 +38,7 @@ describe("the send queue", () => {
     expect(queue.push(heartbeat(1n, 2n, 1))).toBe("queued");
   });
 
-  it("gives up everything at once", () => {
+  it("drains all messages at once", () => {
     const queue = new SendQueue({ messagesMax: 10, bytesMax: 3_000 });
     const messages = [append(1n, 2n, { index: 1, bytes: 2_000 }), heartbeat(1n, 2n, 1)];
     for (const message of messages) queue.push(message);
@@ -49,8 +49,8 @@ describe("the send queue", () => {
   });
 });
 
-describe("a pulse", () => {
-  it("counts from its first beat as long as it beats", () => {
+describe("the liveness tracker", () => {
+  it("reports the time of the first beat as long as the beats continue", () => {
     const pulse = new Pulse(100);
     expect(pulse.sinceMs(0)).toBeUndefined();
     pulse.beat(10);
@@ -59,7 +59,7 @@ describe("a pulse", () => {
     expect(pulse.sinceMs(300)).toBe(10);
   });
 
-  it("begins anew after a silence, and after a stop", () => {
+  it("restarts after a timeout and after a stop", () => {
     const pulse = new Pulse(100);
     pulse.beat(10);
     expect(pulse.sinceMs(110)).toBe(10);

@@ -1,4 +1,4 @@
-/** Snapshots between members: they arrive complete and unchanged, or not at all. */
+/** Tests snapshot transfer between members: a snapshot is delivered complete and unchanged, or not at all. */
 import { createHash, randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -37,14 +37,14 @@ function snapshotOf(from: bigint, file = path): OutgoingSnapshot {
   return { from, senderTerm: 3, index: 1_000, term: 2, sizeBytes: content.sizeBytes, content };
 }
 
-/** Takes a snapshot, and records how it ended. */
+/** A snapshot sink that records the bytes and the outcome of a transfer. */
 class Basin implements SnapshotSink {
   readonly heads: SnapshotHead[] = [];
   readonly hash = createHash("sha256");
   bytes = 0;
   finished = 0;
   readonly aborts: unknown[] = [];
-  /** Lets the next bytes in. */
+  /** Awaited before each write, so that a test can block the sink. */
   gate: () => Promise<void> = () => Promise.resolve();
   last: () => Promise<void> = () => Promise.resolve();
 
@@ -69,7 +69,7 @@ class Basin implements SnapshotSink {
   }
 }
 
-/** A promise, and what resolves it. */
+/** A promise that the test resolves by calling `open`. */
 class Latch {
   readonly opened: Promise<void>;
   private resolve: (() => void) | undefined;
@@ -103,7 +103,7 @@ async function startPair(): Promise<AsyncDisposable & { a: TestRoom; b: TestRoom
 }
 
 describe("a snapshot", () => {
-  it("arrives whole, with its head first, and is through when the receiver has finished", async () => {
+  it("is delivered intact after its header, and completes only when the receiver has finished", async () => {
     await using pair = await startPair();
     const finish = new Latch();
     pair.basin.last = () => finish.opened;
@@ -128,7 +128,7 @@ describe("a snapshot", () => {
     expect([pair.basin.bytes, pair.basin.finished]).toEqual([0, 1]);
   });
 
-  it("comes no faster than it is taken", async () => {
+  it("applies backpressure when the receiver is slow", async () => {
     await using pair = await startPair();
     const large = join(folder, "large");
     writeFileSync(large, Buffer.alloc(64 * 1024 * 1024));
@@ -149,7 +149,7 @@ describe("a snapshot", () => {
     const sending = counting.room.sendSnapshot(2n, snapshotOf(3n, large));
     await expect.poll(() => pair.basin.heads.length, polling).toBe(1);
     let before = -1;
-    // Until it stands still: pings go on, but they are small.
+    // Wait until the transfer stalls. Pings continue, but they are small.
     await expect
       .poll(
         () => {
@@ -166,18 +166,18 @@ describe("a snapshot", () => {
     expect(pair.basin.bytes).toBe(64 * 1024 * 1024);
   });
 
-  it("leaves time to others: it passes at 160 MiB a second at most", async () => {
+  it("is rate-limited to 160 MiB/s", async () => {
     await using pair = await startPair();
     const large = join(folder, "thirty-two");
     writeFileSync(large, Buffer.alloc(32 * 1024 * 1024));
     const startedMs = performance.now();
     await pair.a.room.sendSnapshot(2n, snapshotOf(1n, large));
-    // All but the last chunk and what may be made up for.
+    // The time for all bytes except the last chunk and the allowed burst.
     expect(performance.now() - startedMs).toBeGreaterThan(180);
     expect(pair.basin.bytes).toBe(32 * 1024 * 1024);
   });
 
-  it("is whole at every length near the end of a message and of what is read at once", async () => {
+  it("is intact at lengths around the message size and the read size", async () => {
     await using pair = await startPair();
     const message = 16_384 - 8;
     const lengths = [1, 127, 128, message - 1, message, message + 1, 32 * message - 1, 32 * message, 32 * message + 1];
@@ -192,7 +192,7 @@ describe("a snapshot", () => {
     }
   });
 
-  it("does not keep messages waiting, and is read in small chunks", async () => {
+  it("does not delay Raft messages, and is read in small chunks", async () => {
     await using pair = await startPair();
     const large = join(folder, "hundred");
     const file = await open(large, "w");
@@ -203,10 +203,10 @@ describe("a snapshot", () => {
     // The transfer cannot end before five heartbeats have arrived.
     const gate = new Latch();
     pair.basin.gate = () => gate.opened;
-    const transfer = { state: "under way" };
+    const transfer = { state: "in flight" };
     const sent = pair.a.room.sendSnapshot(2n, snapshot).finally(() => (transfer.state = "over"));
     let beats = 0;
-    while (transfer.state === "under way") {
+    while (transfer.state === "in flight") {
       beats += 1;
       pair.a.room.send([heartbeat(1n, 2n, beats)]);
       const beat = beats;
@@ -218,19 +218,21 @@ describe("a snapshot", () => {
     expect(Math.max(...read.mock.calls.map(([buffer]) => buffer.length))).toBeLessThanOrEqual(512 * 1024);
   });
 
-  it("is one at a time for a peer", async () => {
+  it("is limited to one at a time per peer", async () => {
     await using pair = await startPair();
     const finish = new Latch();
     pair.basin.last = () => finish.opened;
     const first = pair.a.room.sendSnapshot(2n, snapshotOf(1n));
-    await expect(pair.a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow("another snapshot is on its way");
+    await expect(pair.a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow(
+      "another snapshot is already being sent",
+    );
     await expect.poll(() => pair.basin.bytes, polling).toBe(sizeBytes);
-    // The sender after a restart.
+    // Simulates the sender after a restart.
     await using twin = await startRoom(1n);
     twin.room.setMembers([{ id: 2n, peerUrls: [pair.b.url] }]);
     await expect
       .poll(() => twin.room.sendSnapshot(2n, snapshotOf(1n)).catch((error: unknown) => String(error)), polling)
-      .toContain("a snapshot of this member is arriving already");
+      .toContain("already receiving a snapshot from this member");
     finish.open();
     await first;
     pair.basin.last = () => Promise.resolve();
@@ -239,8 +241,8 @@ describe("a snapshot", () => {
   });
 });
 
-describe("a snapshot is not taken if", () => {
-  it("it is not wanted, and the sender hears why", async () => {
+describe("a snapshot transfer fails if", () => {
+  it("the receiver refuses it, and the sender gets the reason", async () => {
     await using pair = await startPair();
     pair.b.ear.sink = () => {
       throw new Error("this member is further than index 1000");
@@ -263,20 +265,20 @@ describe("a snapshot is not taken if", () => {
     expect(pair.basin.aborts).toHaveLength(1);
   });
 
-  it("the file is shorter than its head says", async () => {
+  it("the file is shorter than the size in the header", async () => {
     await using pair = await startPair();
     const head = { ...snapshotOf(1n), sizeBytes: sizeBytes + 1 };
-    await expect(pair.a.room.sendSnapshot(2n, head)).rejects.toThrow(`the file ends at ${sizeBytes}`);
+    await expect(pair.a.room.sendSnapshot(2n, head)).rejects.toThrow(`the snapshot ended after ${sizeBytes}`);
     await expect.poll(() => pair.basin.aborts.length, polling).toBe(1);
     expect(pair.basin.finished).toBe(0);
   });
 
   it("there is no link", async () => {
     await using pair = await startPair();
-    await expect(pair.a.room.sendSnapshot(9n, snapshotOf(1n))).rejects.toThrow("no link to this member");
+    await expect(pair.a.room.sendSnapshot(9n, snapshotOf(1n))).rejects.toThrow("no link to this peer");
   });
 
-  it("the sender cancels it while the receiver is not reading, and the next one may follow", async () => {
+  it("the sender cancels it while the receiver is not reading, and the next transfer succeeds", async () => {
     await using pair = await startPair();
     const gate = new Latch();
     pair.basin.gate = () => gate.opened;
@@ -291,7 +293,7 @@ describe("a snapshot is not taken if", () => {
     expect(pair.basin.finished).toBe(1);
   });
 
-  it("the connection breaks in the middle", async () => {
+  it("the connection breaks during the transfer", async () => {
     await using a = await startRoom(1n);
     await using b = await startRoom(2n);
     await using proxy = await startTcpProxy(b.url);
@@ -307,12 +309,12 @@ describe("a snapshot is not taken if", () => {
     basin.gate = async () => {
       if (basin.bytes > 1_000_000) proxy.cut();
     };
-    await expect(a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow(/the connection broke|ECONNRESET/);
+    await expect(a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow(/connection lost|ECONNRESET/);
     await expect.poll(() => basin.aborts.length, polling).toBe(1);
     expect(basin.finished).toBe(0);
   });
 
-  it("the sender is closed in the middle", async () => {
+  it("the sender is closed during the transfer", async () => {
     await using pair = await startPair();
     pair.basin.gate = () => new Promise(() => undefined);
     const sent = pair.a.room.sendSnapshot(2n, snapshotOf(1n));
@@ -325,7 +327,7 @@ describe("a snapshot is not taken if", () => {
 
 type Part = NonNullable<SnapshotPart["kind"]>;
 
-/** Sends the parts as member 1 would, whatever they are; resolves to what the receiver says. */
+/** Sends arbitrary parts as member 1. Resolves to the receiver's error text, or "taken" on success. */
 function sendForged(to: TestRoom, parts: readonly (Part | Uint8Array)[]): Promise<string> {
   const client = new Client(to.url.replace("http://", ""), credentials.createInsecure());
   const metadata = helloMetadata({ clusterId, from: 1n, to: to.id, peerUrls: [] });
@@ -341,7 +343,7 @@ function sendForged(to: TestRoom, parts: readonly (Part | Uint8Array)[]): Promis
   });
 }
 
-describe("a forged snapshot is refused if", () => {
+describe("snapshot stream validation", () => {
   const content = new Uint8Array(1_000).fill(5);
   const digest = createHash("sha256").update(content).digest();
   const numbers = { senderTerm: 3n, index: 1_000n, term: 2n, sizeBytes: 1_000n };
@@ -353,7 +355,7 @@ describe("a forged snapshot is refused if", () => {
     return { $case: "end", value: { sizeBytes: 1_000n, sha256: digest, ...value } };
   };
 
-  it("nothing is wrong with it, it is not", async () => {
+  it("accepts the valid stream that the invalid cases are derived from", async () => {
     await using b = await startRoom(2n);
     const basin = new Basin();
     b.ear.sink = (head) => basin.open(head);
@@ -362,16 +364,16 @@ describe("a forged snapshot is refused if", () => {
   });
 
   it.each<[string, string, readonly (Part | Uint8Array)[]]>([
-    ["a bit was flipped on the way", "its SHA-256 is wrong", [start, flipped, end]],
-    ["its hash is another's", "its SHA-256 is wrong", [start, data, endOf({ sha256: new Uint8Array(32) })]],
-    ["its hash is missing", "its SHA-256 is wrong", [start, data, endOf({ sha256: new Uint8Array(0) })]],
-    ["it is too short", "500 of 1000 bytes came", [start, { $case: "data", value: content.subarray(500) }, end]],
-    ["it is too long", "it is longer than its 1000 bytes", [start, data, data, end]],
-    ["its end counts otherwise", "1000 of 1000 bytes came", [start, data, endOf({ sizeBytes: 999n })]],
-    ["its end is missing", "it ends too early", [start, data]],
-    ["its head comes twice", "a part that does not belong there", [start, start]],
-    ["it holds noise", "a part that cannot be read", [start, new Uint8Array([255, 255, 255])]],
-  ])("%s", async (_why, reason, parts) => {
+    ["a flipped bit", "SHA-256 mismatch", [start, flipped, end]],
+    ["a wrong hash", "SHA-256 mismatch", [start, data, endOf({ sha256: new Uint8Array(32) })]],
+    ["a missing hash", "SHA-256 mismatch", [start, data, endOf({ sha256: new Uint8Array(0) })]],
+    ["too few bytes", "received 500 of 1000 bytes", [start, { $case: "data", value: content.subarray(500) }, end]],
+    ["too many bytes", "the snapshot is longer than the announced 1000 bytes", [start, data, data, end]],
+    ["a wrong size in the end message", "received 1000 of 1000 bytes", [start, data, endOf({ sizeBytes: 999n })]],
+    ["a missing end message", "unexpected end of the snapshot stream", [start, data]],
+    ["a second header", "unexpected message in the snapshot stream", [start, start]],
+    ["garbage bytes", "failed to decode a snapshot message", [start, new Uint8Array([255, 255, 255])]],
+  ])("rejects %s", async (_why, reason, parts) => {
     await using b = await startRoom(2n);
     const basin = new Basin();
     b.ear.sink = (head) => basin.open(head);
@@ -381,19 +383,19 @@ describe("a forged snapshot is refused if", () => {
   });
 
   it.each<[string, string, readonly (Part | Uint8Array)[]]>([
-    ["it is empty", "it ends too early", []],
-    ["it has no head", "it does not begin with a head", [data, end]],
+    ["an empty stream", "unexpected end of the snapshot stream", []],
+    ["a missing header", "the snapshot does not start with a header", [data, end]],
     [
-      "its head names another sender",
-      "its head names another sender",
+      "a header with the wrong sender",
+      "the snapshot header has the wrong sender",
       [{ $case: "start", value: { from: 7n, ...numbers } }],
     ],
     [
-      "its head holds numbers that cannot be",
-      "its head holds impossible numbers",
+      "a header with a size above 2^53",
+      "the snapshot header has an integer above 2^53",
       [{ $case: "start", value: { from: 1n, ...numbers, sizeBytes: 2n ** 63n } }],
     ],
-  ])("%s, before anybody is asked to take it", async (_why, reason, parts) => {
+  ])("rejects %s before opening a sink", async (_why, reason, parts) => {
     await using b = await startRoom(2n);
     const basin = new Basin();
     b.ear.sink = (head) => basin.open(head);

@@ -1,4 +1,4 @@
-/** What a member sends is gRPC: a server of grpc-js understands it, and is understood. */
+/** Tests that the peer protocol is standard gRPC, by running the transport against a grpc-js server. */
 
 import {
   Server,
@@ -19,7 +19,7 @@ import { append, heartbeat, sameBytes, startRoom } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };
 
-/** A server of grpc-js with the three methods of members, which records what it gets. */
+/** A grpc-js server that implements the three peer methods and records what it receives. */
 class StockServer implements AsyncDisposable {
   readonly frames: Message[] = [];
   readonly parts: string[] = [];
@@ -86,8 +86,8 @@ const from: MemberId = 1n;
 const renew: Question = { kind: { $case: "leaseRenew", value: { id: 7n } } };
 const renewed: Answer = { kind: { $case: "leaseRenew", value: { ttlSeconds: 60n } } };
 
-describe("a server of gRPC's own", () => {
-  it("hears a member's messages, large ones too, and its receipts are heard", async () => {
+describe("a grpc-js server", () => {
+  it("receives a member's messages, including large ones, and returns ping receipts that the member accepts", async () => {
     await using server = new StockServer();
     const port = await server.listen();
     let trips = 0;
@@ -107,7 +107,7 @@ describe("a server of gRPC's own", () => {
     expect(server.frames.toSorted((x, y) => y.kind.localeCompare(x.kind))).toEqual(sent);
   });
 
-  it("answers a member's question, and its refusal is one", async () => {
+  it("responds to a unary RPC, and its error status reaches the member", async () => {
     await using server = new StockServer();
     const port = await server.listen();
     await using a = await startRoom(from);
@@ -118,7 +118,7 @@ describe("a server of gRPC's own", () => {
     expect(await ask()).toMatchObject({ message: "peer unreachable", cause: { code: 9, message: "nö, 100 % no" } });
   });
 
-  it("takes a member's snapshot, and its refusal is told", async () => {
+  it("receives a member's snapshot, and its error status reaches the member", async () => {
     await using server = new StockServer();
     const port = await server.listen();
     await using a = await startRoom(from);

@@ -1,4 +1,4 @@
-/** A TCP proxy with a slow line: each connection passes at most so many bytes a second to the server. */
+/** A TCP proxy that simulates a slow link by limiting each connection's bandwidth towards the server. */
 import { connect, createServer, type Socket } from "node:net";
 
 export interface Throttle extends AsyncDisposable {
@@ -7,7 +7,7 @@ export interface Throttle extends AsyncDisposable {
 
 const sliceMs = 10;
 
-/** Listens on a free port and forwards to `target`. The caller disposes it. */
+/** Listens on a free port and forwards to `target`. The caller must dispose it. */
 export async function startThrottle(target: string, limit: { readonly bytesPerSecond: number }): Promise<Throttle> {
   const { hostname, port } = new URL(target);
   const sockets = new Set<Socket>();
@@ -25,7 +25,7 @@ export async function startThrottle(target: string, limit: { readonly bytesPerSe
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const address = server.address();
-  if (address === null || typeof address === "string") throw new Error("no port was given");
+  if (address === null || typeof address === "string") throw new Error("the proxy is not bound to a TCP port");
   return {
     url: `http://127.0.0.1:${address.port}`,
     async [Symbol.asyncDispose]() {
@@ -35,12 +35,12 @@ export async function startThrottle(target: string, limit: { readonly bytesPerSe
   };
 }
 
-/** Reads only what may pass, so that the sender's buffers fill up as on a slow line. */
+/** Reads no faster than the limit, so that the sender's buffers fill up as on a slow link. */
 function trickle(from: Socket, to: Socket, bytesPerSlice: number): void {
   from.pause();
   const timer = setInterval(() => {
     const available = Math.min(bytesPerSlice, from.readableLength);
-    // Asking for more than there is makes the socket read on.
+    // With an empty buffer, `read(0)` makes the socket resume reading.
     const chunk = (available > 0 ? from.read(available) : from.read(0)) as Buffer | null;
     if (chunk !== null && !to.destroyed) to.write(chunk);
   }, sliceMs);

@@ -1,4 +1,4 @@
-/** Members that know each other by certificates. */
+/** Tests TLS and certificate authentication between members. */
 import { writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -31,12 +31,12 @@ afterAll(() => {
   theirs.remove();
 });
 
-/** A room that listens with TLS. */
+/** Starts a peer that listens with TLS. */
 async function secureRoom(id: bigint, config?: TlsConfig): Promise<TestRoom> {
   return startRoom(id, { listenUrls, tls: await opened(config ?? (await mutualTls({ signedBy: ours }))) });
 }
 
-/** A room that only calls. */
+/** Starts a peer that uses TLS only for outgoing connections. */
 async function caller(id: bigint, config: TlsConfig): Promise<TestRoom> {
   return startRoom(id, { tls: await opened(config) });
 }
@@ -50,7 +50,7 @@ function sees(room: TestRoom, other: TestRoom): void {
 }
 
 describe("mutual TLS", () => {
-  it("lets members of one authority talk", async () => {
+  it("connects members whose certificates have the same CA", async () => {
     await using a = await secureRoom(1n);
     await using b = await secureRoom(2n);
     expect(b.url).toMatch(/^https:\/\/127\.0\.0\.1:[1-9]/);
@@ -61,33 +61,33 @@ describe("mutual TLS", () => {
     expect(await a.room.ask(2n, view, { timeoutMs: hourMs })).toEqual(nothing);
   });
 
-  it("reports a process that is gone without a backoff", async () => {
+  it("reports an exited process without a backoff", async () => {
     const clock = new ManualClock();
     await using a = await startRoom(1n, { clock, tls: await opened(await mutualTls({ signedBy: ours })) });
     const b = await secureRoom(2n);
     sees(a, b);
-    await expect.poll(() => said(a, "the link to a member stands"), polling).toBe(true);
-    // Long enough for the link to count as steady.
+    await expect.poll(() => said(a, "connected to peer"), polling).toBe(true);
+    // Long enough for the link to count as stable.
     clock.advance(100);
     await b.room.close();
     await expect.poll(() => a.ear.refusals, polling).toEqual([2n]);
   });
 
-  it("refuses a server of another authority", async () => {
+  it("rejects a server certificate from another CA", async () => {
     await using a = await caller(1n, await mutualTls({ signedBy: ours }));
     const identity = showing(await theirs.issue());
     await using b = await secureRoom(2n, { ...plainTls, identity });
     sees(a, b);
-    await expect.poll(() => said(a, "no link to a member"), polling).toBe(true);
+    await expect.poll(() => said(a, "failed to connect to peer"), polling).toBe(true);
     expect(said(a, "unable to get local issuer certificate")).toBe(true);
     expect(a.ear.refusals).toEqual([]);
   });
 
   it.each([
     ["whose certificate is for another address", { names: ["IP:127.0.0.2", "DNS:peer.litecd.internal"] }],
-    ["whose certificate has run out", { validHours: { from: -3, until: -1 } }],
+    ["whose certificate has expired", { validHours: { from: -3, until: -1 } }],
     ["whose certificate is not for servers", { usages: ["client"] as const }],
-  ])("does not call a server %s", async (_what, certificate) => {
+  ])("does not connect to a server %s", async (_what, certificate) => {
     await using a = await caller(1n, await mutualTls({ signedBy: ours }));
     await using b = await secureRoom(2n, await mutualTls({ signedBy: ours, certificate }));
     sees(a, b);
@@ -96,7 +96,7 @@ describe("mutual TLS", () => {
     expect(a.room.connectedSinceMs(2n)).toBeUndefined();
   });
 
-  it("refuses members without a certificate, of another authority, out of time, or with one for servers only", async () => {
+  it("rejects a client certificate that is missing, from another CA, outside its validity period or for servers only", async () => {
     await using b = await secureRoom(2n);
     const trusting = { ...plainTls, trustedCaFile: ours.caFile };
     const cases: [TlsConfig, string][] = [
@@ -112,7 +112,7 @@ describe("mutual TLS", () => {
     for (const [config, reason] of cases) {
       await using a = await caller(1n, config);
       sees(a, b);
-      await expect.poll(() => said(a, "no link to a member"), polling).toBe(true);
+      await expect.poll(() => said(a, "failed to connect to peer"), polling).toBe(true);
       const { dialer } = await opened(config);
       await expect(askStranger(b.url, view, { timeoutMs: hourMs, dialer })).rejects.toThrow("peer unreachable");
       await expect.poll(() => said(b, reason), polling).toBe(true);
@@ -122,7 +122,7 @@ describe("mutual TLS", () => {
     expect(await askStranger(b.url, view, { timeoutMs: hourMs, dialer })).toEqual(nothing);
   });
 
-  it("refuses a member that calls from where its certificate does not live, unless told not to look", async () => {
+  it("rejects a caller whose address is not in its certificate, unless the address check is disabled", async () => {
     const elsewhere = { names: ["IP:192.0.2.7", "DNS:nowhere.invalid"] };
     await using a = await caller(1n, await mutualTls({ signedBy: ours, certificate: elsewhere }));
     await using strict = await secureRoom(2n);
@@ -131,10 +131,10 @@ describe("mutual TLS", () => {
     expect(strict.ear.heard).toEqual([]);
     await using lax = await secureRoom(3n, await mutualTls({ signedBy: ours, change: { skipAddressCheck: true } }));
     sees(a, lax);
-    await expect.poll(() => said(a, "the link to a member stands"), polling).toBe(true);
+    await expect.poll(() => said(a, "connected to peer"), polling).toBe(true);
   });
 
-  it("lets only those in whose names are allowed, and calls no others", async () => {
+  it("enforces the allowed common names on incoming and outgoing connections", async () => {
     const nameRule = { kind: "commonNames", names: ["member"] } as const;
     const named = (commonName: string, change: Partial<TlsConfig> = { nameRule }) =>
       mutualTls({ signedBy: ours, certificate: { commonName }, change });
@@ -147,10 +147,10 @@ describe("mutual TLS", () => {
     sees(a, impostor);
     await expect.poll(() => said(a, "client certificate authentication failed"), polling).toBe(true);
     sees(a, b);
-    await expect.poll(() => said(a, "the link to a member stands"), polling).toBe(true);
+    await expect.poll(() => said(a, "connected to peer"), polling).toBe(true);
   });
 
-  it("shows others a certificate of its own for that, if it has one", async () => {
+  it("presents a separate client certificate if one is configured", async () => {
     const serving = { usages: ["server"] as const };
     const callerIdentity = await ours.issue({ usages: ["client"] });
     const both = (change: Partial<TlsConfig>) => mutualTls({ signedBy: ours, certificate: serving, change });
@@ -163,7 +163,7 @@ describe("mutual TLS", () => {
     await expect.poll(() => said(b, "it is not for clients"), polling).toBe(true);
   });
 
-  it("lets nobody in who was revoked, and calls nobody who was", async () => {
+  it("rejects revoked certificates on incoming and outgoing connections", async () => {
     const revoked = await ours.issue();
     const crlFile = ours.write("peers.crl", await ours.revocationList([]));
     await using b = await secureRoom(2n, await mutualTls({ signedBy: ours, change: { crlFile } }));
@@ -172,41 +172,41 @@ describe("mutual TLS", () => {
       identity: showing(revoked),
     });
     linkAll([a, b]);
-    await expect.poll(() => said(a, "the link to a member stands"), polling).toBe(true);
+    await expect.poll(() => said(a, "connected to peer"), polling).toBe(true);
     writeFileSync(crlFile, await ours.revocationList([revoked]));
     await using c = await caller(3n, { ...(await mutualTls({ signedBy: ours })), identity: showing(revoked) });
     sees(c, b);
     await expect.poll(() => said(b, `certificate serial ${revoked.serial} revoked`), polling).toBe(true);
-    expect(said(c, "the link to a member stands")).toBe(false);
+    expect(said(c, "connected to peer")).toBe(false);
     await using d = await caller(4n, await mutualTls({ signedBy: ours, change: { crlFile } }));
     sees(d, a);
     await expect.poll(() => said(d, `certificate serial ${revoked.serial} revoked`), polling).toBe(true);
   });
 
-  it("takes certificates that were exchanged while it runs", async () => {
+  it("reloads certificate files that are replaced at runtime", async () => {
     const config = await mutualTls({ signedBy: ours, certificate: { validHours: { from: -3, until: -1 } } });
     await using b = await secureRoom(2n);
     await using a = await caller(1n, config);
     sees(a, b);
     await expect.poll(() => said(b, "it has expired"), polling).toBe(true);
     const fresh = await ours.issue();
-    if (config.identity?.kind !== "files") throw new Error("the certificate comes from files");
+    if (config.identity?.kind !== "files") throw new Error("expected a certificate loaded from files");
     writeFileSync(config.identity.certFile, fresh.cert);
     writeFileSync(config.identity.keyFile, fresh.key);
-    await expect.poll(() => said(a, "the link to a member stands"), polling).toBe(true);
+    await expect.poll(() => said(a, "connected to peer"), polling).toBe(true);
   });
 
-  it("has no ear for those who speak without it", async () => {
+  it("rejects plaintext connections", async () => {
     await using a = await startRoom(1n);
     await using b = await secureRoom(2n);
     a.room.setMembers([{ id: 2n, peerUrls: [b.url.replace("https", "http")] }]);
-    await expect.poll(() => said(a, "no link to a member"), polling).toBe(true);
+    await expect.poll(() => said(a, "failed to connect to peer"), polling).toBe(true);
     await expect.poll(() => said(b, "rejected connection on peer endpoint"), polling).toBe(true);
     sees(a, b);
     await expect.poll(() => said(a, "self-signed certificate in certificate chain"), polling).toBe(true);
   });
 
-  it("waits for no handshake when it closes", async () => {
+  it("does not wait for a pending handshake on close", async () => {
     const b = await secureRoom(2n);
     const silent = connect(Number(new URL(b.url).port), "127.0.0.1");
     silent.on("error", () => undefined);
@@ -217,8 +217,8 @@ describe("mutual TLS", () => {
   });
 });
 
-describe("certificates that members make themselves", () => {
-  it("encrypt, and prove nothing", async () => {
+describe("self-signed certificates", () => {
+  it("encrypt the connection without authenticating the peer", async () => {
     const selfMade = { ...plainTls, identity: { kind: "selfSigned", validityYears: 1 } } as const;
     const at = (name: string) =>
       openTls(selfMade, { directory: `${ours.directory}/${name}`, hosts: ["127.0.0.1"], logger: silentLogger });
