@@ -1,6 +1,6 @@
 /**
- * Real Raft cores on a fake network and fake disks, driven one small step at a time. Nothing moves by itself: a message
- * travels when `deliver` says so, a write is durable when `completeWrite` says so, and a crash drops what is not.
+ * Real Raft cores on a fake network and fake disks, driven one step at a time. Nothing happens automatically: `deliver` delivers a message,
+ * `completeWrite` makes a write durable, and a crash drops the writes that are not durable.
  */
 import { RaftCore } from "../../../src/server/raft/core.js";
 import type {
@@ -16,7 +16,7 @@ import type {
 } from "../../../src/server/raft/types.js";
 import { type Shared, TestMember } from "./member.js";
 
-/** Sees everything that happens; throws to fail the run. */
+/** Observes every event, and throws to fail the run. */
 export interface Observer {
   onEffects(member: TestMember, effects: Effects): void;
   onStep(member: TestMember, event: RaftEvent): void;
@@ -24,11 +24,11 @@ export interface Observer {
   onApply(member: TestMember, apply: Apply): void;
 }
 
-/** A snapshot on its way. */
+/** A snapshot in flight. */
 export interface TravellingSnapshot {
   readonly from: MemberId;
   readonly to: MemberId;
-  /** The sender's term and life when it was asked for the snapshot. */
+  /** The sender's term and boot count when the snapshot was requested. */
   readonly term: number;
   readonly boot: number;
   readonly snapshot: SnapshotMeta;
@@ -36,10 +36,10 @@ export interface TravellingSnapshot {
 
 export class TestCluster {
   readonly members = new Map<MemberId, TestMember>();
-  /** On their way, oldest first. */
+  /** Messages in flight, oldest first. */
   network: Message[] = [];
   snapshots: TravellingSnapshot[] = [];
-  /** Directed links that carry nothing, as "from>to". */
+  /** Directed links that drop all traffic, as "from>to". */
   readonly cuts = new Set<string>();
   readonly #observers: readonly Partial<Observer>[];
   readonly shared: Shared;
@@ -50,7 +50,7 @@ export class TestCluster {
     for (const config of configs) this.members.set(config.id, new TestMember(config, membership, this.shared));
   }
 
-  /** A member that learns the configuration from its first snapshot. */
+  /** Adds a member that gets the configuration from its first snapshot. */
   join(config: RaftConfig): TestMember {
     const member = new TestMember(config, { voters: [], learners: [] }, this.shared);
     this.members.set(config.id, member);
@@ -59,7 +59,7 @@ export class TestCluster {
 
   member(id: MemberId): TestMember {
     const member = this.members.get(id);
-    if (member === undefined) throw new Error(`there is no member ${id}`);
+    if (member === undefined) throw new Error(`unknown member ${id}`);
     return member;
   }
 
@@ -73,19 +73,19 @@ export class TestCluster {
     return [...this.members.values()].filter(({ core }) => core !== undefined);
   }
 
-  /** One event without the end of a turn. */
+  /** Steps one event without taking the effects. */
   stepOnly(id: MemberId, event: RaftEvent): void {
     this.core(id).step(event);
     for (const observer of this.#observers) observer.onStep?.(this.member(id), event);
   }
 
-  /** One event that is a whole turn. */
+  /** Steps one event and takes the effects. */
   step(id: MemberId, event: RaftEvent): void {
     this.stepOnly(id, event);
     this.take(id);
   }
 
-  /** Ends a member's turn: its messages are on the network, its write and its apply are under way. */
+  /** Takes a member's effects: puts its messages on the network, and starts its write and its apply. */
   take(id: MemberId): Effects | undefined {
     const member = this.member(id);
     const effects = this.core(id).take();
@@ -101,7 +101,7 @@ export class TestCluster {
     return effects;
   }
 
-  /** The oldest write becomes durable; what waited for it leaves. */
+  /** Makes the oldest write durable, and sends the messages that waited for it. */
   completeWrite(id: MemberId): boolean {
     const member = this.member(id);
     const append = member.writes.shift();
@@ -118,7 +118,7 @@ export class TestCluster {
     const { applying } = member;
     if (applying === undefined) return false;
     member.applying = undefined;
-    // A snapshot that was installed meanwhile holds all of it.
+    // A snapshot installed in the meantime already covers these entries.
     if (applying.last > member.applied.length) {
       for (const observer of this.#observers) observer.onApply?.(member, applying);
       member.applied.push(...applying.entries);
@@ -127,14 +127,14 @@ export class TestCluster {
     return true;
   }
 
-  /** Hands a message to its receiver, if that runs and the link is whole. */
+  /** Delivers a message if the recipient is running and the link is not cut. */
   deliver(message: Message): void {
     if (this.cuts.has(`${message.from}>${message.to}`)) return;
     if (this.members.get(message.to)?.core === undefined) return;
     this.step(message.to, { kind: "message", message });
   }
 
-  /** Hands a snapshot to its receiver, unless it is lost, and tells the sender how that went. */
+  /** Delivers a snapshot unless it is lost, and reports the outcome to the sender. */
   deliverSnapshot({ from, to, term, boot, snapshot }: TravellingSnapshot, fate: "arrives" | "lost" = "arrives"): void {
     const whole = !this.cuts.has(`${from}>${to}`) && this.members.get(to)?.core !== undefined;
     const ok = whole && fate === "arrives";
@@ -144,7 +144,7 @@ export class TestCluster {
       this.step(from, { kind: "snapshotSent", peer: to, ok });
   }
 
-  /** Lets messages, snapshots, writes and applies run until nothing is left to do. Ticks are not part of it. */
+  /** Processes messages, snapshots, writes and applies until the cluster is idle. Does not tick. */
   settle(options: { readonly frozenDisks?: ReadonlySet<MemberId> } = {}): void {
     for (let round = 0; round < 10_000; round += 1) {
       let moved = false;
@@ -159,7 +159,7 @@ export class TestCluster {
       for (const snapshot of snapshots) this.deliverSnapshot(snapshot);
       if (!moved && network.length + snapshots.length === 0) return;
     }
-    throw new Error("the cluster does not come to rest");
+    throw new Error("the cluster did not become idle");
   }
 
   #sendSnapshot(sender: TestMember, to: MemberId): void {

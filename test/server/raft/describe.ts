@@ -1,4 +1,4 @@
-/** Effects, messages and members in one readable line each, for transcripts. */
+/** Formats effects, messages and members as one readable line each, for transcripts. */
 import { decodeChange } from "../../../src/server/raft/membership.js";
 import type { Append, Effects, Entry, Membership, Message, SnapshotMeta } from "../../../src/server/raft/types.js";
 import type { TestMember } from "./member.js";
@@ -14,11 +14,11 @@ export function describeEffects(member: TestMember, effects: Effects): string[] 
   if (append !== undefined) lines.push(`${member.id} writes ${describeAppend(append)}`);
   if (append !== undefined) for (const message of append.sendAfter) lines.push(`  then ${describeMessage(message)}`);
   if (apply !== undefined) lines.push(`${member.id} applies ${apply.first}..${apply.last}`);
-  for (const { requestId, index } of effects.reads) lines.push(`${member.id} may answer read ${requestId} at ${index}`);
+  for (const { requestId, index } of effects.reads) lines.push(`${member.id} may serve read ${requestId} at ${index}`);
   if (effects.needSnapshot.length > 0)
     lines.push(`${member.id} must send a snapshot to ${effects.needSnapshot.join()}`);
-  if (effects.membership !== undefined) lines.push(`${member.id} knows ${describeMembership(effects.membership)}`);
-  for (const { requestId, reason } of effects.rejected) lines.push(`${member.id} refuses ${requestId}: ${reason}`);
+  if (effects.membership !== undefined) lines.push(`${member.id} now has ${describeMembership(effects.membership)}`);
+  for (const { requestId, reason } of effects.rejected) lines.push(`${member.id} rejects ${requestId}: ${reason}`);
   return lines;
 }
 

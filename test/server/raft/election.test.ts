@@ -1,4 +1,4 @@
-/** One test for each rule of an election, with the section of the thesis where it has one. */
+/** Tests each election rule, with the section of the Raft thesis where there is one. */
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
 import { Prng, RaftState } from "../../../src/server/raft/state.js";
@@ -24,7 +24,7 @@ function draws(seed: number): number[] {
 const withoutPreVote = { preVote: false };
 
 describe("thesis 3.4, elections", () => {
-  it("a follower that hears nothing stands after its timeout, which lies between one and two election timeouts", () => {
+  it("a follower without a leader campaigns after a random delay of one to two election timeouts", () => {
     const waits = Array.from({ length: 200 }, (_none, seed) => {
       const core = threeMembers({ seed });
       let waited = 0;
@@ -39,13 +39,13 @@ describe("thesis 3.4, elections", () => {
     expect(new Set(waits).size).toBe(10);
   });
 
-  it("a timeout is drawn anew whenever the term changes", () => {
+  it("the randomized timeout takes every value from one to two election timeouts", () => {
     const state = new RaftState(config(1n), restored([1n, 2n]));
     const drawn = new Set(Array.from({ length: 100 }, () => state.drawTimeout()));
     expect([...drawn].toSorted((a, b) => a - b)).toEqual([10, 11, 12, 13, 14, 15, 16, 17, 18, 19]);
   });
 
-  it("a leader's heartbeat starts the wait again", () => {
+  it("a leader's heartbeat resets the election timer", () => {
     const core = threeMembers();
     for (let beat = 0; beat < 10; beat += 1) {
       ticks(core, 9);
@@ -54,7 +54,7 @@ describe("thesis 3.4, elections", () => {
     expect(core).toMatchObject({ role: "follower", term: 1, leader: 2n });
   });
 
-  it("a candidate raises its term, votes for itself and asks all voters", () => {
+  it("a candidate increments its term, votes for itself and requests votes from all voters", () => {
     const core = threeMembers({}, withoutPreVote);
     const effects = turn(core, { kind: "campaign" });
     expect(effects.role).toEqual({ role: "candidate", term: 1, leader: undefined });
@@ -65,7 +65,7 @@ describe("thesis 3.4, elections", () => {
     ]);
   });
 
-  it("a candidate wins with a majority and tells everybody at once", () => {
+  it("a candidate wins with a majority and immediately sends an append to all peers", () => {
     const core = threeMembers();
     const effects = elected(core);
     expect(effects.role).toEqual({ role: "leader", term: 1, leader: 1n });
@@ -75,7 +75,7 @@ describe("thesis 3.4, elections", () => {
     ]);
   });
 
-  it("a candidate whose majority refuses becomes a follower", () => {
+  it("a candidate that a majority rejects becomes a follower", () => {
     const core = threeMembers({}, withoutPreVote);
     const vote = turn(core, { kind: "campaign" });
     core.step(durable(vote));
@@ -85,21 +85,21 @@ describe("thesis 3.4, elections", () => {
     expect(core.role).toBe("follower");
   });
 
-  it("a candidate that hears of a leader of its own term follows it", () => {
+  it("a candidate follows a leader of its own term", () => {
     const core = threeMembers({}, withoutPreVote);
     turn(core, { kind: "campaign" });
     core.step(from(3n, "heartbeat", { term: 1, commit: 0, readRound: 0 }));
     expect(core).toMatchObject({ role: "follower", term: 1, leader: 3n });
   });
 
-  it("a candidate without an answer starts a new term after its timeout", () => {
+  it("a candidate that gets no responses starts a new term after its timeout", () => {
     const core = threeMembers({}, withoutPreVote);
     core.step({ kind: "campaign" });
     ticks(core, 20);
     expect(core).toMatchObject({ role: "candidate", term: 2 });
   });
 
-  it("a member votes once in a term, and again for the same candidate if asked again", () => {
+  it("a member votes once per term, and repeats its vote if the same candidate asks again", () => {
     const core = threeMembers();
     const first = turn(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(messages(first)).toMatchObject([{ kind: "voteReply", to: 2n, granted: true }]);
@@ -112,7 +112,7 @@ describe("thesis 3.4, elections", () => {
     );
   });
 
-  it("a vote for a member that is no voter counts for nothing, nor does a voter's second answer", () => {
+  it("a vote from a non-voter and a voter's second response are ignored", () => {
     const core = threeMembers({}, withoutPreVote);
     core.step(durable(turn(core, { kind: "campaign" })));
     core.step(from(9n, "voteReply", { term: 1, granted: true }));
@@ -121,7 +121,7 @@ describe("thesis 3.4, elections", () => {
     expect(core.role).toBe("candidate");
   });
 
-  it("a late vote of an older term counts for nothing", () => {
+  it("a delayed vote from an older term is ignored", () => {
     const core = threeMembers({}, withoutPreVote);
     core.step(durable(turn(core, { kind: "campaign" })));
     core.step(durable(turn(core, { kind: "campaign" })));
@@ -130,7 +130,7 @@ describe("thesis 3.4, elections", () => {
   });
 });
 
-describe("thesis 3.6.1, who may be elected", () => {
+describe("thesis 3.6.1, election restriction", () => {
   const log = { hardState: { term: 3, vote: undefined, commit: 0 }, entries: terms(1, 2, 2) };
   it.each([
     ["a log that ends in an older term", { lastIndex: 9, lastTerm: 1 }, false],
@@ -146,8 +146,8 @@ describe("thesis 3.6.1, who may be elected", () => {
   });
 });
 
-describe("thesis 3.8, what must be durable before it is said", () => {
-  it("a granted vote leaves only with the write that holds it", () => {
+describe("thesis 3.8, state that must be durable before a message is sent", () => {
+  it("a granted vote is sent only after it is written", () => {
     const core = threeMembers();
     const effects = turn(core, from(2n, "vote", { term: 5, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects.send).toEqual([]);
@@ -157,13 +157,13 @@ describe("thesis 3.8, what must be durable before it is said", () => {
     });
   });
 
-  it("a vote given later in a term that is durable already is written too", () => {
+  it("a vote is written even if its term is already durable", () => {
     const core = threeMembers({ hardState: { term: 5, vote: undefined, commit: 0 } });
     const effects = turn(core, from(2n, "vote", { term: 5, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects.append?.hardState).toEqual({ term: 5, vote: 2n, commit: 0 });
   });
 
-  it("the own vote counts when it is durable, and a request for votes leaves no sooner", () => {
+  it("a candidate counts its own vote and requests votes only after its vote is durable", () => {
     const core = threeMembers({}, withoutPreVote);
     const vote = turn(core, { kind: "campaign" });
     expect(vote.send).toEqual([]);
@@ -174,9 +174,9 @@ describe("thesis 3.8, what must be durable before it is said", () => {
     expect(core.role).toBe("leader");
   });
 
-  it("a promise of an older term is not kept for later", () => {
+  it("a reply that waits for a write is dropped when the term changes", () => {
     const core = threeMembers();
-    // The first write is under way, so the answer to the heartbeat's term waits for the next.
+    // The first write is in flight, so the reply to the append of term 1 waits for the next write.
     turn(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     core.step(from(2n, "append", { term: 1, previousIndex: 0, previousTerm: 0, entries: terms(1), commit: 0 }));
     expect(core.take()?.append).toBeUndefined();
@@ -188,7 +188,7 @@ describe("thesis 3.8, what must be durable before it is said", () => {
     });
   });
 
-  it("a restarted member knows its term and vote", () => {
+  it("a restarted member remembers its term and vote", () => {
     const core = threeMembers({ hardState: { term: 5, vote: 3n, commit: 0 } });
     const effects = turn(core, from(2n, "vote", { term: 5, lastIndex: 9, lastTerm: 5, forced: false }));
     expect(effects.send).toMatchObject([{ kind: "voteReply", term: 5, granted: false }]);
@@ -196,7 +196,7 @@ describe("thesis 3.8, what must be durable before it is said", () => {
 });
 
 describe("thesis 9.6, pre-vote", () => {
-  it("asks for the next term without entering it, and writes nothing", () => {
+  it("requests votes for the next term without entering it, and writes nothing", () => {
     const core = threeMembers({ hardState: { term: 4, vote: undefined, commit: 0 } });
     const effects = turn(core, { kind: "campaign" });
     expect(core).toMatchObject({ role: "preCandidate", term: 4 });
@@ -207,7 +207,7 @@ describe("thesis 9.6, pre-vote", () => {
     ]);
   });
 
-  it("a grant changes neither term nor vote of the voter, and names the term that was asked for", () => {
+  it("a grant carries the requested term and changes neither the voter's term nor its vote", () => {
     const core = threeMembers({ hardState: { term: 4, vote: 3n, commit: 0 } });
     const effects = turn(core, from(2n, "preVote", { term: 7, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects).toMatchObject({ append: undefined, role: undefined });
@@ -215,14 +215,14 @@ describe("thesis 9.6, pre-vote", () => {
     expect(core.term).toBe(4);
   });
 
-  it("several members may be encouraged at once", () => {
+  it("a voter can grant pre-votes to several members in the same term", () => {
     const core = threeMembers();
     core.step(from(2n, "preVote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     const effects = turn(core, from(3n, "preVote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects.send.map((message) => "granted" in message && message.granted)).toEqual([true, true]);
   });
 
-  it("a refusal names the voter's term, so that a member that is behind learns it", () => {
+  it("a rejection carries the voter's term, so that a lagging member adopts it", () => {
     const core = threeMembers({ hardState: { term: 4, vote: undefined, commit: 0 }, entries: terms(4) });
     const late = turn(core, from(2n, "preVote", { term: 3, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(late.send).toMatchObject([{ kind: "preVoteReply", term: 4, granted: false }]);
@@ -233,14 +233,14 @@ describe("thesis 9.6, pre-vote", () => {
     expect(behind).toMatchObject({ role: "follower", term: 4 });
   });
 
-  it("with a majority the candidate stands for real", () => {
+  it("a pre-candidate with a majority becomes a candidate", () => {
     const core = threeMembers();
     core.step({ kind: "campaign" });
     core.step(from(2n, "preVoteReply", { term: 1, granted: true }));
     expect(core).toMatchObject({ role: "candidate", term: 1 });
   });
 
-  it("a late grant for another term counts for nothing", () => {
+  it("a grant for a different term is ignored", () => {
     const core = threeMembers({ hardState: { term: 4, vote: undefined, commit: 0 } });
     core.step({ kind: "campaign" });
     core.step(from(2n, "preVoteReply", { term: 4, granted: true }));
@@ -249,10 +249,10 @@ describe("thesis 9.6, pre-vote", () => {
   });
 });
 
-describe("thesis 4.2.3 and 6.2, a leader that is heard is not deposed, one that is not heard steps down", () => {
+describe("thesis 4.2.3 and 6.2, leader stickiness and check-quorum", () => {
   const heard = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
 
-  it("a follower that hears a leader ignores votes and pre-votes, and does not adopt their term", () => {
+  it("a follower with an active leader ignores vote and pre-vote requests, and does not adopt their term", () => {
     const core = threeMembers();
     turn(core, heard);
     core.step(from(3n, "vote", { term: 9, lastIndex: 9, lastTerm: 8, forced: false }));
@@ -261,7 +261,7 @@ describe("thesis 4.2.3 and 6.2, a leader that is heard is not deposed, one that 
     expect(core.take()?.send ?? []).toEqual([]);
   });
 
-  it("it does so for one election timeout only", () => {
+  it("a follower ignores vote requests for only one election timeout after the last heartbeat", () => {
     const core = threeMembers({ seed: 3 });
     core.step(heard);
     ticks(core, 9);
@@ -272,13 +272,13 @@ describe("thesis 4.2.3 and 6.2, a leader that is heard is not deposed, one that 
     expect(core.term).toBe(9);
   });
 
-  it("a leader ignores them as well", () => {
+  it("a leader ignores vote requests", () => {
     const core = leading(threeMembers());
     core.step(from(3n, "vote", { term: 9, lastIndex: 9, lastTerm: 8, forced: false }));
     expect(core).toMatchObject({ role: "leader", term: 1 });
   });
 
-  it("a member in a later term answers a leader of an older one, which then steps down", () => {
+  it("a member in a later term replies to a stale leader, which then steps down", () => {
     const ahead = threeMembers({ hardState: { term: 3, vote: 1n, commit: 0 } });
     const effects = turn(ahead, from(2n, "heartbeat", { term: 2, commit: 0, readRound: 0 }));
     expect(effects.send).toMatchObject([{ kind: "appendReply", to: 2n, term: 3 }]);
@@ -288,7 +288,7 @@ describe("thesis 4.2.3 and 6.2, a leader that is heard is not deposed, one that 
     expect(leader).toMatchObject({ role: "follower", term: 3, leader: undefined });
   });
 
-  it("a leader that no majority answered for an election timeout steps down", () => {
+  it("a leader steps down after an election timeout without responses from a majority", () => {
     const core = leading(threeMembers());
     ticks(core, 10);
     expect(core.role).toBe("leader");
@@ -296,7 +296,7 @@ describe("thesis 4.2.3 and 6.2, a leader that is heard is not deposed, one that 
     expect(core).toMatchObject({ role: "follower", term: 1, leader: undefined });
   });
 
-  it("one answer in each election timeout keeps a leader of three in office", () => {
+  it("a leader of three stays leader with one response per election timeout", () => {
     const core = leading(threeMembers());
     for (let round = 0; round < 10; round += 1) {
       core.step(from(3n, "heartbeatReply", { term: 1, readRound: 0 }));
@@ -305,7 +305,7 @@ describe("thesis 4.2.3 and 6.2, a leader that is heard is not deposed, one that 
     expect(core.role).toBe("leader");
   });
 
-  it("a learner's answer does not", () => {
+  it("a learner's response does not count towards check-quorum", () => {
     const membership = { voters: [1n, 2n], learners: [3n] };
     const core = leading(new RaftCore(config(1n), restored([], { membership })));
     ticks(core, 10);
@@ -319,21 +319,21 @@ describe("thesis 4.2.1, learners", () => {
   const membership = { voters: [2n, 3n], learners: [1n] };
   const learner = (): RaftCore => new RaftCore(config(1n), restored([], { membership }));
 
-  it("never stand", () => {
+  it("never campaign", () => {
     const core = learner();
     ticks(core, 100);
     core.step({ kind: "campaign" });
     expect(core).toMatchObject({ role: "follower", term: 0 });
   });
 
-  it("vote when they are asked, because they may not know yet that they were promoted", () => {
+  it("grant votes, because they may not have seen their own promotion yet", () => {
     const effects = turn(learner(), from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(messages(effects)).toMatchObject([{ kind: "voteReply", granted: true }]);
   });
 });
 
-describe("the leader's process is gone", () => {
-  it("a follower that is told so forgets its leader and grants pre-votes at once", () => {
+describe("the leaderUnreachable event", () => {
+  it("makes a follower forget its leader and grant pre-votes immediately", () => {
     const core = threeMembers({ hardState: { term: 1, vote: 2n, commit: 0 } });
     turn(core, from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 }));
     const hint = turn(
@@ -345,7 +345,7 @@ describe("the leader's process is gone", () => {
     expect(hint.send).toMatchObject([{ kind: "preVoteReply", granted: true }]);
   });
 
-  it("a leader does not care", () => {
+  it("is ignored by a leader", () => {
     const core = leading(threeMembers());
     core.step({ kind: "leaderUnreachable" });
     expect(core.role).toBe("leader");
@@ -353,20 +353,20 @@ describe("the leader's process is gone", () => {
 });
 
 describe("messages", () => {
-  it("for somebody else are dropped", () => {
+  it("addressed to another member are dropped", () => {
     const core = threeMembers();
     core.step(from(2n, "heartbeat", { to: 3n, term: 4, commit: 0, readRound: 0 }));
     expect(core.term).toBe(0);
   });
 });
 
-describe("the core's generator", () => {
-  it("repeats from its seed and differs between seeds", () => {
+describe("the core's PRNG", () => {
+  it("is deterministic for a seed and differs between seeds", () => {
     expect(draws(7)).toEqual(draws(7));
     expect(new Set([1, 2, 3, 2 ** 40, 2 ** 40 + 1].map((seed) => draws(seed).join())).size).toBe(5);
   });
 
-  it("spreads its draws evenly", () => {
+  it("is uniformly distributed", () => {
     const prng = new Prng(1);
     const counts = Array.from({ length: 10 }, () => 0);
     for (let left = 100_000; left > 0; left -= 1) {

@@ -1,4 +1,4 @@
-/** A broken invariant stops the member and hands out the last events. */
+/** Tests that a violated invariant stops the member and reports the most recent events. */
 import { describe, expect, it } from "vitest";
 import { InvariantError } from "../../../src/base/invariant.js";
 import { RaftCore } from "../../../src/server/raft/core.js";
@@ -17,8 +17,8 @@ function caught(work: () => unknown): InvariantError {
   throw new Error("nothing was thrown");
 }
 
-describe("the dump", () => {
-  it("holds the last events, oldest first, and the message holds only the numbers", () => {
+describe("the event dump", () => {
+  it("lists the most recent events, oldest first, without their payloads", () => {
     const core = leading(threeMembers());
     core.step({ kind: "propose", requestId: 3, data: bytes("secret") });
     const error = caught(() =>
@@ -35,7 +35,7 @@ describe("the dump", () => {
     expect(JSON.stringify(events)).not.toContain("secret");
   });
 
-  it("holds a thousand events and no more", () => {
+  it("keeps the last 1000 events", () => {
     const core = new RaftCore(config(1n), restored([2n]));
     ticks(core, 2500);
     core.step({ kind: "read", requestId: 77 });
@@ -45,7 +45,7 @@ describe("the dump", () => {
     expect(events.slice(-2)).toEqual(["2500 read index=77 size=0", "2501 durable index=9 size=0"]);
   });
 
-  it("is made when a turn ends badly, too", () => {
+  it("is also attached to an invalid applied event", () => {
     const core = new RaftCore(config(1n), restored([1n]));
     core.step({ kind: "campaign" });
     core.take();
@@ -86,13 +86,16 @@ function lead(state: RaftState, membership: Membership): void {
 describe("after every step", () => {
   const voters = [1n, 2n, 3n];
   const spoil: readonly (readonly [string, (state: RaftState) => void])[] = [
-    ["a term that goes back", (state) => void (state.term = 1)],
-    ["a log of a later term", (state) => state.log.append({ index: 3, term: 9, kind: "noop", data: bytes("") })],
-    ["a leader that does not follow itself", (state) => void (state.role = "leader")],
-    ["a leader that was not removed and is no voter", (state) => lead(state, { voters: [2n], learners: [] })],
-    ["a follower that leads", (state) => void (state.leader = 1n)],
+    ["a decreasing term", (state) => void (state.term = 1)],
+    [
+      "a log entry from a future term",
+      (state) => state.log.append({ index: 3, term: 9, kind: "noop", data: bytes("") }),
+    ],
+    ["a leader whose leader id is not its own", (state) => void (state.role = "leader")],
+    ["a leader that is neither a voter nor removed", (state) => lead(state, { voters: [2n], learners: [] })],
+    ["a follower that has itself as leader", (state) => void (state.leader = 1n)],
     ["a candidate with a leader", (state) => Object.assign(state, { role: "preCandidate", leader: 2n })],
-    ["a candidate that voted for another", (state) => Object.assign(state, { role: "candidate", vote: 2n })],
+    ["a candidate that voted for another member", (state) => Object.assign(state, { role: "candidate", vote: 2n })],
   ];
   it.each(spoil)("%s stops the member", (_name, change) => {
     const hardState = { term: 2, vote: undefined, commit: 1 };
@@ -100,36 +103,42 @@ describe("after every step", () => {
     const check = new StepCheck(state);
     check.check(state);
     change(state);
-    expect(() => check.check(state)).toThrow("impossible state");
+    expect(() => check.check(state)).toThrow("the Raft state is inconsistent");
   });
 
-  it("a peer that is ahead of what it was sent stops the leader", () => {
+  it("a peer whose match index is ahead of its next index stops the leader", () => {
     const state = new RaftState(config(1n), restored(voters));
     state.resetPeers();
     checkPeers(state);
     const peer = state.peers.get(2n);
     if (peer !== undefined) peer.match = 5;
-    expect(() => checkPeers(state)).toThrow("a peer's progress is out of order");
+    expect(() => checkPeers(state)).toThrow("a peer's match and next indexes are inconsistent");
   });
 
-  it("an acknowledgement of what was never sent stops the leader", () => {
+  it("an acknowledgement of an index that was never sent stops the leader", () => {
     const core = leading(threeMembers());
     const reply = { term: 1, rejected: false, index: 9, hintIndex: 0, hintTerm: 0 };
-    expect(() => core.step(from(2n, "appendReply", reply))).toThrow("never sent");
+    expect(() => core.step(from(2n, "appendReply", reply))).toThrow("acknowledged an index beyond the leader's log");
   });
 });
 
 describe("at boot", () => {
   it.each<[string, Partial<RestoredState>, string]>([
-    ["a log of a later term than the hard state", { entries: terms(1) }, "later term"],
-    ["a voter that is a learner too", { membership: { voters: [1n], learners: [1n] } }, "a learner too"],
-    ["a state that is ahead of the log", { applied: 1 }, "more is applied"],
+    ["a log with a later term than the hard state", { entries: terms(1) }, "the last log term is greater"],
+    [
+      "a member that is both a voter and a learner",
+      { membership: { voters: [1n], learners: [1n] } },
+      "both a voter and a learner",
+    ],
+    ["an applied index beyond the log", { applied: 1 }, "the applied index is beyond the last log index"],
   ])("%s stops the member", (_name, changes, message) => {
     expect(() => new RaftCore(config(1n), restored([1n], changes))).toThrow(message);
   });
 
-  it("heartbeats rarer than the election timeout stop the member", () => {
+  it("a heartbeat interval that is not shorter than the election timeout stops the member", () => {
     const slow = config(1n, { electionTicks: 3, heartbeatTicks: 3 });
-    expect(() => new RaftCore(slow, restored([1n]))).toThrow("heartbeats are too rare");
+    expect(() => new RaftCore(slow, restored([1n]))).toThrow(
+      "the election timeout must be longer than the heartbeat interval",
+    );
   });
 });

@@ -1,4 +1,4 @@
-/** The log in memory against a naive model of a log and a disk that lags behind. */
+/** Tests the in-memory Raft log, including against a naive model of a log and a lagging disk. */
 
 import { describe, expect, it } from "vitest";
 import { RaftLog } from "../../../src/server/raft/log.js";
@@ -11,7 +11,7 @@ function openLog(changes: Parameters<typeof restored>[1] = {}): RaftLog {
 }
 
 describe("writes in flight", () => {
-  it("an entry that was replaced while its write was under way is not durable when that write ends", () => {
+  it("an entry that is replaced while its write is in flight is not durable when that write completes", () => {
     const log = openLog();
     log.merge(terms(1, 1, 1));
     log.beginWrite(1);
@@ -23,13 +23,13 @@ describe("writes in flight", () => {
     expect(log.stable).toBe(2);
   });
 
-  it("not even if the same entry came back meanwhile", () => {
+  it("a replaced entry is not durable even if the same entry is appended again in the meantime", () => {
     const log = openLog();
     log.merge(terms(1, 1));
     log.beginWrite(1);
     log.merge([entry(2, 2)]);
     log.beginWrite(2);
-    // The leader of term 3 never saw 2@2 and brings 2@1 again.
+    // The leader of term 3 never saw 2@2 and sends 2@1 again.
     log.merge([entry(2, 1)]);
     log.beginWrite(3);
     log.completeWrite(1);
@@ -40,14 +40,14 @@ describe("writes in flight", () => {
     expect(log.stable).toBe(2);
   });
 
-  it("a write that ends out of order stops the member", () => {
+  it("a write that completes out of order stops the member", () => {
     const log = openLog();
     log.merge(terms(1));
     log.beginWrite(1);
     expect(() => log.completeWrite(2)).toThrow("a write became durable out of order");
   });
 
-  it("a truncation of entries that no write has seen does not reach the disk", () => {
+  it("a truncation of entries that were never written does not reach the disk", () => {
     const log = openLog();
     log.merge(terms(1, 1));
     log.merge([entry(2, 2)]);
@@ -56,7 +56,7 @@ describe("writes in flight", () => {
 });
 
 describe("limits", () => {
-  it("a slice holds at least one entry, and as many as fit", () => {
+  it("a slice contains as many entries as fit, and at least one", () => {
     const log = openLog();
     log.merge(["aaaa", "bbbb", "cccc"].map((value, offset) => entry(offset + 1, 1, value)));
     const count = (bytesMax: number): number => log.slice({ from: 1, to: 3 }, bytesMax).length;
@@ -64,7 +64,7 @@ describe("limits", () => {
     expect(log.slice({ from: 3, to: 3 }, 0)).toHaveLength(1);
   });
 
-  it("bytes are counted over any range, also after a compaction", () => {
+  it("bytes are counted over any range, including after a compaction", () => {
     const log = openLog({
       applied: 2,
       entries: ["a", "bb", "ccc", "dddd"].map((value, at) => entry(at + 1, 1, value)),
@@ -77,18 +77,34 @@ describe("limits", () => {
 
 const installed = { index: 2, term: 2, membership: { voters: [1n], learners: [] }, file: "state" };
 
-describe("what cannot happen", () => {
+describe("invariant violations", () => {
   it.each<[string, (log: RaftLog) => unknown, string]>([
     ["a gap", (log) => log.append(entry(9, 2)), "gap"],
-    ["terms that go back", (log) => log.append(entry(5, 1)), "backwards"],
-    ["a commit beyond the log", (log) => log.commitTo(5), "beyond the log"],
-    ["a committed entry that changes", (log) => log.merge([entry(2, 2)]), "committed entry"],
-    ["entries that are not there yet", (log) => log.slice({ from: 4, to: 5 }, 1), "not in the log yet"],
-    ["entries that are not there any more", (log) => log.slice({ from: 0, to: 1 }, 1), "not in the log any more"],
-    ["a compaction past what is applied", (log) => log.compact(2), "passes what is applied"],
-    ["applied entries that were not handed out", (log) => log.appliedTo(2), "not handed out"],
-    ["a snapshot of what is committed", (log) => log.install(installed), "undo what is committed"],
-    ["an applied index that goes back", (log) => log.appliedTo(0), "went back"],
+    ["a decreasing term", (log) => log.append(entry(5, 1)), "log terms must not decrease"],
+    ["a commit beyond the log", (log) => log.commitTo(5), "the commit index is beyond the last log index"],
+    ["overwriting a committed entry", (log) => log.merge([entry(2, 2)]), "committed entry"],
+    [
+      "reading entries beyond the log",
+      (log) => log.slice({ from: 4, to: 5 }, 1),
+      "the requested entries are beyond the last log index",
+    ],
+    ["reading compacted entries", (log) => log.slice({ from: 0, to: 1 }, 1), "the requested entries are compacted"],
+    [
+      "a compaction beyond the applied index",
+      (log) => log.compact(2),
+      "the compaction index is beyond the applied index",
+    ],
+    [
+      "applying entries that were not handed to the state machine",
+      (log) => log.appliedTo(2),
+      "not handed to the state machine",
+    ],
+    [
+      "a snapshot that is not ahead of the commit index",
+      (log) => log.install(installed),
+      "must be ahead of the commit index",
+    ],
+    ["a decreasing applied index", (log) => log.appliedTo(0), "the applied index decreased"],
   ])("%s stops the member", (_name, work, message) => {
     const hardState = { term: 2, vote: undefined, commit: 2 };
     const log = openLog({ hardState, entries: terms(1, 1, 2, 2), applied: 1 });
@@ -96,10 +112,22 @@ describe("what cannot happen", () => {
   });
 
   it.each<[string, Parameters<typeof restored>[1], string]>([
-    ["a state that is ahead of the log", { entries: terms(1), applied: 2 }, "more is applied"],
-    ["a log that begins after the state ends", { firstIndex: 5, previousTerm: 1, applied: 3 }, "compacted past"],
-    ["a lost log tail", { hardState: { term: 1, vote: 1n, commit: 3 }, entries: terms(1) }, "more was committed"],
-    ["a hole in the log", { entries: [entry(1, 1), entry(3, 1)] }, "gap"],
+    [
+      "an applied index beyond the log",
+      { entries: terms(1), applied: 2 },
+      "the applied index is beyond the last log index",
+    ],
+    [
+      "a log that starts beyond the applied index",
+      { firstIndex: 5, previousTerm: 1, applied: 3 },
+      "compacted beyond the applied index",
+    ],
+    [
+      "a lost log tail",
+      { hardState: { term: 1, vote: 1n, commit: 3 }, entries: terms(1) },
+      "the stored commit index is beyond the last log index",
+    ],
+    ["a gap in the log", { entries: [entry(1, 1), entry(3, 1)] }, "gap"],
   ])("at boot, %s stops the member", (_name, changes, message) => {
     expect(() => openLog(changes)).toThrow(message);
   });
@@ -112,12 +140,12 @@ type Step =
       readonly share: number;
     };
 
-/** A log as an array and a disk as a queue of whole-log pictures: slow, and plainly correct. */
+/** A slow but obviously correct model: the log is an array, and the pending writes are a queue of full copies of it. */
 class Model {
   log: Entry[] = [];
   disk: Entry[] = [];
   writes: { readonly id: number; readonly after: Entry[]; readonly install: number | undefined }[] = [];
-  /** Index of a snapshot that no write has taken along yet. */
+  /** Index of a snapshot that is not part of a write yet. */
   install: number | undefined;
   commit = 0;
   applied = 0;
@@ -127,7 +155,7 @@ class Model {
     return this.install !== undefined || this.writes.some(({ install }) => install !== undefined);
   }
 
-  /** How far the disk holds the log as it is now: its entries are the very same objects. */
+  /** Length of the log prefix that is on disk, comparing entries by identity. */
   get stable(): number {
     let index = 0;
     while (index < this.log.length && this.disk[index] === this.log[index]) index += 1;
@@ -177,7 +205,7 @@ class Pair {
     if (!this.log.dirty) return;
     this.#writeId += 1;
     const write = this.log.beginWrite(this.#writeId);
-    // The disk does what the write says, and must then hold the log as it is now, or as the snapshot leaves it.
+    // After performing the write, the disk must contain the current log, or the log up to the installed snapshot.
     const { model } = this;
     expect(write.install?.index).toBe(model.install);
     if (model.install !== undefined) this.#disk = model.log.slice(0, model.install);
@@ -232,7 +260,7 @@ class Pair {
     model.compacted = Math.max(model.compacted, index);
   }
 
-  /** A snapshot a little beyond the commit index, of entries that this member may never have seen. */
+  /** Installs a snapshot slightly beyond the commit index, covering entries that this member may never have seen. */
   #install(share: number): void {
     const { model } = this;
     this.#term += 1;
@@ -255,7 +283,7 @@ class Pair {
     expect(log.commit).toBe(model.commit);
     expect(log.applied).toBe(model.applied);
     expect(log.installing).toBe(model.installing);
-    // The log may know less than the disk does (an entry that went and came back), never more.
+    // The log may underestimate the durable index (when an entry was replaced and restored), but must never overestimate it.
     expect(log.stable).toBeLessThanOrEqual(model.stable);
     if (model.writes.length === 0 && !log.dirty) expect(log.stable).toBe(model.log.length);
     for (let index = 0; index <= model.log.length + 1; index += 1) {
@@ -288,7 +316,7 @@ describe("any sequence of appends, conflicts, writes, commits, applies, compacti
     },
   );
 
-  it("leaves log and disk as the model has them", () => {
+  it("leaves the log and the disk equal to the model", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
         const pair = new Pair();

@@ -1,7 +1,4 @@
-/**
- * One member of a test cluster: its core while it runs, its disk, and a state machine that is a list of applied
- * entries.
- */
+/** One member of a test cluster: its core while running, its disk, and a state machine that is a list of applied entries. */
 import { RaftCore } from "../../../src/server/raft/core.js";
 import { decodeChange, nextMembership } from "../../../src/server/raft/membership.js";
 import type {
@@ -15,26 +12,26 @@ import type {
   SnapshotMeta,
 } from "../../../src/server/raft/types.js";
 
-/** What a disk holds for sure. */
+/** The durable contents of a disk. */
 export interface DiskImage {
   hardState: HardState;
   firstIndex: number;
   previousTerm: number;
   entries: readonly Entry[];
-  /** As of the entry before the first. */
+  /** The configuration as of the entry before `firstIndex`. */
   membership: Membership;
 }
 
-/** What members have in common: how the cluster was founded, and state files by name, as lists of applied entries. */
+/** State shared by all members: the initial configuration, and state files by name, each a list of applied entries. */
 export interface Shared {
   readonly founders: Membership;
   readonly files: Map<string, readonly Entry[]>;
 }
 
-/** Stands for the founding of a cluster: what every founder has applied before anything else. */
+/** Represents the cluster bootstrap, which every initial member has applied first. */
 const foundingEntry: Entry = { index: 1, term: 1, kind: "noop", data: new Uint8Array(0) };
 
-/** One log on one disk; `perform` is the log store in a few lines. */
+/** Returns the disk after a write. This is a minimal version of the log store. */
 export function perform(image: DiskImage, append: Append): DiskImage {
   const hardState = append.hardState ?? image.hardState;
   const { install, compact } = append;
@@ -63,11 +60,11 @@ export function termOnDisk(image: DiskImage, index: number): number | undefined 
   return image.entries[index - image.firstIndex]?.term;
 }
 
-/** The configuration after the changes among these entries. Throws if one of them does not fit. */
+/** Returns the configuration after the membership changes among `entries`. Throws if a change is invalid. */
 export function membershipAfterAll(membership: Membership, entries: readonly Entry[]): Membership {
   return entries.reduce((before, entry) => {
     const next = entry.kind === "change" ? nextMembership(before, decodeChange(entry.data).change) : before;
-    if (next === undefined) throw new Error(`the change at ${entry.index} does not fit`);
+    if (next === undefined) throw new Error(`the membership change at ${entry.index} is invalid`);
     return next;
   }, membership);
 }
@@ -79,12 +76,12 @@ export class TestMember {
   disk: DiskImage;
   writes: Append[] = [];
   applying: Apply | undefined;
-  /** Applied entries; the state file holds the first `stateDurable` of them for sure. */
+  /** Applied entries. The first `stateDurable` of them are durable in the state file. */
   applied: Entry[] = [];
   stateDurable = 0;
   bootCount = 0;
 
-  /** A founder knows all founders, a member that joins knows no other. */
+  /** An initial member starts with the initial configuration, and a joining member with an empty one. */
   constructor(config: RaftConfig, membership: Membership, shared: Shared) {
     this.config = config;
     this.#shared = shared;
@@ -96,14 +93,14 @@ export class TestMember {
     return this.config.id;
   }
 
-  /** Writes what every founder writes: the founding is entry 1, and is compacted already. */
+  /** Bootstraps an initial member: the bootstrap is entry 1, and is already compacted. */
   found(): void {
     this.disk = { ...this.disk, hardState: { term: 1, vote: undefined, commit: 1 }, firstIndex: 2, previousTerm: 1 };
     this.applied = [foundingEntry];
     this.stateDurable = 1;
   }
 
-  /** Starts from the disk and from the applied state that survived. */
+  /** Starts the core from the disk and the surviving applied state. */
   start(seed: number): RaftCore {
     this.bootCount += 1;
     const { disk, applied, bootCount } = this;
@@ -115,15 +112,15 @@ export class TestMember {
     this.disk = perform(this.disk, append);
     if (append.install === undefined) return;
     const state = this.#shared.files.get(append.install.file);
-    if (state === undefined) throw new Error(`there is no state file ${append.install.file}`);
+    if (state === undefined) throw new Error(`unknown state file ${append.install.file}`);
     this.applied = [...state];
     this.stateDurable = state.length;
   }
 
-  /** The state as of now, under a new name. */
+  /** Saves the current state under a new file name, and returns it as a snapshot. */
   exportState(): SnapshotMeta {
     const last = this.applied.at(-1);
-    if (last === undefined) throw new Error("an empty state is no snapshot");
+    if (last === undefined) throw new Error("cannot take a snapshot of an empty state");
     const file = `state-${this.#shared.files.size + 1}`;
     this.#shared.files.set(file, [...this.applied]);
     const membership = membershipAfterAll(this.#shared.founders, this.applied);
@@ -131,7 +128,8 @@ export class TestMember {
   }
 
   /**
-   * Loses what is not durable, apart from the first `writesKept` writes under way and the first `appliedKept` entries.
+   * Loses everything that is not durable, except the first `surviving.writes` writes in flight and the first `surviving.applied` applied
+   * entries.
    */
   crash(kept: { readonly writes: number; readonly applied: number }): void {
     this.applied = this.applied.slice(0, Math.max(this.stateDurable, kept.applied));

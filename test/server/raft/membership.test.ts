@@ -1,4 +1,4 @@
-/** Changes of the membership, one rule at a time: chapter 4 of the thesis. */
+/** Tests each rule for membership changes (chapter 4 of the Raft thesis). */
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
 import { decodeChange, nextMembership } from "../../../src/server/raft/membership.js";
@@ -24,7 +24,7 @@ import {
   turn,
 } from "./support.js";
 
-/** Commits what a leader has proposed: durable here, acknowledged by member 2, applied. The effects of the commit. */
+/** Commits a leader's proposal: makes it durable, has member 2 acknowledge it, and applies it. Returns the effects of the commit. */
 function commit(core: RaftCore, proposed: Effects, acknowledgedBy: readonly bigint[] = [2n]): Effects {
   core.step(durable(proposed));
   const effects = turn(core, ...acknowledgedBy.map((id) => accepted(id, core.term, core.lastIndex)));
@@ -33,7 +33,7 @@ function commit(core: RaftCore, proposed: Effects, acknowledgedBy: readonly bigi
   return effects;
 }
 
-/** A leader of three after a committed change. */
+/** Returns the leader of three members after it has committed a change. */
 function changed(op: MembershipChange["op"], member: bigint): RaftCore {
   const core = leading(threeMembers());
   commit(core, turn(core, proposeChange(op, member)));
@@ -45,7 +45,7 @@ function follower(changes: Partial<RestoredState> = {}): RaftCore {
   return threeMembers({ hardState: { term: 1, vote: undefined, commit: 1 }, entries: terms(1), ...changes });
 }
 
-/** A leader that was removed, and member 2 is the one whose acknowledgement committed it. */
+/** Returns a leader whose own removal was committed by member 2's acknowledgement. */
 function removedLeader(): { readonly core: RaftCore; readonly effects: Effects } {
   const core = leading(threeMembers());
   core.step(accepted(3n, 1, 1));
@@ -54,7 +54,7 @@ function removedLeader(): { readonly core: RaftCore; readonly effects: Effects }
   return { core, effects: turn(core, accepted(2n, 1, 2)) };
 }
 
-describe("one step from one configuration to the next", () => {
+describe("nextMembership", () => {
   const membership = { voters: [1n, 2n], learners: [3n] };
   it.each<[MembershipChange["op"], bigint, readonly bigint[], readonly bigint[]]>([
     ["addVoter", 4n, [1n, 2n, 4n], [3n]],
@@ -76,18 +76,18 @@ describe("one step from one configuration to the next", () => {
     ["promote", 4n],
     ["remove", 4n],
     ["update", 4n],
-  ])("%s %s does not fit", (op, member) => {
+  ])("%s %s is invalid", (op, member) => {
     expect(nextMembership(membership, { op, member })).toBeUndefined();
   });
 
-  it("somebody is left to vote", () => {
+  it("removing the last voter is invalid", () => {
     const change = { op: "remove", member: 1n } as const;
     expect(nextMembership({ voters: [1n], learners: [2n] }, change)).toBeUndefined();
   });
 });
 
 describe("thesis 4.1, a change", () => {
-  it("is an entry of its own kind, which names the change and holds the command", () => {
+  it("is a change entry that contains the operation and the command", () => {
     const core = leading(threeMembers());
     const [added] = turn(core, proposeChange("addVoter", 4n)).append?.entries ?? [];
     expect(added).toMatchObject({ index: 2, kind: "change" });
@@ -110,17 +110,17 @@ describe("thesis 4.1, a change", () => {
     expect(core.peer(4n)).toMatchObject({ state: "probe", active: true, lastActiveTicks: 0 });
   });
 
-  it("is in force for everything that is committed after it", () => {
+  it("determines the quorum for all later entries", () => {
     const core = changed("addVoter", 4n);
     core.step(durable(turn(core, { kind: "propose", requestId: 2, data: bytes("a") })));
     core.step(accepted(2n, 1, 3));
-    // Two of four are no majority.
+    // Two of four are not a majority.
     expect(core.commitIndex).toBe(2);
     core.step(accepted(4n, 1, 3));
     expect(core.commitIndex).toBe(3);
   });
 
-  it("takes effect in a follower with its commit index, by an append as by a heartbeat", () => {
+  it("takes effect on a follower when an append or a heartbeat commits it", () => {
     const byAppend = follower();
     const add = changeEntry(2, 1, "addVoter", 4n);
     const held = turn(
@@ -139,13 +139,13 @@ describe("thesis 4.1, a change", () => {
     expect(both.membership?.voters).toEqual([1n, 2n, 3n, 4n]);
   });
 
-  it("that goes with a conflict never was", () => {
+  it("has no effect if a conflicting append truncates it", () => {
     const core = follower({ entries: [...terms(1), changeEntry(2, 1, "addVoter", 4n)] });
     turn(core, from(2n, "append", { term: 2, previousIndex: 1, previousTerm: 1, entries: [entry(2, 2)], commit: 2 }));
     expect(core).toMatchObject({ commitIndex: 2, changePending: false, membership: { voters: [1n, 2n, 3n] } });
   });
 
-  it("of a member's URLs leaves the configuration alone, and is a change all the same", () => {
+  it("of a member's URLs leaves the configuration unchanged, but still counts as a pending change", () => {
     const core = leading(threeMembers());
     const proposed = turn(core, proposeChange("update", 3n));
     expect(turn(core, proposeChange("update", 2n, 7)).rejected).toEqual([{ requestId: 7, reason: "changePending" }]);
@@ -154,8 +154,8 @@ describe("thesis 4.1, a change", () => {
   });
 });
 
-describe("which changes a leader refuses", () => {
-  it("a second one until the first is applied", () => {
+describe("a member rejects", () => {
+  it("a second change until the first is applied", () => {
     const core = leading(threeMembers());
     const proposed = turn(core, proposeChange("addVoter", 4n));
     expect(core.changePending).toBe(true);
@@ -167,7 +167,7 @@ describe("which changes a leader refuses", () => {
     expect(turn(core, proposeChange("remove", 3n, 9)).rejected).toEqual([]);
   });
 
-  it("any before its own empty entry is applied, for what it found in its log may be a change", () => {
+  it("any change before its no-op entry as leader is applied, because its log may contain an earlier change", () => {
     const core = threeMembers();
     const noop = elected(core);
     expect(turn(core, proposeChange("remove", 3n, 8)).rejected).toEqual([{ requestId: 8, reason: "changePending" }]);
@@ -178,22 +178,22 @@ describe("which changes a leader refuses", () => {
     expect(turn(core, proposeChange("remove", 3n, 9)).rejected).toEqual([]);
   });
 
-  it("one that does not fit, and one under pressure", () => {
+  it("an invalid change, and a change under backpressure", () => {
     const core = leading(threeMembers({}, { limits: { uncommittedBytesMax: 4 } }));
     expect(turn(core, proposeChange("promote", 3n, 8)).rejected).toEqual([{ requestId: 8, reason: "changeInvalid" }]);
     const refused = turn(core, { kind: "propose", requestId: 1, data: bytes("1234") }, proposeChange("remove", 3n, 9));
     expect(refused.rejected).toEqual([{ requestId: 9, reason: "tooManyUncommitted" }]);
   });
 
-  it("all of them, if it is no leader", () => {
+  it("every change if it is not the leader", () => {
     const core = threeMembers();
     core.step(from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 }));
     expect(turn(core, proposeChange("remove", 3n, 8)).rejected).toEqual([{ requestId: 8, reason: "noLeader" }]);
   });
 });
 
-describe("thesis 4.2.1, members that are new", () => {
-  it("a cluster of one keeps its leader while the second member has not come yet", () => {
+describe("thesis 4.2.1, new members", () => {
+  it("a single-member cluster keeps its leader for an election timeout after adding a member that has not started", () => {
     const core = aloneAndLeading();
     const proposed = turn(core, proposeChange("addVoter", 2n));
     const committed = turn(core, durable(proposed));
@@ -205,7 +205,7 @@ describe("thesis 4.2.1, members that are new", () => {
     expect(core.role).toBe("follower");
   });
 
-  it("a learner gets the log, counts for nothing, and counts once it is promoted", () => {
+  it("a learner receives the log, but counts towards the quorum only after its promotion", () => {
     const core = changed("addLearner", 4n);
     core.step(accepted(4n, 1, 2));
     const write = turn(core, { kind: "propose", requestId: 2, data: bytes("a") });
@@ -225,7 +225,7 @@ describe("thesis 4.2.1, members that are new", () => {
     expect(core.commitIndex).toBe(5);
   });
 
-  it("a member that learns of its promotion may stand", () => {
+  it("a member can campaign once its promotion is committed", () => {
     const membership = { voters: [2n, 3n], learners: [1n] };
     const core = new RaftCore(config(1n), restored([], { membership }));
     const promote = changeEntry(1, 1, "promote", 1n);
@@ -235,8 +235,8 @@ describe("thesis 4.2.1, members that are new", () => {
   });
 });
 
-describe("a peer that is removed", () => {
-  it("is told when a majority of the others has it on disk, and gets nothing before", () => {
+describe("a removed peer", () => {
+  it("gets no messages until a majority of the others has persisted the removal, and is then notified", () => {
     const core = leading(threeMembers());
     core.step(accepted(3n, 1, 1));
     const proposed = turn(core, proposeChange("remove", 3n));
@@ -245,7 +245,7 @@ describe("a peer that is removed", () => {
     expect(effects.membership?.voters).toEqual([1n, 2n]);
     expect(core.peer(3n)).toBeUndefined();
     expect(effects.send.filter(({ to }) => to === 3n)).toEqual([]);
-    // Its own disk must know, although nothing else is to be written.
+    // The leader must persist the commit index even though it has no entries to write.
     expect(effects.append).toMatchObject({ hardState: { commit: 2 }, entries: [] });
     expect(effects.send).toContainEqual(
       expect.objectContaining({ kind: "heartbeat", to: 2n, commit: 2, readRound: 1 }),
@@ -257,21 +257,21 @@ describe("a peer that is removed", () => {
     expect(turn(core, echo(2n, 1, 1)).send).toMatchObject([{ kind: "append", to: 3n, commit: 2 }]);
   });
 
-  it("that leaves a single voter commits what waited for its acknowledgement", () => {
+  it("no longer blocks pending entries when a single voter remains", () => {
     const core = leading(new RaftCore(config(1n), restored([1n, 2n])));
     core.step(durable(turn(core, proposeChange("remove", 2n), { kind: "propose", requestId: 2, data: bytes("a") })));
     core.step(accepted(2n, 1, 2));
     expect(core.commitIndex).toBe(3);
   });
 
-  it("can not end the leadership with an answer of a later term", () => {
+  it("cannot depose the leader with a response from a later term", () => {
     const core = changed("remove", 3n);
     core.step(from(3n, "appendReply", { term: 9, rejected: false, index: 0, hintIndex: 0, hintTerm: 0 }));
     core.step(echo(3n, 9));
     expect(core).toMatchObject({ role: "leader", term: 1 });
   });
 
-  it("may go when a leader tells it, does not stand any more, and still answers", () => {
+  it("counts as removed once a leader notifies it, stops campaigning, and still responds to vote requests", () => {
     const core = follower();
     const remove = changeEntry(2, 1, "remove", 1n);
     const append = { term: 1, previousIndex: 1, previousTerm: 1, entries: [remove], commit: 1 };
@@ -289,8 +289,8 @@ describe("a peer that is removed", () => {
   });
 });
 
-describe("thesis 4.2.2, a leader that is removed", () => {
-  it("stays until a majority of the others knows, then has the most caught-up of them campaign", () => {
+describe("thesis 4.2.2, a removed leader", () => {
+  it("stays leader until a majority of the others has persisted the removal, then transfers to the most up-to-date voter", () => {
     const { core, effects } = removedLeader();
     expect(core).toMatchObject({ role: "leader", transferring: true, removed: false });
     expect(effects.send).toContainEqual(
@@ -309,16 +309,16 @@ describe("thesis 4.2.2, a leader that is removed", () => {
     expect(core.removed).toBe(true);
   });
 
-  it("takes the echo of a heartbeat that did not bring the removal for nothing", () => {
+  it("ignores the reply to a heartbeat that did not commit the removal", () => {
     const { core } = removedLeader();
     core.step(echo(2n, 1, 1));
-    // Member 3 had not acknowledged the removal when round 1 left.
+    // Member 3 had not acknowledged the removal when round 1 was sent.
     core.step(echo(3n, 1, 1));
     core.take();
     expect(core.role).toBe("leader");
   });
 
-  it("refuses proposals, also of others, and takes no orders to hand over", () => {
+  it("rejects proposals and changes, and ignores transfer requests", () => {
     const { core } = removedLeader();
     const refused = turn(core, { kind: "propose", requestId: 5, data: bytes("a") }, proposeChange("remove", 2n, 6));
     expect(refused.rejected.map(({ reason }) => reason)).toEqual(["transferring", "transferring"]);
@@ -326,7 +326,7 @@ describe("thesis 4.2.2, a leader that is removed", () => {
     expect(core.transferTarget).toBeUndefined();
   });
 
-  it("does not count itself any more", () => {
+  it("does not count itself towards the quorum", () => {
     const core = leading(threeMembers());
     core.step(accepted(3n, 1, 1));
     core.step(durable(turn(core, proposeChange("remove", 1n), { kind: "propose", requestId: 2, data: bytes("a") })));
@@ -337,13 +337,13 @@ describe("thesis 4.2.2, a leader that is removed", () => {
     expect(core.commitIndex).toBe(3);
   });
 
-  it("steps down like any other if nobody answers, and is still needed", () => {
+  it("steps down if no peer responds, but does not count as removed yet", () => {
     const { core } = removedLeader();
     ticks(core, 20);
     expect(core).toMatchObject({ role: "follower", removed: false });
   });
 
-  it("hands over to the best it has if the whole log reaches nobody for an election timeout", () => {
+  it("transfers to the best voter if no voter has the whole log after an election timeout", () => {
     const core = leading(new RaftCore(config(1n), restored([1n, 2n])));
     core.step(durable(turn(core, proposeChange("remove", 1n), { kind: "propose", requestId: 2, data: bytes("a") })));
     turn(core, accepted(2n, 1, 2));
@@ -357,8 +357,8 @@ describe("thesis 4.2.2, a leader that is removed", () => {
   });
 });
 
-describe("who must not forget", () => {
-  it("a follower writes a change down before it echoes the heartbeat that committed it", () => {
+describe("durability of committed changes", () => {
+  it("a follower persists the commit index of a change before it replies to the heartbeat that committed it", () => {
     const core = follower({ entries: [...terms(1), changeEntry(2, 1, "remove", 3n)] });
     const effects = turn(core, from(2n, "heartbeat", { term: 1, commit: 2, readRound: 4 }));
     expect(effects.send).toEqual([]);
@@ -371,7 +371,7 @@ describe("who must not forget", () => {
     expect(next).toMatchObject({ append: undefined, send: [{ kind: "heartbeatReply", readRound: 5 }] });
   });
 
-  it("a restarted member has the changes up to its commit index on top of what is stored, and says so once", () => {
+  it("a restarted member replays the changes up to its commit index on the stored configuration, and reports the result once", () => {
     const entries = [...terms(1), changeEntry(2, 1, "addVoter", 4n), changeEntry(3, 1, "remove", 3n)];
     const core = follower({ hardState: { term: 1, vote: undefined, commit: 2 }, entries });
     expect(turn(core).membership).toEqual({ voters: [1n, 2n, 3n, 4n], learners: [] });
@@ -381,7 +381,7 @@ describe("who must not forget", () => {
     expect(core.changePending).toBe(true);
   });
 
-  it("a compaction hands out the configuration as of its index", () => {
+  it("a compaction stores the configuration as of its index", () => {
     const entries = [...terms(1), changeEntry(2, 1, "addVoter", 4n), changeEntry(3, 1, "remove", 3n)];
     const core = follower({ hardState: { term: 1, vote: undefined, commit: 3 }, entries, applied: 3 });
     core.take();
@@ -390,7 +390,7 @@ describe("who must not forget", () => {
     expect(core.membership.voters).toEqual([1n, 2n, 4n]);
   });
 
-  it("a candidate learns from a refusal what is committed, and does without those who were removed", () => {
+  it("a candidate learns of a committed removal from a rejection, and wins without the removed member", () => {
     const core = new RaftCore(
       config(1n),
       restored([1n, 2n], {
@@ -405,7 +405,7 @@ describe("who must not forget", () => {
     expect(turn(core, durable(effects)).role?.role).toBe("leader");
   });
 
-  it("a candidate that learns of its own removal stands no more, and other entries teach it nothing", () => {
+  it("a candidate stops campaigning when it learns of its own removal, and ignores a committed entry with a different term", () => {
     const core = follower({ entries: [...terms(1), changeEntry(2, 1, "remove", 1n)] });
     turn(core, { kind: "campaign" });
     core.step(from(3n, "preVoteReply", { term: 1, granted: false, committed: { index: 2, term: 2 } }));
@@ -415,19 +415,19 @@ describe("who must not forget", () => {
   });
 });
 
-describe("what cannot happen", () => {
-  it("two changes above the commit index stop the member, at boot as later", () => {
+describe("invariant violations", () => {
+  it("two changes above the commit index stop the member, at boot or later", () => {
     const entries = [changeEntry(1, 1, "addVoter", 4n), changeEntry(2, 1, "addVoter", 5n)];
     const hardState = { term: 1, vote: undefined, commit: 0 };
-    expect(() => threeMembers({ hardState, entries })).toThrow("impossible state");
+    expect(() => threeMembers({ hardState, entries })).toThrow("the Raft state is inconsistent");
     const core = threeMembers();
     const both = from(2n, "append", { term: 1, previousIndex: 0, previousTerm: 0, entries, commit: 0 });
-    expect(() => core.step(both)).toThrow("impossible state");
+    expect(() => core.step(both)).toThrow("the Raft state is inconsistent");
   });
 
-  it("a committed change that does not fit stops the member", () => {
+  it("an invalid committed change stops the member", () => {
     const hardState = { term: 1, vote: undefined, commit: 1 };
     const entries = [changeEntry(1, 1, "addVoter", 2n)];
-    expect(() => threeMembers({ hardState, entries })).toThrow("does not fit");
+    expect(() => threeMembers({ hardState, entries })).toThrow("invalid for the current configuration");
   });
 });

@@ -1,4 +1,4 @@
-/** The oracle of the random schedules finds what it is there for: each property is broken once, by hand. */
+/** Tests that the oracle for random schedules detects violations, by breaking each safety property deliberately. */
 import { describe, expect, it } from "vitest";
 import type { Append, Effects, Entry } from "../../../src/server/raft/types.js";
 import { TestCluster } from "./cluster.js";
@@ -31,7 +31,7 @@ function writing(entries: readonly Entry[], vote?: bigint): Append {
   };
 }
 
-/** Three members whose disks hold the given terms, started, watched by a new oracle. */
+/** Starts members whose disks contain entries of the given terms, observed by a new oracle. */
 function watched(...logs: readonly (readonly number[])[]): { oracle: Oracle; members: readonly TestMember[] } {
   const oracle = new Oracle();
   const ids = logs.map((_log, offset) => BigInt(offset + 1));
@@ -50,7 +50,7 @@ function watched(...logs: readonly (readonly number[])[]): { oracle: Oracle; mem
   return { oracle, members: [...cluster.members.values()] };
 }
 
-/** Makes the member take entries up to `index` for committed. */
+/** Advances the member's commit index to `index`. */
 function commit(member: TestMember | undefined, index: number): void {
   if (member?.core === undefined) throw new Error("no such member");
   const message = { kind: "heartbeat", from: 2n, to: member.id, term: 5, commit: index, readRound: 0 } as const;
@@ -65,7 +65,7 @@ function pair(members: readonly TestMember[]): readonly [TestMember, TestMember]
 
 const tick = { kind: "tick" } as const;
 
-describe("the oracle objects to", () => {
+describe("the oracle detects", () => {
   it("two leaders in one term", () => {
     const { oracle, members } = watched([1], [1], [1]);
     const [first, second] = pair(members);
@@ -74,7 +74,7 @@ describe("the oracle objects to", () => {
     expect(() => oracle.onEffects(second, leads)).toThrow("two leaders in one term");
   });
 
-  it("a leader that restarted and leads in the same term again", () => {
+  it("a restarted leader that leads in the same term again", () => {
     const { oracle, members } = watched([1], [1], [1]);
     const [first] = pair(members);
     oracle.onEffects(first, leads);
@@ -82,16 +82,16 @@ describe("the oracle objects to", () => {
     expect(() => oracle.onEffects(first, leads)).toThrow("two leaders in one term");
   });
 
-  it("two votes in one term, and a term that goes back on disk", () => {
+  it("two votes in one term, and a decreasing term on disk", () => {
     const { oracle, members } = watched([1], [1], [1]);
     const [first] = pair(members);
     oracle.onWrite(first, writing([], 1n));
     expect(() => oracle.onWrite(first, writing([], 2n))).toThrow("two votes in one term");
     const older = { ...writing([]), hardState: { term: 4, vote: undefined, commit: 0 } };
-    expect(() => oracle.onWrite(first, older)).toThrow("a durable term went back");
+    expect(() => oracle.onWrite(first, older)).toThrow("a durable term decreased");
   });
 
-  it("two entries with one index and term, and equal entries after different ones", () => {
+  it("different entries with the same index and term, and equal entries with different predecessors", () => {
     const { oracle, members } = watched([1, 1], [1, 2], [1]);
     const [first, second] = pair(members);
     oracle.onEffects(first, { ...nothing, append: writing([entry(3, 3)]) });
@@ -101,7 +101,7 @@ describe("the oracle objects to", () => {
     expect(() => oracle.onEffects(second, { ...nothing, append: writing([entry(3, 3)]) })).toThrow("do not match");
   });
 
-  it("a commit that is on no majority of disks", () => {
+  it("a committed entry that is not durable on a majority", () => {
     const { oracle, members } = watched([1], [], []);
     const [first] = pair(members);
     commit(first, 1);
@@ -118,7 +118,7 @@ describe("the oracle objects to", () => {
     expect(() => third && oracle.onStep(third, tick)).toThrow("two entries committed at one index");
   });
 
-  it("a leader that lacks what was committed", () => {
+  it("a leader that lacks a committed entry", () => {
     const { oracle, members } = watched([1], [1], []);
     const [first] = pair(members);
     commit(first, 1);
@@ -126,23 +126,23 @@ describe("the oracle objects to", () => {
     expect(() => members[2] && oracle.onEffects(members[2], leads)).toThrow("a leader lacks a committed entry");
   });
 
-  it("a leader that is no voter", () => {
+  it("a leader that is not a voter", () => {
     const { oracle } = watched([1], [1]);
     const stranger = oracle.cluster?.join(config(9n));
     stranger?.start(1);
-    expect(() => stranger && oracle.onEffects(stranger, leads)).toThrow("a leader is no voter");
+    expect(() => stranger && oracle.onEffects(stranger, leads)).toThrow("a leader is not a voter");
   });
 
-  it("a member that uses another configuration than the committed one", () => {
+  it("a member whose configuration differs from the committed one", () => {
     const { oracle, members } = watched([1], [1]);
     const [first, second] = pair(members);
     oracle.onStep(first, tick);
     second.disk = { ...second.disk, membership: { voters: [1n, 2n, 3n], learners: [] } };
     second.start(1);
-    expect(() => oracle.onStep(second, tick)).toThrow("another configuration than the one it has committed");
+    expect(() => oracle.onStep(second, tick)).toThrow("a member's configuration differs from the committed one");
   });
 
-  it("two changes on a disk that does not know the first to be committed", () => {
+  it("two changes on one disk above its stored commit index", () => {
     const { oracle, members } = watched([1], [1]);
     const [first] = pair(members);
     first.disk.entries = [changeEntry(1, 1, "addLearner", 3n), changeEntry(2, 1, "addLearner", 4n)];
@@ -151,19 +151,19 @@ describe("the oracle objects to", () => {
     expect(() => oracle.onWrite(first, writing([]))).not.toThrow();
   });
 
-  it("a compaction that stores another configuration than the one at its index", () => {
+  it("a compaction that stores the wrong configuration for its index", () => {
     const { oracle, members } = watched([1], [1]);
     const [first] = pair(members);
     const compact = { to: 1, membership: { voters: [1n], learners: [] } };
     first.disk = { ...first.disk, membership: compact.membership };
-    expect(() => oracle.onWrite(first, { ...writing([]), compact })).toThrow("a disk holds another configuration");
+    expect(() => oracle.onWrite(first, { ...writing([]), compact })).toThrow("a disk has the wrong configuration");
   });
 
-  it("an entry that is applied without being committed, or differs from what others applied, or comes twice", () => {
+  it("an applied entry that is uncommitted, differs between members, is out of order or is a duplicate", () => {
     const { oracle, members } = watched([1, 1], [1, 1], [1, 1]);
     const [first, second] = pair(members);
     expect(() => oracle.onApply(first, { first: 1, last: 1, entries: terms(1) })).toThrow(
-      "applied what is not committed",
+      "applied an uncommitted entry",
     );
     commit(first, 2);
     oracle.onStep(first, tick);
@@ -188,13 +188,13 @@ describe("the oracle objects to", () => {
     expect(() => oracle.onEffects(first, { ...nothing, reads: [{ requestId: 4, index: 0 }] })).toThrow("a read missed");
   });
 
-  it("a refused proposal that is applied all the same", () => {
+  it("a rejected proposal that is applied anyway", () => {
     const { oracle, members } = watched([1], [1], [1]);
     const [first] = pair(members);
     oracle.onStep(first, { kind: "propose", requestId: 3, data: bytes("1.1") });
     oracle.onEffects(first, { ...nothing, rejected: [{ requestId: 3, reason: "noLeader" }] });
     commit(first, 1);
     oracle.onStep(first, tick);
-    expect(() => oracle.onApply(first, { first: 1, last: 1, entries: terms(1) })).toThrow("a refused proposal");
+    expect(() => oracle.onApply(first, { first: 1, last: 1, entries: terms(1) })).toThrow("a rejected proposal");
   });
 });

@@ -1,6 +1,6 @@
 /**
- * What must hold for a whole cluster over all time, whatever is lost, repeated, reordered or crashed. Figure 3.2 of the
- * thesis. Every check throws with the facts that contradict each other.
+ * Checks Raft's safety properties (figure 3.2 of the thesis) across a whole cluster and run, under message loss, duplication, reordering
+ * and crashes. A failed check throws with the contradicting facts.
  */
 import { decodeChange } from "../../../src/server/raft/membership.js";
 import type { Append, Apply, Effects, Entry, MemberId, Membership, RaftEvent } from "../../../src/server/raft/types.js";
@@ -11,19 +11,19 @@ interface Committed {
   readonly term: number;
   /** The term of the leader that committed it. */
   readonly committedIn: number;
-  /** The configuration that this entry leaves behind. */
+  /** The configuration after this entry. */
   readonly membership: Membership;
   applied: Entry | undefined;
 }
 
 export class Oracle implements Observer {
   cluster: TestCluster | undefined;
-  /** Highest index that any member ever knew as committed; entries by index from 1 on. */
+  /** The entries that any member has ever seen committed, starting at index 1. */
   readonly #committed: Committed[] = [];
   readonly #leaders = new Map<number, string>();
   readonly #votes = new Map<string, MemberId>();
   readonly #durableTerms = new Map<MemberId, number>();
-  /** What follows from (index, term): the entry and the term of the one before. */
+  /** For each (index, term): the entry's data and the term of its predecessor. */
   readonly #entries = new Map<string, { readonly data: Uint8Array; readonly previousTerm: number | undefined }>();
   readonly #known = new Map<MemberId, { boot: number; commit: number }>();
   readonly #readsBegan = new Map<string, number>();
@@ -41,17 +41,17 @@ export class Oracle implements Observer {
     return this.#committed.length;
   }
 
-  /** As of the newest committed entry. */
+  /** The configuration as of the newest committed entry. */
   get membership(): Membership {
     return this.#membershipAt(this.commitIndex);
   }
 
-  /** Whether the member ever was in a committed configuration. */
+  /** Whether the member was ever in a committed configuration. */
   wasMember(id: MemberId): boolean {
     return this.#everMember.has(id);
   }
 
-  /** The cluster begins with its founding as entry 1. */
+  /** Records the cluster's bootstrap as entry 1. */
   found(cluster: TestCluster): void {
     this.cluster = cluster;
     const { founders } = cluster.shared;
@@ -60,7 +60,7 @@ export class Oracle implements Observer {
   }
 
   onStep(member: TestMember, event: RaftEvent): void {
-    // A read must see all that was committed anywhere before it began.
+    // A read must see everything that was committed on any member before the read began.
     if (event.kind === "read") this.#readsBegan.set(this.#request(member, event.requestId), this.commitIndex);
     if (event.kind === "propose" || event.kind === "proposeChange") {
       this.#proposals.set(this.#request(member, event.requestId), new TextDecoder().decode(event.data));
@@ -76,7 +76,7 @@ export class Oracle implements Observer {
     for (const { requestId, index } of effects.reads) {
       this.confirmedReads += 1;
       const began = this.#readsBegan.get(this.#request(member, requestId));
-      expectThat(began !== undefined && index >= began, "a read missed what was committed before it", {
+      expectThat(began !== undefined && index >= began, "a read missed an entry that was committed before it began", {
         member: member.id,
         index,
         began,
@@ -92,7 +92,7 @@ export class Oracle implements Observer {
     this.#checkChangesOnDisk(member, append);
     if (append.hardState === undefined) return;
     const { term, vote } = append.hardState;
-    expectThat(term >= (this.#durableTerms.get(member.id) ?? 0), "a durable term went back", {
+    expectThat(term >= (this.#durableTerms.get(member.id) ?? 0), "a durable term decreased", {
       member: member.id,
       term,
     });
@@ -108,12 +108,12 @@ export class Oracle implements Observer {
     expectThat(apply.first === member.applied.length + 1, "applied out of order", { first: apply.first });
     for (const entry of apply.entries) {
       const committed = this.#committed[entry.index - 1];
-      expectThat(committed?.term === entry.term, "applied what is not committed", {
+      expectThat(committed?.term === entry.term, "applied an uncommitted entry", {
         member: member.id,
         entry,
         committed,
       });
-      // State machine safety: one entry for an index, on all members and for ever.
+      // State machine safety: all members always apply the same entry at an index.
       const earlier = committed.applied ?? entry;
       expectThat(same(earlier, entry), "two entries applied at one index", { earlier, entry });
       if (committed.applied === undefined && entry.kind !== "noop") {
@@ -121,13 +121,17 @@ export class Oracle implements Observer {
         this.#appliedValues.add(text(entry));
       }
       committed.applied = entry;
-      expectThat(!this.#refused.has(text(entry)), "a refused proposal was applied", { entry: text(entry) });
+      expectThat(!this.#refused.has(text(entry)), "a rejected proposal was applied", { entry: text(entry) });
       const durable = termOnDisk(member.disk, entry.index) ?? entry.term;
-      expectThat(durable === entry.term, "applied what is not durable here", { member: member.id, entry, durable });
+      expectThat(durable === entry.term, "applied an entry that is not durable on this member", {
+        member: member.id,
+        entry,
+        durable,
+      });
     }
   }
 
-  /** One leader in a term, and it holds everything that was committed before. */
+  /** Election safety and leader completeness: a term has one leader, whose log contains all previously committed entries. */
   #checkElection(member: TestMember, term: number): void {
     this.elections += 1;
     const leader = `${member.id} boot ${member.bootCount}`;
@@ -136,17 +140,17 @@ export class Oracle implements Observer {
     this.#leaders.set(term, leader);
     const first = member.core?.firstIndex ?? 1;
     const { voters } = this.#membershipAt(member.core?.commitIndex ?? 0);
-    expectThat(voters.includes(member.id), "a leader is no voter", { leader, term, voters });
+    expectThat(voters.includes(member.id), "a leader is not a voter", { leader, term, voters });
     for (let index = first; index <= this.commitIndex; index += 1) {
       const held = member.core?.termAt(index);
       const { term: committed, committedIn = 0 } = this.#committed[index - 1] ?? {};
-      // Late votes may make a leader of a term that is over already; it cannot commit anything.
+      // Delayed votes can elect a leader for a term that is already superseded. Such a leader cannot commit anything.
       if (committedIn > term) continue;
       expectThat(held === committed, "a leader lacks a committed entry", { leader, term, index, held, committed });
     }
   }
 
-  /** Log matching: (index, term) fixes the entry and, step by step, all entries before it. */
+  /** Log matching: (index, term) determines the entry and, by induction, all earlier entries. */
   #checkEntries(member: TestMember, append: Append): void {
     let previousTerm = member.core?.termAt((append.entries[0]?.index ?? 0) - 1);
     for (const { index, term, data } of append.entries) {
@@ -159,7 +163,7 @@ export class Oracle implements Observer {
     }
   }
 
-  /** What a member takes for committed is on the disks of a majority, and is what the others take for committed. */
+  /** Checks that a member's committed entries are durable on a majority and match those of the other members. */
   #checkCommit(member: TestMember): void {
     const { core } = member;
     if (core === undefined) return;
@@ -194,12 +198,12 @@ export class Oracle implements Observer {
     this.#committed.push({ term, committedIn: member.core?.term ?? 0, membership, applied: undefined });
   }
 
-  /** The whole cluster's configuration after the entry. */
+  /** Returns the cluster's configuration after the entry at `index`. */
   #membershipAt(index: number): Membership {
     return this.#committed[index - 1]?.membership ?? this.cluster?.shared.founders ?? { voters: [], learners: [] };
   }
 
-  /** A change counts from its commit on: what is committed together with it needs the majority of before. */
+  /** A change takes effect when it is committed, so entries committed together with it need a majority of the previous configuration. */
   #checkDurable(entry: { readonly index: number; readonly term: number }, before: Membership): void {
     const { index, term } = entry;
     const holders = [...(this.cluster?.members.values() ?? [])]
@@ -212,14 +216,14 @@ export class Oracle implements Observer {
     expectThat(isMajority(before) || isMajority(after), "committed without a durable majority", facts);
   }
 
-  /** Every member uses the configuration as of its own commit index, and none but a joiner has none. */
+  /** Every member must use the configuration as of its own commit index. Only a joining member may have none. */
   #checkMembership(member: TestMember): void {
     const { core } = member;
     if (core === undefined) return;
     const { membership, commitIndex } = core;
     const expected = this.#membershipAt(commitIndex);
     if (membership === expected || (commitIndex === 0 && membership.voters.length === 0)) return;
-    expectThat(sameMembers(membership, expected), "a member uses another configuration than the one it has committed", {
+    expectThat(sameMembers(membership, expected), "a member's configuration differs from the committed one", {
       member: member.id,
       commitIndex,
       membership,
@@ -227,7 +231,7 @@ export class Oracle implements Observer {
     });
   }
 
-  /** A durable log never holds two changes that its durable commit index does not cover. */
+  /** A durable log must never contain two changes above its durable commit index. */
   #checkChangesOnDisk(member: TestMember, { compact, install }: Append): void {
     const { disk } = member;
     if (install !== undefined) this.installs += 1;
@@ -235,7 +239,7 @@ export class Oracle implements Observer {
     expectThat(open.length <= 1, "two uncommitted changes on one disk", { member: member.id, open });
     if (compact === undefined && install === undefined) return;
     const expected = this.#membershipAt(disk.firstIndex - 1);
-    expectThat(sameMembers(disk.membership, expected), "a disk holds another configuration", {
+    expectThat(sameMembers(disk.membership, expected), "a disk has the wrong configuration", {
       member: member.id,
       firstIndex: disk.firstIndex,
       membership: disk.membership,

@@ -1,4 +1,4 @@
-/** What a leader remembers of one peer, against any order of answers. */
+/** Tests the leader's replication progress for one peer under any order of responses. */
 
 import { describe, expect, it } from "vitest";
 import { Progress } from "../../../src/server/raft/progress.js";
@@ -12,14 +12,14 @@ type Step =
   | { readonly kind: "accept" | "reject"; readonly share: number }
   | { readonly kind: "unreachable" | "heartbeat" | "echo" };
 
-describe("any order of answers", () => {
+describe("any order of responses", () => {
   const step: fc.Arbitrary<Step> = fc.oneof(
     fc.record({ kind: fc.constant("send" as const), entries: fc.nat(5), bytes: fc.nat(40) }),
     fc.record({ kind: fc.constantFrom("accept" as const, "reject" as const), share: fc.nat(100) }),
     fc.record({ kind: fc.constantFrom("unreachable" as const, "heartbeat" as const, "echo" as const) }),
   );
 
-  it("leaves match below next, match at the highest answer, and the window within its bounds", () => {
+  it("keeps match below next, match at the highest acknowledged index, and the window within its limits", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const peer = new Progress(10, window);
@@ -50,8 +50,8 @@ describe("any order of answers", () => {
   });
 });
 
-describe("the window", () => {
-  it("frees what is acknowledged, in order, however often it goes round its ring", () => {
+describe("the in-flight window", () => {
+  it("frees acknowledged appends in order, including when its ring buffer wraps around", () => {
     const peer = new Progress(1, window);
     peer.accepted(0, 1);
     for (let index = 1; index <= 40; index += 2) {
@@ -79,7 +79,7 @@ describe("the window", () => {
   });
 });
 
-describe("old answers", () => {
+describe("stale responses", () => {
   it("an acknowledgement below match does not end a probe", () => {
     const peer = new Progress(10, window);
     peer.accepted(9, 1);
@@ -90,7 +90,7 @@ describe("old answers", () => {
     expect(peer.state).toBe("replicate");
   });
 
-  it("a rejection of what is known to match changes nothing", () => {
+  it("a rejection of an index that is known to match is ignored", () => {
     const peer = new Progress(10, window);
     peer.accepted(9, 1);
     peer.sent(12, 1);

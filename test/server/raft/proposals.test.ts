@@ -1,4 +1,4 @@
-/** Proposals under pressure and by way of a follower. */
+/** Tests backpressure on proposals, and proposals forwarded by a follower. */
 import { describe, expect, it } from "vitest";
 import type { RaftCore } from "../../../src/server/raft/core.js";
 import type { RaftEvent } from "../../../src/server/raft/types.js";
@@ -9,13 +9,13 @@ const forward = (sequence: number, boot = 1): RaftEvent =>
   from(3n, "proposeForward", { term: 1, boot, sequence, requestId: 7, data: bytes("a") });
 const heard = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
 
-/** Commits what is written, but does not apply it. */
+/** Commits the pending entries without applying them. */
 function commitAll(core: RaftCore): void {
   for (let effects = core.take(); effects?.append !== undefined; effects = core.take()) core.step(durable(effects));
 }
 
-describe("a leader under pressure", () => {
-  it("refuses what would pass the limit of uncommitted bytes, and takes it when the others are committed", () => {
+describe("a leader under backpressure", () => {
+  it("rejects a proposal that would exceed the uncommitted bytes limit, and accepts it after a commit", () => {
     const core = leading(threeMembers({}, { limits: { uncommittedBytesMax: 10 } }));
     const effects = turn(core, propose(1, "123456"), propose(2, "12345"), propose(3, "1234"));
     expect(effects.rejected).toEqual([{ requestId: 2, reason: "tooManyUncommitted" }]);
@@ -25,12 +25,12 @@ describe("a leader under pressure", () => {
     expect(turn(core, propose(4, "12345")).rejected).toEqual([]);
   });
 
-  it("takes one proposal of any size when nothing is uncommitted", () => {
+  it("accepts one proposal of any size when nothing is uncommitted", () => {
     const core = leading(threeMembers({}, { limits: { uncommittedBytesMax: 10 } }));
     expect(turn(core, propose(1, "far above the limit")).rejected).toEqual([]);
   });
 
-  it("refuses while the state machine is too many entries behind", () => {
+  it("rejects proposals while the state machine is too many entries behind", () => {
     const core = aloneAndLeading({ limits: { appliedLagEntriesMax: 2 } });
     for (const requestId of [1, 2, 3]) {
       core.step(propose(requestId, "a"));
@@ -42,7 +42,7 @@ describe("a leader under pressure", () => {
     expect(turn(core, propose(5, "a")).rejected).toEqual([]);
   });
 
-  it("refuses while the state machine is too many bytes behind", () => {
+  it("rejects proposals while the state machine is too many bytes behind", () => {
     const core = aloneAndLeading({ limits: { appliedLagBytesMax: 10 } });
     core.step(propose(1, "123456789ab"));
     commitAll(core);
@@ -50,12 +50,12 @@ describe("a leader under pressure", () => {
   });
 });
 
-describe("a member that does not lead", () => {
-  it("refuses without a leader", () => {
+describe("a follower", () => {
+  it("rejects proposals while there is no leader", () => {
     expect(turn(threeMembers(), propose(1, "a")).rejected).toEqual([{ requestId: 1, reason: "noLeader" }]);
   });
 
-  it("passes a proposal on to its leader, and a refusal back", () => {
+  it("forwards a proposal to its leader, and reports the leader's rejection", () => {
     const core = threeMembers({ bootCount: 2 });
     turn(core, heard);
     expect(turn(core, propose(7, "a")).send).toMatchObject([
@@ -69,7 +69,7 @@ describe("a member that does not lead", () => {
     ]);
   });
 
-  it("stays silent when somebody takes it for the leader", () => {
+  it("ignores a proposal that is forwarded to it", () => {
     const core = threeMembers();
     core.step(heard);
     core.take();
@@ -79,20 +79,20 @@ describe("a member that does not lead", () => {
   });
 });
 
-describe("a leader that gets a follower's proposal", () => {
-  it("appends it once, however often the message comes", () => {
+describe("a leader that receives a forwarded proposal", () => {
+  it("appends it once even if the message is duplicated", () => {
     const core = leading(threeMembers());
     for (const event of [forward(1), forward(1), forward(2), forward(1)]) core.step(event);
     expect(core.lastIndex).toBe(3);
   });
 
-  it("takes a new life of the follower for a new beginning", () => {
+  it("resets duplicate detection when the follower restarts", () => {
     const core = leading(threeMembers());
     for (const event of [forward(5), forward(1, 2), forward(6)]) core.step(event);
     expect(core.lastIndex).toBe(3);
   });
 
-  it("says so when it refuses", () => {
+  it("notifies the follower if it rejects the proposal", () => {
     const core = leading(threeMembers({}, { limits: { uncommittedBytesMax: 1 } }));
     const effects = turn(core, propose(1, "x"), forward(1));
     expect(effects.send).toContainEqual({

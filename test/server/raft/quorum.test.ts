@@ -1,4 +1,4 @@
-/** Majorities against the plainest possible counting. */
+/** Tests the quorum calculations against naive counting. */
 
 import { describe, expect, it } from "vitest";
 import { majority, quorumReached, tally } from "../../../src/server/raft/membership.js";
@@ -7,7 +7,7 @@ import { fc } from "../../support/fast-check.js";
 const voterCount = fc.integer({ min: 1, max: 9 });
 
 describe("a majority", () => {
-  it("is the smallest number of voters of which two sets always share one", () => {
+  it("is the smallest number of voters such that any two sets of that size overlap", () => {
     fc.assert(
       fc.property(voterCount, (count) => {
         expect(majority(count) * 2).toBeGreaterThan(count);
@@ -17,8 +17,8 @@ describe("a majority", () => {
   });
 });
 
-describe("what a quorum has reached", () => {
-  it("is the highest number that more than half of the voters have reached", () => {
+describe("quorumReached", () => {
+  it("returns the highest value that more than half of the voters have reached", () => {
     fc.assert(
       fc.property(fc.array(fc.nat(20), { minLength: 1, maxLength: 9 }), (reached) => {
         const held = (index: number): number => reached.filter((each) => each >= index).length;
@@ -29,7 +29,7 @@ describe("what a quorum has reached", () => {
     );
   });
 
-  it("is nothing without voters", () => {
+  it("returns 0 without voters", () => {
     expect(quorumReached([])).toBe(0);
   });
 });

@@ -1,4 +1,4 @@
-/** Linearizable reads, of the leader and by way of a follower: thesis 6.4. */
+/** Tests linearizable reads (ReadIndex) on the leader and through a follower: thesis 6.4. */
 import { describe, expect, it } from "vitest";
 import { accepted, durable, elected, from, leading, threeMembers, ticks, turn } from "./support.js";
 
@@ -11,7 +11,7 @@ const echo = (sender: bigint, readRound: number): ReturnType<typeof from> =>
 const heard = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
 
 describe("a leader", () => {
-  it("asks all peers once for all reads of a turn, and answers when a majority has answered", () => {
+  it("sends one heartbeat round for a batch of reads, and confirms them when a majority has replied", () => {
     const core = leading(threeMembers());
     const asked = turn(core, read(1), read(2));
     expect(asked.reads).toEqual([]);
@@ -27,7 +27,7 @@ describe("a leader", () => {
     expect(core.take()?.reads ?? []).toEqual([]);
   });
 
-  it("lets a read that comes after the question wait for the next round", () => {
+  it("defers a read that arrives during a heartbeat round to the next round", () => {
     const core = leading(threeMembers());
     turn(core, read(1));
     core.step(read(2));
@@ -38,7 +38,7 @@ describe("a leader", () => {
     expect(turn(core, echo(2n, 2)).reads).toEqual([{ requestId: 2, index: 1 }]);
   });
 
-  it("takes the echo of an older round for nothing", () => {
+  it("ignores a reply from an older round", () => {
     const core = leading(threeMembers());
     turn(core, read(1));
     turn(core, echo(2n, 1), read(2));
@@ -46,13 +46,13 @@ describe("a leader", () => {
     expect(core.take()?.reads ?? []).toEqual([]);
   });
 
-  it("asks again with the next heartbeat, since any question may be lost", () => {
+  it("repeats the round with the next heartbeat, in case a message was lost", () => {
     const core = leading(threeMembers());
     turn(core, read(1));
     expect(turn(core, { kind: "tick" }).send).toMatchObject([{ readRound: 1 }, { readRound: 1 }]);
   });
 
-  it("answers nothing before an entry of its own term is committed", () => {
+  it("confirms no reads until an entry of its own term is committed", () => {
     const core = threeMembers();
     const noop = elected(core);
     core.step(read(1));
@@ -65,7 +65,7 @@ describe("a leader", () => {
     expect(turn(core, echo(2n, 1)).reads).toEqual([{ requestId: 1, index: 1 }]);
   });
 
-  it("refuses all waiting reads when it steps down", () => {
+  it("rejects all pending reads when it steps down", () => {
     const core = leading(threeMembers());
     turn(core, read(1));
     core.step(read(2));
@@ -78,7 +78,7 @@ describe("a leader", () => {
     expect(core.take()?.reads ?? []).toEqual([]);
   });
 
-  it("answers a follower's question like a read of its own", () => {
+  it("confirms a forwarded read in the same way as a local one", () => {
     const core = leading(threeMembers());
     turn(core, from(3n, "readForward", { term: 1, boot: 4, requestId: 9 }));
     const effects = turn(core, echo(2n, 1));
@@ -96,7 +96,7 @@ describe("a leader", () => {
 });
 
 describe("a follower", () => {
-  it("asks its leader once for all reads of a turn, under a new number each time", () => {
+  it("forwards one request per batch of reads, each with a new id", () => {
     const core = threeMembers({ bootCount: 4 });
     turn(core, heard);
     const first = turn(core, read(11), read(12));
@@ -108,7 +108,7 @@ describe("a follower", () => {
     ]);
   });
 
-  it("drops answers to another life, from another member, and answers that come twice", () => {
+  it("ignores replies that are for an earlier boot, from another member or duplicated", () => {
     const core = threeMembers({ bootCount: 4 });
     turn(core, heard);
     turn(core, read(11));
@@ -119,7 +119,7 @@ describe("a follower", () => {
     expect(turn(core, answer, answer).reads).toEqual([{ requestId: 11, index: 7 }]);
   });
 
-  it("asks again under a new number after an election timeout without an answer", () => {
+  it("retries with a new id after an election timeout without a reply", () => {
     const core = threeMembers();
     turn(core, heard);
     turn(core, read(11));
@@ -132,7 +132,7 @@ describe("a follower", () => {
     expect(core.take()?.reads ?? []).toEqual([]);
   });
 
-  it("refuses waiting reads when the leader changes, and new ones while there is none", () => {
+  it("rejects pending reads when the leader changes, and new reads while there is no leader", () => {
     const core = threeMembers();
     turn(core, heard);
     turn(core, read(11));

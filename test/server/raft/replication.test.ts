@@ -1,4 +1,4 @@
-/** One test for each rule of replication, commit and flow control, with the section of the thesis where it has one. */
+/** Tests each rule of replication, commit and flow control, with the section of the Raft thesis where there is one. */
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
 import {
@@ -24,7 +24,7 @@ function propose(core: RaftCore, ...values: string[]): ReturnType<typeof turn> {
   return turn(core, ...values.map((value, requestId) => ({ kind: "propose" as const, requestId, data: bytes(value) })));
 }
 
-/** Lets member 3 acknowledge the empty entry too, so that both peers are past their probe. */
+/** Has member 3 acknowledge the no-op entry too, so that both peers are in the replicate state. */
 function bothReplicating(core: RaftCore): RaftCore {
   core.step(accepted(3n, core.term, core.lastIndex));
   core.take();
@@ -32,7 +32,7 @@ function bothReplicating(core: RaftCore): RaftCore {
 }
 
 describe("thesis 3.5, a follower's log", () => {
-  it("takes entries that follow one it has, and acknowledges them once they are durable", () => {
+  it("accepts entries that follow a matching entry, and acknowledges them once they are durable", () => {
     const core = threeMembers(followerLog);
     const effects = turn(
       core,
@@ -43,7 +43,7 @@ describe("thesis 3.5, a follower's log", () => {
     expect(effects.append?.sendAfter).toMatchObject([{ kind: "appendReply", to: 2n, rejected: false, index: 4 }]);
   });
 
-  it("refuses entries after one that it lacks or has of another term", () => {
+  it("rejects entries whose predecessor is missing or has a different term", () => {
     for (const previous of [
       { previousIndex: 5, previousTerm: 2 },
       { previousIndex: 3, previousTerm: 1 },
@@ -55,7 +55,7 @@ describe("thesis 3.5, a follower's log", () => {
     }
   });
 
-  it("drops its own entries where they differ, on disk too", () => {
+  it("truncates conflicting entries, in memory and on disk", () => {
     const core = threeMembers(followerLog);
     const effects = turn(
       core,
@@ -65,7 +65,7 @@ describe("thesis 3.5, a follower's log", () => {
     expect(core.lastIndex).toBe(2);
   });
 
-  it("keeps what follows if a late message holds only entries that it has", () => {
+  it("is not truncated by a delayed append that contains only existing entries", () => {
     const core = threeMembers(followerLog);
     const effects = turn(
       core,
@@ -76,7 +76,7 @@ describe("thesis 3.5, a follower's log", () => {
     expect(effects.send).toMatchObject([{ kind: "appendReply", rejected: false, index: 2 }]);
   });
 
-  it("answers old news with its commit index", () => {
+  it("responds to an append below the commit index with the commit index", () => {
     const core = threeMembers({ ...followerLog, hardState: { term: 2, vote: undefined, commit: 3 } });
     core.take();
     const effects = turn(
@@ -88,12 +88,12 @@ describe("thesis 3.5, a follower's log", () => {
 
   it("commits no further than the entries that the message covers", () => {
     const core = threeMembers(followerLog);
-    // Entry 3 may differ from the leader's: this message says nothing about it.
+    // Entry 3 may differ from the leader's, since this message does not cover it.
     core.step(from(2n, "append", { term: 3, previousIndex: 1, previousTerm: 1, entries: [entry(2, 1)], commit: 3 }));
     expect(core.commitIndex).toBe(2);
   });
 
-  it("never lets go of a committed entry", () => {
+  it("never overwrites a committed entry", () => {
     const core = threeMembers({ ...followerLog, hardState: { term: 2, vote: undefined, commit: 3 } });
     core.take();
     expect(() =>
@@ -103,7 +103,7 @@ describe("thesis 3.5, a follower's log", () => {
 });
 
 describe("thesis 3.5, a leader", () => {
-  it("commits what a majority holds, and tells the others at once", () => {
+  it("commits an entry that a majority has stored, and notifies the followers immediately", () => {
     const core = bothReplicating(leading(threeMembers()));
     core.step(durable(propose(core, "a")));
     const effects = turn(core, accepted(3n, 1, 2));
@@ -114,7 +114,7 @@ describe("thesis 3.5, a leader", () => {
     ]);
   });
 
-  it("names in a heartbeat no more than what the peer is known to hold", () => {
+  it("limits the commit index in a heartbeat to the peer's match index", () => {
     const core = leading(threeMembers());
     core.step({ kind: "tick" });
     expect(core.take()?.send).toMatchObject([
@@ -123,7 +123,7 @@ describe("thesis 3.5, a leader", () => {
     ]);
   });
 
-  it("sends all proposals of a turn in one message", () => {
+  it("sends a batch of proposals in one message", () => {
     const core = bothReplicating(leading(threeMembers()));
     expect(propose(core, "a", "b", "c").send).toMatchObject([
       { to: 2n, entries: [{ index: 2 }, { index: 3 }, { index: 4 }] },
@@ -133,7 +133,7 @@ describe("thesis 3.5, a leader", () => {
 });
 
 describe("thesis 3.6.2, commit by counting", () => {
-  it("an entry of an older term on a majority is not committed, until one of the own term is", () => {
+  it("an entry of an older term that is on a majority is committed only with an entry of the leader's term", () => {
     const core = threeMembers({ hardState: { term: 2, vote: undefined, commit: 0 }, entries: terms(1, 2) });
     core.step(durable(elected(core)));
     core.step(accepted(2n, 3, 2));
@@ -144,8 +144,8 @@ describe("thesis 3.6.2, commit by counting", () => {
   });
 });
 
-describe("thesis 10.2.1, writing and sending at the same time", () => {
-  it("messages leave while the leader's own write is under way", () => {
+describe("thesis 10.2.1, writing and replicating in parallel", () => {
+  it("appends are sent while the leader's own write is in flight", () => {
     const core = leading(threeMembers());
     const effects = propose(core, "a");
     expect(effects.send.map(({ to }) => to)).toContain(2n);
@@ -163,7 +163,7 @@ describe("thesis 10.2.1, writing and sending at the same time", () => {
     expect(core.commitIndex).toBe(2);
   });
 
-  it("a majority of followers may commit before the leader's disk, which then applies later", () => {
+  it("a majority of followers can commit an entry before the leader's write, and the leader applies it after that write", () => {
     const core = bothReplicating(leading(threeMembers()));
     const write = propose(core, "a");
     const effects = turn(core, accepted(2n, 1, 2), accepted(3n, 1, 2));
@@ -174,7 +174,7 @@ describe("thesis 10.2.1, writing and sending at the same time", () => {
 });
 
 describe("the commit index", () => {
-  it("goes to disk with every batch of entries of a follower", () => {
+  it("is written with every batch of entries on a follower", () => {
     const core = threeMembers(followerLog);
     const effects = turn(
       core,
@@ -183,7 +183,7 @@ describe("the commit index", () => {
     expect(effects.append?.hardState).toEqual({ term: 2, vote: undefined, commit: 4 });
   });
 
-  it("needs no write of its own", () => {
+  it("does not trigger a write by itself", () => {
     const core = threeMembers(followerLog);
     const effects = turn(core, from(2n, "heartbeat", { term: 2, commit: 3, readRound: 0 }));
     expect(effects.append).toBeUndefined();
@@ -191,11 +191,11 @@ describe("the commit index", () => {
   });
 });
 
-describe("a follower whose state machine does not keep up", () => {
+describe("a follower whose state machine lags", () => {
   const limits = { followerLagBytesMax: 600 };
   const head = { term: 2, previousTerm: 2 };
 
-  /** Three entries are committed and none of them applied, which is too much. */
+  /** Returns a follower with three committed but unapplied entries, which exceeds the lag limit. */
   function behind(): RaftCore {
     const core = threeMembers({ hardState: { term: 2, vote: undefined, commit: 0 } }, { limits });
     const entries = [entry(1, 2), entry(2, 2), entry(3, 2)];
@@ -211,21 +211,21 @@ describe("a follower whose state machine does not keep up", () => {
     return from(2n, "append", { ...head, previousIndex, entries, commit });
   }
 
-  it("takes no more, and says nothing of what it left out", () => {
+  it("drops new entries without replying", () => {
     const core = behind();
     core.step(append(3, 1, 4));
     expect([core.lastIndex, core.commitIndex, core.take()]).toEqual([3, 3, undefined]);
-    // What follows it is not there either, so the leader stops sending ahead.
+    // The next append is rejected because of the gap, so the leader stops pipelining.
     expect(turn(core, append(4, 1)).send).toMatchObject([{ kind: "appendReply", rejected: true, index: 4 }]);
   });
 
-  it("answers what brings nothing new", () => {
+  it("replies to an append without new entries", () => {
     const core = behind();
     expect(turn(core, append(2, 1)).send).toMatchObject([{ kind: "appendReply", rejected: false, index: 3 }]);
     expect(turn(core, append(3, 0)).send).toMatchObject([{ kind: "appendReply", rejected: false, index: 3 }]);
   });
 
-  it("does not stand for election: it hears its leader", () => {
+  it("does not campaign, because dropped appends still reset the election timer", () => {
     const core = behind();
     for (let beat = 0; beat < 50; beat += 1) {
       core.step({ kind: "tick" });
@@ -237,14 +237,14 @@ describe("a follower whose state machine does not keep up", () => {
     ]);
   });
 
-  it("takes more once it has applied enough", () => {
+  it("accepts entries again once it has applied enough", () => {
     const core = behind();
     core.step({ kind: "applied", index: 3 });
     const effects = turn(core, append(3, 1));
     expect(effects.append).toMatchObject({ entries: [{ index: 4 }], sendAfter: [{ kind: "appendReply", index: 4 }] });
   });
 
-  it("takes what is not committed yet, for a quorum may need it", () => {
+  it("accepts uncommitted entries, because a quorum may need them", () => {
     const core = threeMembers({ hardState: { term: 2, vote: undefined, commit: 0 } }, { limits });
     core.step(from(2n, "append", { ...head, previousIndex: 0, previousTerm: 0, entries: [entry(1, 2)], commit: 0 }));
     core.step(append(1, 5));
@@ -256,7 +256,7 @@ describe("a follower whose state machine does not keep up", () => {
 describe("flow control", () => {
   const small = { limits: { inflightMessagesMax: 2, messageBytesMax: 10 } };
 
-  it("a peer is probed with one message until it answers", () => {
+  it("a peer is probed with one message until it responds", () => {
     const core = leading(threeMembers());
     expect(core.peer(3n)).toMatchObject({ state: "probe", match: 0 });
     expect(propose(core, "a").send.filter(({ to }) => to === 3n)).toEqual([]);
@@ -265,13 +265,13 @@ describe("flow control", () => {
     expect(core.take()?.send.filter(({ to }) => to === 3n)).toMatchObject([{ entries: [{ index: 2 }] }]);
   });
 
-  it("an answer that moves nothing ends the probe too", () => {
+  it("an acknowledgement that does not advance the match index also ends the probe", () => {
     const core = leading(threeMembers());
     core.step(accepted(3n, 1, 0));
     expect(core.peer(3n)?.state).toBe("replicate");
   });
 
-  it("a lost probe is repeated once in a heartbeat interval, however many reads there are", () => {
+  it("a lost probe is retried once per heartbeat interval, regardless of the number of reads", () => {
     const core = leading(threeMembers());
     const probes = (): number =>
       (core.take()?.send ?? []).filter(({ kind, to }) => kind === "append" && to === 3n).length;
@@ -284,7 +284,7 @@ describe("flow control", () => {
     expect(probes()).toBe(0);
   });
 
-  it("a full window holds back entries, and each acknowledgement lets more out", () => {
+  it("a full window holds back entries, and each acknowledgement releases more", () => {
     const core = bothReplicating(leading(threeMembers({}, small)));
     const sent = propose(core, "123456", "123456", "123456", "123456").send.filter(({ to }) => to === 3n);
     expect(sent).toMatchObject([{ entries: [{ index: 2 }] }, { entries: [{ index: 3 }] }]);
@@ -298,7 +298,7 @@ describe("flow control", () => {
     expect(sent).toHaveLength(2);
   });
 
-  it("an entry larger than a message may be travels alone", () => {
+  it("an entry above the message size limit is sent alone", () => {
     const core = bothReplicating(leading(threeMembers({}, small)));
     const sent = propose(core, "a value above the limit", "b").send.filter(({ to }) => to === 3n);
     expect(sent).toMatchObject([{ entries: [{ index: 2 }] }, { entries: [{ index: 3 }] }]);
@@ -313,7 +313,7 @@ describe("flow control", () => {
     expect(effects.send).toMatchObject([{ kind: "append", to: 3n, previousIndex: 3, entries: [] }]);
   });
 
-  it("a rejection sends a peer back to its last known entry", () => {
+  it("a rejection resets a peer to probing after its match index", () => {
     const core = bothReplicating(leading(threeMembers()));
     propose(core, "a", "b");
     const lost = { term: 1, rejected: true, index: 3, hintIndex: 1, hintTerm: 1 };
@@ -331,7 +331,7 @@ describe("flow control", () => {
     expect(core.peer(3n)).toMatchObject({ state: "probe", next: 2 });
   });
 
-  it("a peer that lacks compacted entries is asked once from the first that is left, then waits for a snapshot", () => {
+  it("a peer that lacks compacted entries is probed once at the start of the log, then waits for a snapshot", () => {
     const core = leading(threeMembers());
     core.step(durable(propose(core, "a", "b", "c")));
     const commit = turn(core, accepted(2n, 1, 4));
@@ -346,8 +346,8 @@ describe("flow control", () => {
   });
 });
 
-describe("back-off", () => {
-  it("a rejection names the last entry of the follower that can match, so that a term costs one probe", () => {
+describe("conflict backtracking", () => {
+  it("a rejection hints at the follower's last entry that can match, so that each term costs one probe", () => {
     const follower = threeMembers({
       hardState: { term: 3, vote: undefined, commit: 0 },
       entries: terms(1, 1, 1, 2, 2, 2, 3, 3, 3),
@@ -359,7 +359,7 @@ describe("back-off", () => {
     expect(messages(effects)).toMatchObject([{ rejected: true, index: 9, hintIndex: 3, hintTerm: 1 }]);
   });
 
-  it("the leader goes back to its own last entry that is not newer than the hint", () => {
+  it("the leader backtracks to its last entry whose term is not newer than the hint", () => {
     const core = threeMembers({ hardState: { term: 6, vote: undefined, commit: 0 }, entries: terms(1, 1, 4, 4, 5, 6) });
     elected(core);
     const effects = turn(
@@ -369,7 +369,7 @@ describe("back-off", () => {
     expect(effects.send).toMatchObject([{ to: 3n, previousIndex: 2, previousTerm: 1 }]);
   });
 
-  it("a rejection of anything but the probe is old and changes nothing", () => {
+  it("a rejection that does not match the current probe is stale and ignored", () => {
     const core = threeMembers({ hardState: { term: 1, vote: undefined, commit: 0 }, entries: terms(1, 1, 1) });
     elected(core);
     core.step(from(3n, "appendReply", { term: 2, rejected: true, index: 2, hintIndex: 0, hintTerm: 0 }));
@@ -378,7 +378,7 @@ describe("back-off", () => {
 });
 
 describe("applying", () => {
-  it("one range at a time, within the limits of entries and bytes, but at least one entry", () => {
+  it("proceeds one range at a time, within the entry and byte limits, but with at least one entry", () => {
     const core = new RaftCore(
       config(1n, { limits: { applyEntriesMax: 2, applyBytesMax: 6 } }),
       restored([1n, 2n, 3n], {
@@ -401,8 +401,8 @@ describe("applying", () => {
   });
 });
 
-describe("thesis 3.9, time", () => {
-  it("a leader beats once in each heartbeat interval", () => {
+describe("thesis 3.9, timing", () => {
+  it("a leader sends heartbeats once per heartbeat interval", () => {
     const core = leading(threeMembers({}, { heartbeatTicks: 3 }));
     ticks(core, 6);
     expect(core.take()?.send.filter(({ kind }) => kind === "heartbeat")).toHaveLength(4);

@@ -1,4 +1,4 @@
-/** Small clusters under random schedules keep the properties of Raft, and agree again when the trouble ends. */
+/** Tests that small clusters keep Raft's safety properties under random schedules, and converge once the faults stop. */
 import { describe, expect, it } from "vitest";
 import { Prng } from "../../../src/server/raft/state.js";
 import { isNightly, seeds } from "../../support/settings.js";
@@ -7,7 +7,7 @@ import { type Outcome, runScenario, type Scenario } from "./schedule.js";
 /** Schedules per test. */
 const runs = isNightly ? 3000 : 150;
 
-/** What else the seed decides, apart from what happens. */
+/** Derives the scenario's parameters from the seed. */
 function scenario(seed: number, churn: boolean): Scenario {
   const prng = new Prng(seed);
   const voters = [3, 5, 3, 2, 1, 4][prng.below(6)] ?? 3;
@@ -25,16 +25,16 @@ function run(churn: boolean): Outcome[] {
     } catch (cause) {
       const command = `LITECD_TEST_SEED=${chosen.seed} npm test -- raft/schedule -t "${name(churn)}"`;
       const message = cause instanceof Error ? cause.message : String(cause);
-      throw new Error(`seed ${chosen.seed}: ${message}\nagain: ${command}`, { cause });
+      throw new Error(`seed ${chosen.seed}: ${message}\nto reproduce: ${command}`, { cause });
     }
   });
 }
 
 function name(churn: boolean): string {
-  return churn ? "while its members change" : "with fixed members";
+  return churn ? "with membership changes" : "with fixed members";
 }
 
-describe("a cluster under a random schedule stays right, and heals", { timeout: 180_000 + runs * 500 }, () => {
+describe("a cluster under a random schedule stays safe and recovers", { timeout: 180_000 + runs * 500 }, () => {
   it(name(false), () => {
     const outcomes = run(false);
     expectWorkWasDone(outcomes);
@@ -47,20 +47,20 @@ describe("a cluster under a random schedule stays right, and heals", { timeout: 
     expectMore(outcomes, ({ changes }) => changes);
   });
 
-  it("and does the same again for the same seed", () => {
+  it("deterministically for a given seed", () => {
     const chosen = { ...scenario(4711, true), steps: 2000 };
     expect(runScenario(chosen).outcome).toEqual(runScenario(chosen).outcome);
   });
 });
 
-/** A schedule in which nothing happens would prove nothing. */
+/** Guards against vacuous schedules in which nothing happens. */
 function expectWorkWasDone(outcomes: readonly Outcome[]): void {
   for (const pick of ["commitIndex", "elections", "confirmedReads", "crashes", "installs", "transfers"] as const) {
     expectMore(outcomes, (outcome) => outcome[pick]);
   }
 }
 
-/** More than one for every two schedules; a single one, run again, proves only itself. */
+/** Expects more than one occurrence per two schedules. Skipped when a single seed is rerun. */
 function expectMore(outcomes: readonly Outcome[], pick: (outcome: Outcome) => number): void {
   if (outcomes.length > 1) expect(sum(outcomes, pick)).toBeGreaterThan(outcomes.length / 2);
 }

@@ -1,7 +1,7 @@
 /**
- * A small cluster under a schedule that one seed decides: messages are lost, repeated and reordered, disks are slow,
- * links are cut, members crash and lose what is not durable, join and leave, need snapshots and hand over leadership.
- * Step n of a seed is the same however many steps follow.
+ * A small cluster under a random schedule derived from one seed. Messages are lost, duplicated and reordered, disks are slow, and links are
+ * cut. Members crash and lose what is not durable, join, leave, need snapshots and transfer leadership. Step n of a seed does not depend on
+ * how many steps follow.
  */
 import { Prng } from "../../../src/server/raft/state.js";
 import type { MemberId, MembershipChange, RaftConfig, RaftLimits } from "../../../src/server/raft/types.js";
@@ -29,11 +29,11 @@ export interface Outcome {
   readonly changes: number;
   readonly installs: number;
   readonly transfers: number;
-  /** Members that were removed and have stopped for good. */
+  /** Number of members that were removed and have stopped permanently. */
   readonly exits: number;
 }
 
-/** Runs the scenario; throws at the first contradiction. */
+/** Runs the scenario. Throws at the first safety violation. */
 export function runScenario(scenario: Scenario): World {
   const world = new World(scenario);
   for (let step = 0; step < scenario.steps; step += 1) world.step();
@@ -84,8 +84,8 @@ export class World {
   }
 
   /**
-   * Ends all trouble. The members must agree on everything within a few election timeouts, led by a voter that can take
-   * another change. Members that were removed and stopped stay away.
+   * Stops all faults. The members must then converge within a few election timeouts, under a leader that is a voter and can accept another
+   * change. Members that were removed and have stopped are not restarted.
    */
   heal(): void {
     this.#cluster.cuts.clear();
@@ -102,7 +102,7 @@ export class World {
       (member) =>
         `${describeMember(member)}, ${member.core === undefined ? "" : describeMembership(member.core.membership)}`,
     );
-    throw new Error(`the healed cluster did not agree on ${goal}:\n${members.join("\n")}`);
+    throw new Error(`the healed cluster did not converge on index ${goal}:\n${members.join("\n")}`);
   }
 
   #isWhole(goal: number): boolean {
@@ -114,7 +114,7 @@ export class World {
     return core !== undefined && voters.includes(core.leader ?? 0n) && !core.transferring && !core.changePending;
   }
 
-  /** Each seed has its own mix of trouble, so that no kind of it is always drowned by another. */
+  /** Each seed gets its own mix of faults, so that no kind of fault is always masked by another. */
   #weighted(): Action[] {
     const churn = this.#scenario.churn ? 1 : 0;
     const table: readonly (readonly [number, Action])[] = [
@@ -146,7 +146,7 @@ export class World {
     if (message !== undefined) this.#cluster.deliver(message);
   }
 
-  /** Mostly the oldest message, now and then any. */
+  /** Removes and returns a message: usually the oldest, sometimes a random one. */
   #takeMessage(): ReturnType<TestCluster["network"]["at"]> {
     const { network } = this.#cluster;
     const position = this.#chance(4) ? this.#prng.below(Math.max(1, network.length)) : 0;
@@ -159,7 +159,7 @@ export class World {
     if (message !== undefined && network.length < 500) network.push(message);
   }
 
-  /** A snapshot arrives, in any order, or is lost; now and then it arrives again much later. */
+  /** Delivers or loses a random snapshot. Sometimes the snapshot is delivered again much later. */
   #snapshot(): void {
     const { snapshots } = this.#cluster;
     const [snapshot] = snapshots.splice(this.#prng.below(Math.max(1, snapshots.length)), 1);
@@ -194,14 +194,14 @@ export class World {
     if (most > 0) this.#cluster.step(member.id, { kind: "compact", index: 1 + this.#prng.below(most) });
   }
 
-  /** Some of what was on its way may have reached the disk, although no member knows. */
+  /** Some writes in flight may reach the disk without being acknowledged. */
   #crash(member: TestMember): void {
     this.#crashes += 1;
     const { writes, applied } = member;
     member.crash({ writes: this.#prng.below(writes.length + 1), applied: this.#prng.below(applied.length + 1) });
   }
 
-  /** One link in one direction, or a whole member, often the leader, in one or both directions. */
+  /** Cuts one link or all links of a member (often the leader), in one or both directions. */
   #cut(): void {
     const leader = this.#leader()?.id;
     const from = leader !== undefined && this.#chance(2) ? leader : this.#pick(this.#ids);
@@ -218,7 +218,7 @@ export class World {
     if (leader !== undefined) this.#cluster.step(leader.id, { kind: "transfer", to: this.#pick(this.#ids) });
   }
 
-  /** A random change, valid or not, for a member that takes itself for the leader, sometimes for another. */
+  /** Proposes a random change, valid or not, usually on the leader and sometimes on a random member. */
   #change(): void {
     const proposer = this.#chance(10) ? this.#cluster.member(this.#pick(this.#ids)) : this.#leader();
     if (proposer?.core === undefined) return;
@@ -240,7 +240,7 @@ export class World {
       : this.#pick([...voters, ...learners, this.#pick(this.#ids)]);
   }
 
-  /** An id that never was a member's, since ids are not used again; undefined if the cluster is large enough. */
+  /** Returns an id that was never a member, since ids are not reused. Undefined if the cluster is at its maximum size. */
   #newcomer(): MemberId | undefined {
     const waiting = this.#ids.find((id) => !this.#oracle.wasMember(id) && !this.#gone.has(id));
     if (waiting !== undefined) return waiting;
@@ -252,7 +252,7 @@ export class World {
     return id;
   }
 
-  /** A member that may stop after its removal does so for good. */
+  /** Permanently stops a member whose removal is complete. */
   #leave(member: TestMember): void {
     if (member.core?.removed !== true) return;
     this.#gone.add(member.id);
@@ -268,7 +268,7 @@ export class World {
     this.#cluster.take(member.id);
   }
 
-  /** The leader of the highest term. */
+  /** Returns the leader with the highest term. */
   #leader(): TestMember | undefined {
     const leaders = this.#cluster.running.filter(({ core }) => core?.role === "leader");
     return leaders.toSorted((a, b) => (b.core?.term ?? 0) - (a.core?.term ?? 0))[0];

@@ -1,4 +1,4 @@
-/** A cluster of one: the same core, its own disk is the quorum, and no turn more than needed. */
+/** Tests a single-member cluster, which uses the same core with its own disk as the quorum and needs no extra Ready loop iterations. */
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
 import {
@@ -15,7 +15,7 @@ import {
 } from "./support.js";
 
 describe("a single voter", () => {
-  it("leads as soon as its own vote is durable, and not before", () => {
+  it("becomes leader as soon as its own vote is durable, and not before", () => {
     const core = new RaftCore(config(1n), restored([1n]));
     const vote = turn(core, { kind: "campaign" });
     expect(vote.append).toMatchObject({ hardState: { term: 1, vote: 1n, commit: 0 }, entries: [], sendAfter: [] });
@@ -29,7 +29,7 @@ describe("a single voter", () => {
     expect(noop.append?.entries).toMatchObject([{ index: 1, term: 1, kind: "noop" }]);
   });
 
-  it("commits and hands out a proposal in the turn in which it became durable", () => {
+  it("commits a proposal and returns it for applying in the iteration in which it becomes durable", () => {
     const core = aloneAndLeading();
     const proposed = turn(core, { kind: "propose", requestId: 1, data: bytes("a") });
     expect(proposed).toMatchObject({ apply: undefined, send: [], append: { entries: [{ index: 2 }] } });
@@ -40,7 +40,7 @@ describe("a single voter", () => {
     expect(core.commitIndex).toBe(2);
   });
 
-  it("writes all proposals of a turn in one append, and those that come meanwhile in the next", () => {
+  it("writes a batch of proposals in one append, and those that arrive in the meantime in the next", () => {
     const core = aloneAndLeading();
     const first = turn(
       core,
@@ -57,7 +57,7 @@ describe("a single voter", () => {
     expect(second.append?.entries.map(({ index }) => index)).toEqual([4, 5, 6]);
   });
 
-  it("hands out a second append while the first is under way, if it is allowed two", () => {
+  it("starts a second append while the first is in flight if appendsInflightMax is 2", () => {
     const core = aloneAndLeading({ limits: { appendsInflightMax: 2 } });
     const first = turn(core, { kind: "propose", requestId: 1, data: bytes("a") });
     const second = turn(core, { kind: "propose", requestId: 2, data: bytes("b") });
@@ -66,7 +66,7 @@ describe("a single voter", () => {
     expect(core.take()).toBeUndefined();
   });
 
-  it("says what is decided once it is durable, as far as it is being written, in ranges that can be applied", () => {
+  it("reports which entries being written will be committed once durable, in ranges within the apply limit", () => {
     const core = aloneAndLeading({ limits: { applyEntriesMax: 2 } });
     const decided = (after: number) => core.decidedAfter(after).map(({ index }) => index);
     for (const requestId of [1, 2, 3]) core.step({ kind: "propose", requestId, data: bytes("a") });
@@ -77,7 +77,7 @@ describe("a single voter", () => {
     expect(turn(core, durable(written)).apply).toMatchObject({ first: 2, last: 3 });
   });
 
-  it("decides nothing while a change of the membership is under way, and nothing with other voters", () => {
+  it("reports no entries as committed once durable during a membership change or with other voters", () => {
     const core = aloneAndLeading();
     turn(core, proposeChange("addVoter", 2n));
     expect(core.decidedAfter(1)).toEqual([]);
@@ -95,7 +95,7 @@ describe("a single voter", () => {
     expect(second.append?.hardState).toEqual({ term: 1, vote: 1n, commit: 2 });
   });
 
-  it("confirms a read in its own turn once the empty entry of the term is committed, and holds it until then", () => {
+  it("holds a read until the term's no-op entry is committed, and confirms later reads immediately", () => {
     const core = new RaftCore(
       config(1n),
       restored([1n], { hardState: { term: 3, vote: 1n, commit: 2 }, entries: terms(1, 3) }),
@@ -107,7 +107,7 @@ describe("a single voter", () => {
     expect(turn(core, { kind: "read", requestId: 8 }).reads).toEqual([{ requestId: 8, index: 3 }]);
   });
 
-  it("replays what is committed after a restart, and the rest once its own empty entry is durable", () => {
+  it("replays the committed entries after a restart, and the rest once its no-op entry is durable", () => {
     const core = new RaftCore(
       config(1n),
       restored([1n], { hardState: { term: 2, vote: 1n, commit: 3 }, entries: terms(1, 1, 2, 2), applied: 1 }),
@@ -119,7 +119,7 @@ describe("a single voter", () => {
     expect(turn(core, durable(noop)).apply).toMatchObject({ first: 4, last: 5 });
   });
 
-  it("drops compacted entries from memory and tells the disk with a write of its own", () => {
+  it("drops compacted entries from memory and persists the compaction in a separate write", () => {
     const core = aloneAndLeading();
     const proposed = turn(core, { kind: "propose", requestId: 1, data: bytes("a") });
     turn(core, durable(proposed));
@@ -132,7 +132,7 @@ describe("a single voter", () => {
     expect(core).toMatchObject({ firstIndex: 2, lastIndex: 2, logBytes: 1 });
   });
 
-  it("has nothing to do in a turn in which only time passed", () => {
+  it("produces no effects from ticks alone", () => {
     const core = aloneAndLeading();
     core.take();
     for (let count = 0; count < 100; count += 1) core.step({ kind: "tick" });
@@ -140,7 +140,7 @@ describe("a single voter", () => {
     expect(core.role).toBe("leader");
   });
 
-  it("stands for election by itself when nobody tells it to", () => {
+  it("campaigns by itself after the election timeout", () => {
     const core = new RaftCore(config(1n), restored([1n]));
     for (let count = 0; count < 20; count += 1) core.step({ kind: "tick" });
     expect(core.role).toBe("candidate");

@@ -1,4 +1,4 @@
-/** Snapshots, one rule at a time: chapter 5 of the thesis. */
+/** Tests each rule for snapshots (chapter 5 of the Raft thesis). */
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
 import type { Effects, Membership, RaftEvent, RestoredState, SnapshotMeta } from "../../../src/server/raft/types.js";
@@ -21,7 +21,7 @@ import {
   turn,
 } from "./support.js";
 
-/** A leader of three whose log begins at 4, and whose peer 3 has nothing. */
+/** Returns the leader of three members. Its log starts at index 4, and peer 3 has no entries. */
 function compactedLeader(): RaftCore {
   const core = leading(threeMembers());
   const values = ["a", "b", "c"].map(
@@ -37,7 +37,7 @@ function compactedLeader(): RaftCore {
 const refused = (index: number): RaftEvent =>
   from(3n, "appendReply", { term: 1, rejected: true, index, hintIndex: 0, hintTerm: 0 });
 
-/** The same, after the peer has refused what is left. */
+/** Like `compactedLeader`, after peer 3 has rejected the probe and the leader has requested a snapshot for it. */
 function asked(): RaftCore {
   const core = compactedLeader();
   expect(turn(core, refused(3)).needSnapshot).toEqual([3n]);
@@ -51,8 +51,8 @@ function quiet(core: RaftCore): boolean {
 
 const sent = (ok: boolean): RaftEvent => ({ kind: "snapshotSent", peer: 3n, ok });
 
-describe("a leader whose peer needs what is compacted", () => {
-  it("names the peer once and sends it nothing until the driver has reported", () => {
+describe("a leader whose peer needs compacted entries", () => {
+  it("requests a snapshot once, and sends no appends until the driver reports the outcome", () => {
     const core = asked();
     core.step({ kind: "propose", requestId: 9, data: bytes("d") });
     core.step(refused(3));
@@ -61,17 +61,17 @@ describe("a leader whose peer needs what is compacted", () => {
     expect(core.peer(3n)?.state).toBe("snapshot");
   });
 
-  it("names it only while it is heard", () => {
+  it("requests a snapshot only while the peer is active", () => {
     const core = compactedLeader();
     core.step(refused(3));
     core.step(echo(2n, 1));
-    // The quorum check forgets which peers have answered.
+    // The quorum check resets the peers' active flags.
     ticks(core, 10);
     expect(quiet(core)).toBe(true);
     expect(turn(core, echo(3n, 1)).needSnapshot).toEqual([3n]);
   });
 
-  it("replicates again when the peer acknowledges an entry that is followed by one of the log, whatever the snapshot was", () => {
+  it("resumes replication when the peer acknowledges an index from which the log can continue, regardless of the snapshot", () => {
     const core = asked();
     core.step(sent(true));
     core.step(accepted(3n, 1, 2));
@@ -83,7 +83,7 @@ describe("a leader whose peer needs what is compacted", () => {
     );
   });
 
-  it("does so even if the driver has not reported yet, and does not ask twice at a time", () => {
+  it("resumes replication even before the driver reports the outcome, and does not request a second snapshot", () => {
     const core = asked();
     core.step(accepted(3n, 1, 4));
     expect(core.peer(3n)?.state).toBe("replicate");
@@ -92,7 +92,7 @@ describe("a leader whose peer needs what is compacted", () => {
     expect(core.peer(3n)?.state).toBe("probe");
   });
 
-  it("asks the peer again after a failure, when it answers, and then names it again", () => {
+  it("probes the peer on its next response after a failed transfer, and then requests another snapshot", () => {
     const core = asked();
     core.step(sent(false));
     expect(quiet(core)).toBe(true);
@@ -103,7 +103,7 @@ describe("a leader whose peer needs what is compacted", () => {
     expect(turn(core, refused(3)).needSnapshot).toEqual([3n]);
   });
 
-  it("asks a peer that took a snapshot and does not acknowledge it within an election timeout", () => {
+  it("probes a peer that received a snapshot but does not acknowledge it within an election timeout", () => {
     const core = asked();
     core.step(sent(true));
     core.step(echo(2n, 1));
@@ -113,7 +113,7 @@ describe("a leader whose peer needs what is compacted", () => {
     expect(core.take()?.send).toContainEqual(expect.objectContaining({ kind: "append", to: 3n, previousIndex: 3 }));
   });
 
-  it("names it again if what comes after the snapshot is compacted by now", () => {
+  it("requests another snapshot if the entries after the first have been compacted in the meantime", () => {
     const core = asked();
     core.step(sent(true));
     expect(turn(core, accepted(3n, 1, 2)).send).toContainEqual(
@@ -122,7 +122,7 @@ describe("a leader whose peer needs what is compacted", () => {
     expect(turn(core, refused(3)).needSnapshot).toEqual([3n]);
   });
 
-  it("takes a report on a stranger, or after its leadership, for nothing", () => {
+  it("ignores a transfer outcome for an unknown peer, or after stepping down", () => {
     const core = asked();
     core.step({ kind: "snapshotSent", peer: 9n, ok: true });
     core.step(from(2n, "heartbeat", { term: 2, commit: 0, readRound: 0 }));
@@ -141,7 +141,7 @@ function received(index: number, term: number, senderTerm = 3): RaftEvent {
   return { kind: "snapshotReceived", from: 2n, term: senderTerm, snapshot: snapshot(index, term) };
 }
 
-/** Entries 1 to 4 of terms 1 1 2 2, of which 2 are committed and applied. */
+/** Returns a follower with entries 1 to 4 of terms 1 1 2 2. The first two are committed and applied. */
 function follower(changes: Partial<RestoredState> = {}, appendsInflightMax = 1): RaftCore {
   const log = { hardState: { term: 2, vote: undefined, commit: 2 }, entries: terms(1, 1, 2, 2), applied: 2 };
   return threeMembers({ ...log, ...changes }, { limits: { appendsInflightMax } });
@@ -152,8 +152,8 @@ const append = (previousIndex: number, previousTerm: number, count: number, comm
   return from(2n, "append", { term: 3, previousIndex, previousTerm, entries, commit });
 };
 
-describe("a snapshot that arrives", () => {
-  it("from a leader of an older term is refused, and the leader learns the term", () => {
+describe("a received snapshot", () => {
+  it("from a leader of an older term is rejected with the current term", () => {
     const effects = turn(follower({ hardState: { term: 5, vote: undefined, commit: 2 } }), received(9, 3));
     expect(messages(effects)).toMatchObject([{ kind: "appendReply", to: 2n, term: 5, index: 0 }]);
     expect(effects.append).toBeUndefined();
@@ -165,7 +165,7 @@ describe("a snapshot that arrives", () => {
     expect(core).toMatchObject({ role: "follower", term: 3, leader: 2n });
   });
 
-  it("with nothing new is answered with what is committed", () => {
+  it("at or below the commit index is acknowledged with the commit index", () => {
     const core = follower();
     const effects = turn(core, received(2, 1));
     expect(effects.append?.install).toBeUndefined();
@@ -173,7 +173,7 @@ describe("a snapshot that arrives", () => {
     expect(core).toMatchObject({ firstIndex: 1, lastIndex: 4, installs: [] });
   });
 
-  it("whose last entry is in the log only moves the commit index, and brings changes into force", () => {
+  it("whose last entry is in the log only advances the commit index, which activates membership changes", () => {
     const core = follower({ entries: [...terms(1, 1), changeEntry(3, 2, "addLearner", 4n), entry(4, 2)] });
     const effects = turn(core, received(3, 2));
     expect(effects.append?.install).toBeUndefined();
@@ -181,7 +181,7 @@ describe("a snapshot that arrives", () => {
     expect(core).toMatchObject({ firstIndex: 1, lastIndex: 4, commitIndex: 3, membership: wider });
   });
 
-  it("replaces the log, the membership and the state in one write, and is acknowledged after it", () => {
+  it("replaces the log, the membership and the state in one write, and is acknowledged after that write", () => {
     const core = follower();
     const effects = turn(core, received(9, 3));
     expect(effects.append).toMatchObject({
@@ -200,13 +200,13 @@ describe("a snapshot that arrives", () => {
     expect(core).toMatchObject({ appliedIndex: 9, stableIndex: 9, installs: [] });
   });
 
-  it("replaces a log that holds another entry at its index", () => {
+  it("replaces a log that has a different entry at the snapshot's index", () => {
     const core = follower();
     expect(turn(core, received(4, 3)).append?.install?.index).toBe(4);
     expect(core).toMatchObject({ firstIndex: 5, lastIndex: 4 });
   });
 
-  it("lets nothing be applied before it is durable", () => {
+  it("blocks applying until it is durable", () => {
     const core = follower({}, 2);
     const install = turn(core, received(9, 3));
     const write = turn(core, append(9, 3, 1, 10));
@@ -217,7 +217,7 @@ describe("a snapshot that arrives", () => {
     expect(turn(core, durable(write)).apply).toMatchObject({ first: 10, last: 10 });
   });
 
-  it("keeps the member from standing, whoever asks, until it is durable", () => {
+  it("prevents any campaign until it is durable", () => {
     const core = follower();
     const install = turn(core, received(9, 3));
     core.step({ kind: "campaign" });
@@ -229,7 +229,7 @@ describe("a snapshot that arrives", () => {
     expect(core.role).toBe("preCandidate");
   });
 
-  it("goes first, and what follows it is written and acknowledged with the next write", () => {
+  it("is written first, and later entries are written and acknowledged with the next write", () => {
     const core = follower();
     const install = turn(core, received(9, 3), append(9, 3, 2, 11));
     expect(install.append).toMatchObject({ entries: [], hardState: { commit: 9 }, sendAfter: [{ index: 9 }] });
@@ -242,13 +242,13 @@ describe("a snapshot that arrives", () => {
   });
 });
 
-/** Entries 3 and 4 of term 3 are on their way to the disk, and 3 is committed. */
+/** Starts a write of entries 3 and 4 of term 3, of which entry 3 is committed. */
 function writing(core: RaftCore): Effects {
   return turn(core, append(2, 1, 2, 3));
 }
 
-describe("a snapshot that meets work under way", () => {
-  it("an older write may end before it, and proves nothing about the new log", () => {
+describe("a snapshot that arrives while work is in flight", () => {
+  it("does not count as durable when an older write completes", () => {
     const core = follower({}, 2);
     const older = writing(core);
     const install = turn(core, received(9, 4, 4));
@@ -258,7 +258,7 @@ describe("a snapshot that meets work under way", () => {
     expect(core).toMatchObject({ stableIndex: 9, appliedIndex: 9 });
   });
 
-  it("waits for an older write if only one may be under way", () => {
+  it("waits for an older write if only one write may be in flight", () => {
     const core = follower();
     const older = writing(core);
     core.step(received(9, 4, 4));
@@ -267,18 +267,21 @@ describe("a snapshot that meets work under way", () => {
     expect(turn(core, durable(older)).append?.install?.index).toBe(9);
   });
 
-  it.each(["before", "after"] as const)("an older range may be reported as applied %s it is durable", (order) => {
-    const core = follower({ hardState: { term: 2, vote: undefined, commit: 4 } });
-    expect(turn(core).apply).toMatchObject({ first: 3, last: 4 });
-    const install = turn(core, received(9, 3));
-    const reports: RaftEvent[] = [{ kind: "applied", index: 4 }, durable(install)];
-    for (const event of order === "before" ? reports : reports.toReversed()) core.step(event);
-    expect(core.appliedIndex).toBe(9);
-    const write = turn(core, append(9, 3, 1, 10));
-    expect(turn(core, durable(write)).apply).toMatchObject({ first: 10, last: 10 });
-  });
+  it.each(["before", "after"] as const)(
+    "allows an older range to be reported as applied %s the snapshot is durable",
+    (order) => {
+      const core = follower({ hardState: { term: 2, vote: undefined, commit: 4 } });
+      expect(turn(core).apply).toMatchObject({ first: 3, last: 4 });
+      const install = turn(core, received(9, 3));
+      const reports: RaftEvent[] = [{ kind: "applied", index: 4 }, durable(install)];
+      for (const event of order === "before" ? reports : reports.toReversed()) core.step(event);
+      expect(core.appliedIndex).toBe(9);
+      const write = turn(core, append(9, 3, 1, 10));
+      expect(turn(core, durable(write)).apply).toMatchObject({ first: 10, last: 10 });
+    },
+  );
 
-  it("holds back the next range until the older one is reported", () => {
+  it("holds back the next range until the older range is reported as applied", () => {
     const core = follower({ hardState: { term: 2, vote: undefined, commit: 4 } });
     turn(core);
     core.step(durable(turn(core, received(9, 3))));
@@ -289,7 +292,7 @@ describe("a snapshot that meets work under way", () => {
     expect(turn(core, { kind: "applied", index: 4 }).apply).toMatchObject({ first: 10, last: 10 });
   });
 
-  it("a second one takes the place of a first that was not handed out", () => {
+  it("replaces an earlier snapshot whose write has not started", () => {
     const core = follower();
     const older = writing(core);
     core.step(received(9, 4, 4));
@@ -301,7 +304,7 @@ describe("a snapshot that meets work under way", () => {
     expect(core).toMatchObject({ appliedIndex: 12, stableIndex: 12, installs: [] });
   });
 
-  it("a second one follows a first that is on its way", () => {
+  it("is installed after an earlier snapshot whose write is in flight", () => {
     const core = follower({}, 2);
     const first = turn(core, received(9, 3));
     const second = turn(core, received(12, 3));
@@ -319,8 +322,8 @@ function joiner(): RaftCore {
   return new RaftCore(config(1n), restored([]));
 }
 
-describe("a member that joins", () => {
-  it("never stands, and follows whoever leads", () => {
+describe("a joining member", () => {
+  it("never campaigns, and follows any leader", () => {
     const core = joiner();
     ticks(core, 50);
     core.step({ kind: "campaign" });
@@ -329,7 +332,7 @@ describe("a member that joins", () => {
     expect(core).toMatchObject({ role: "follower", term: 7, leader: 2n });
   });
 
-  it("takes no entries, not even from the first on, before a snapshot tells it who the members are", () => {
+  it("rejects all entries, even from index 1, until a snapshot provides the membership", () => {
     const core = joiner();
     const early = turn(
       core,
@@ -342,7 +345,7 @@ describe("a member that joins", () => {
     expect(core.lastIndex).toBe(0);
   });
 
-  it("begins with the snapshot, and may begin before it was added", () => {
+  it("starts from a snapshot, even one taken before the member was added", () => {
     const core = joiner();
     const early = { voters: [2n, 3n], learners: [] };
     const event = { kind: "snapshotReceived", from: 2n, term: 3, snapshot: snapshot(9, 3, early) } as const;
@@ -353,7 +356,7 @@ describe("a member that joins", () => {
     expect(core).toMatchObject({ membership: { voters: [2n, 3n], learners: [1n] }, removed: false });
   });
 
-  it("is asked for a snapshot by a founder's log, which never holds the first entry", () => {
+  it("always needs a snapshot, because an initial member's log never contains the first entry", () => {
     const founded = { firstIndex: 2, previousTerm: 1, applied: 1, hardState: { term: 1, vote: undefined, commit: 1 } };
     const core = leading(threeMembers(founded));
     const added = turn(core, proposeChange("addLearner", 4n));

@@ -1,4 +1,4 @@
-/** Small builders for tests of the Raft core: configurations, restored states, entries and one-member drivers. */
+/** Builders for tests of the Raft core: configurations, restored states, entries, events, and cores in common states. */
 import { RaftCore } from "../../../src/server/raft/core.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type {
@@ -37,7 +37,7 @@ export function config(
   };
 }
 
-/** A log of one entry a term given: terms(1, 1, 2) is entries 1 to 3. */
+/** Builds a log with one entry per argument: `terms(1, 1, 2)` returns entries 1 to 3. */
 export function terms(...each: number[]): Entry[] {
   return each.map((term, offset) => entry(offset + 1, term));
 }
@@ -59,7 +59,7 @@ export function restored(voters: readonly MemberId[], changes: Partial<RestoredS
   };
 }
 
-/** A membership change as it stands in a log. */
+/** Builds a log entry for a membership change. */
 export function changeEntry(index: number, term: number, op: MembershipChange["op"], member: MemberId): Entry {
   return { index, term, kind: "change", data: encodeChange({ op, member }, bytes(`${op} ${member}`)) };
 }
@@ -68,7 +68,7 @@ export function proposeChange(op: MembershipChange["op"], member: MemberId, requ
   return { kind: "proposeChange", requestId, change: { op, member }, data: bytes(`${op} ${member}`) };
 }
 
-/** The echo of a heartbeat. */
+/** Builds a heartbeat reply. */
 export function echo(sender: MemberId, term: number, readRound = 0): RaftEvent {
   return from(sender, "heartbeatReply", { term, readRound });
 }
@@ -77,15 +77,15 @@ export function bytes(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** Steps the events and takes the effects of the turn; fails if the turn had none. */
+/** Runs one Ready loop iteration: steps the events and takes the effects. Throws if there are none. */
 export function turn(core: RaftCore, ...events: RaftEvent[]): Effects {
   for (const event of events) core.step(event);
   const effects = core.take();
-  if (effects === undefined) throw new Error("the turn had no effects");
+  if (effects === undefined) throw new Error("the iteration had no effects");
   return effects;
 }
 
-/** A single voter that leads, with its empty entry committed and applied. */
+/** Returns a single voter that is leader, with its no-op entry committed and applied. */
 export function aloneAndLeading(changes: Parameters<typeof config>[1] = {}): RaftCore {
   const core = new RaftCore(config(1n, changes), restored([1n]));
   const vote = turn(core, { kind: "campaign" });
@@ -96,11 +96,11 @@ export function aloneAndLeading(changes: Parameters<typeof config>[1] = {}): Raf
 }
 
 export function durable(effects: Effects): RaftEvent {
-  if (effects.append === undefined) throw new Error("the turn wrote nothing");
+  if (effects.append === undefined) throw new Error("the effects contain no write");
   return { kind: "durable", appendId: effects.append.id };
 }
 
-/** A message as an event; `to` is the member under test unless it is given. */
+/** Builds a message event. `to` defaults to member 1, the member under test. */
 export function from<Kind extends Message["kind"]>(
   sender: MemberId,
   kind: Kind,
@@ -109,7 +109,7 @@ export function from<Kind extends Message["kind"]>(
   return { kind: "message", message: { from: sender, to: 1n, kind, ...body } as unknown as Message };
 }
 
-/** An accepted append, as a follower answers it. */
+/** Builds a follower's acknowledgement of an append. */
 export function accepted(sender: MemberId, term: number, index: number): RaftEvent {
   return from(sender, "appendReply", { term, rejected: false, index, hintIndex: 0, hintTerm: 0 });
 }
@@ -118,12 +118,12 @@ export function ticks(core: RaftCore, count: number): void {
   for (let left = count; left > 0; left -= 1) core.step({ kind: "tick" });
 }
 
-/** Everything that the effects let out at once or after the write. */
+/** Returns all messages in the effects, whether they are sent immediately or after the write. */
 export function messages(effects: Effects): readonly Message[] {
   return [...effects.send, ...(effects.append?.sendAfter ?? [])];
 }
 
-/** Member 1 with its vote durable and granted by member 2; its empty entry is being written. */
+/** Elects member 1 with member 2's vote. Returns the effects that start the write of its no-op entry. */
 export function elected(core: RaftCore): Effects {
   const vote = turn(core, { kind: "campaign" });
   if (core.role === "preCandidate") {
@@ -135,7 +135,7 @@ export function elected(core: RaftCore): Effects {
   return turn(core, from(2n, "voteReply", { term: core.term, granted: true }));
 }
 
-/** A leader of three whose empty entry is durable here and on member 2, committed and applied. */
+/** Makes the core leader, with its no-op entry durable locally and on member 2, committed and applied. */
 export function leading(core: RaftCore): RaftCore {
   const noop = elected(core);
   core.step(durable(noop));

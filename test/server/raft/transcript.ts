@@ -1,14 +1,13 @@
 /**
- * Replays a transcript: lines that start with "> " are commands to a small cluster, lines that start with "#" are
- * comments, everything else is what the members did, and is written anew by the replay. A command that ends in "quiet"
- * does its work without a word.
+ * Replays a transcript. Lines that start with "> " are commands to a small cluster, and lines that start with "#" are comments. All other
+ * lines are the members' output, which the replay regenerates. A command that ends in "quiet" produces no output.
  */
 import type { Entry, MemberId, MembershipChange, RaftConfig } from "../../../src/server/raft/types.js";
 import { TestCluster } from "./cluster.js";
 import { describeEffects, describeEntries, describeMember, describeMembership, describeMessage } from "./describe.js";
 import { bytes, config, entry } from "./support.js";
 
-/** The same text with the members' answers as they are now. */
+/** Returns the transcript with its output regenerated. */
 export function replay(text: string): string {
   const player = new Player();
   const lines: string[] = [];
@@ -33,38 +32,38 @@ class Player {
     const quiet = command.endsWith(" quiet");
     const [verb = "", ...words] = command.replace(/ quiet$/, "").split(" ");
     const action = this.#actions[verb];
-    if (action === undefined) throw new Error(`no such command: ${command}`);
+    if (action === undefined) throw new Error(`unknown command: ${command}`);
     action(words);
     return quiet ? [] : this.#lines;
   }
 
   get #here(): TestCluster {
-    if (this.#cluster === undefined) throw new Error("a transcript begins with: > cluster");
+    if (this.#cluster === undefined) throw new Error("a transcript must begin with: > cluster");
     return this.#cluster;
   }
 
   readonly #actions: Record<string, (words: readonly string[]) => void> = {
-    // cluster 1 2 3 [learner=4] [preVote=off] [inflight=2] [appends=2] [founded]: members that are not started yet;
-    // founded ones have the founding as entry 1, compacted away
+    // cluster 1 2 3 [learner=4] [preVote=off] [inflight=2] [appends=2] [bootstrapped]: creates members without starting them. With
+    // `bootstrapped`, entry 1 is the bootstrap and is already compacted.
     cluster: (words) => this.#create(words),
-    // log 1 1 1 2: the terms of the entries that are on a disk before the start; commit=2 and term=3 as options
+    // log 1 1 1 2 [commit=2] [term=3]: fills member 1's disk before it starts, with entries of the terms 1 1 2.
     log: (words) => this.#fillDisk(words),
-    // join 4: a member that knows no other, not started yet
+    // join 4: creates a member with an empty configuration, without starting it.
     join: (words) => each(words, (id) => void this.#here.join(config(id, this.#changes))),
     start: (words) => each(words, (id) => this.#start(id)),
-    // crash 1: power loss, nothing that is under way reaches the disk
+    // crash 1: power loss. No write in flight reaches the disk.
     crash: (words) => each(words, (id) => this.#here.member(id).crash({ writes: 0, applied: 0 })),
     tick: ([id, count = "1"]) => {
       for (let left = Number(count); left > 0; left -= 1) this.#here.step(BigInt(id ?? ""), { kind: "tick" });
     },
     campaign: (words) => each(words, (id) => this.#here.step(id, { kind: "campaign" })),
-    // propose 1 a b c: one turn
+    // propose 1 a b c: proposes the values in one iteration.
     propose: ([id, ...values]) => this.#propose(BigInt(id ?? ""), values),
     // change 1 addLearner 4
     change: ([id, op, member]) => this.#change(BigInt(id ?? ""), op as MembershipChange["op"], BigInt(member ?? "")),
     transfer: ([id, to]) => this.#here.step(BigInt(id ?? ""), { kind: "transfer", to: BigInt(to ?? "") }),
-    // snapshot 1>3 [newest|lost|late]: the oldest or newest snapshot on this way arrives, or is lost, or only taken for
-    // lost
+    // snapshot 1>3 [newest|lost|late]: delivers the oldest (or newest) snapshot on this link. `lost` drops it, and `late` reports it as
+    // lost but keeps it in flight.
     snapshot: ([link, fate]) => this.#snapshot(link ?? "", fate),
     read: ([id, count = "1"]) => {
       for (let left = Number(count); left > 0; left -= 1) {
@@ -76,11 +75,11 @@ class Player {
     unreachable: ([id, peer]) =>
       this.#here.step(BigInt(id ?? ""), { kind: "peerUnreachable", peer: BigInt(peer ?? "") }),
     leaderUnreachable: (words) => each(words, (id) => this.#here.step(id, { kind: "leaderUnreachable" })),
-    // write 1: the oldest write is durable; apply 1: the state machine is done
+    // write 1: makes the oldest write durable. apply 1: completes the pending apply.
     write: (words) => each(words, (id) => this.#expect(this.#here.completeWrite(id), "nothing to write")),
     apply: (words) => each(words, (id) => this.#expect(this.#here.completeApply(id), "nothing to apply")),
-    // deliver [1>2] [kind]: all messages that are on the way now, or those of a link, or of a kind; drop, duplicate
-    // alike
+    // deliver [1>2] [kind]: delivers the messages in flight, optionally only those of one link or kind. `drop` and `duplicate` take the
+    // same filters.
     deliver: (words) => {
       for (const message of this.#pick(words)) this.#here.deliver(message);
     },
@@ -95,14 +94,14 @@ class Player {
     heal: () => this.#here.cuts.clear(),
     freeze: (words) => each(words, (id) => this.#frozenDisks.add(id)),
     thaw: (words) => each(words, (id) => this.#frozenDisks.delete(id)),
-    // members: the configuration that each of them knows, and whether it may stop
+    // members: prints each member's configuration, and whether its removal is complete.
     members: () => {
       for (const { id, core } of this.#here.running) {
-        const ending = core?.removed === true ? ", may go" : "";
-        this.#lines.push(`${id} knows ${core === undefined ? "" : describeMembership(core.membership)}${ending}`);
+        const ending = core?.removed === true ? ", removed" : "";
+        this.#lines.push(`${id} has ${core === undefined ? "" : describeMembership(core.membership)}${ending}`);
       }
     },
-    // settle: everything but time runs until nothing moves
+    // settle: runs the cluster until it is idle, without ticks.
     settle: () => this.#here.settle({ frozenDisks: this.#frozenDisks }),
     status: () => this.#lines.push(...[...this.#here.members.values()].map(describeMember)),
     disk: (words) => each(words, (id) => this.#lines.push(describeEntries(this.#here.member(id).disk.entries))),
@@ -124,7 +123,7 @@ class Player {
     this.#cluster = new TestCluster(configs, { voters: ids, learners }, [
       { onEffects: (member, effects) => void this.#lines.push(...describeEffects(member, effects)) },
     ]);
-    if (words.includes("founded")) for (const member of this.#cluster.members.values()) member.found();
+    if (words.includes("bootstrapped")) for (const member of this.#cluster.members.values()) member.found();
   }
 
   #change(id: MemberId, op: MembershipChange["op"], member: MemberId): void {
@@ -155,7 +154,7 @@ class Player {
   }
 
   #start(id: MemberId): void {
-    // Each member draws its timeouts from its own id, so a transcript can count on them.
+    // Each member's PRNG is seeded with its id, so a transcript can rely on the timeouts.
     this.#here.member(id).start(Number(id));
     this.#here.take(id);
   }

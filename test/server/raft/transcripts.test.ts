@@ -1,4 +1,4 @@
-/** Replays every transcript of this folder; `vitest -u` writes down what the members do now. */
+/** Replays every transcript in the transcripts folder. `vitest -u` updates their expected output. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
@@ -9,11 +9,11 @@ const folder = join(import.meta.dirname, "transcripts");
 describe("transcripts", () => {
   const files = readdirSync(folder).filter((name) => name.endsWith(".txt"));
 
-  it("are there", () => {
+  it("exist", () => {
     expect(files.length).toBeGreaterThan(10);
   });
 
-  it.each(files)("%s happens again as written", async (name) => {
+  it.each(files)("%s replays as recorded", async (name) => {
     const path = join(folder, name);
     await expect(replay(readFileSync(path, "utf8"))).toMatchFileSnapshot(path);
   });

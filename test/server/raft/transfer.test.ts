@@ -1,4 +1,4 @@
-/** Leadership handed over on purpose, one rule at a time: thesis 3.10. */
+/** Tests each rule of leadership transfer: thesis 3.10. */
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
 import type { Message, RaftEvent } from "../../../src/server/raft/types.js";
@@ -25,8 +25,8 @@ function orders(core: RaftCore): readonly Message[] {
   return (core.take()?.send ?? []).filter(({ kind }) => kind === "timeoutNow");
 }
 
-describe("a leader that hands over", () => {
-  it("tells a voter that has the whole log to campaign at once", () => {
+describe("a leadership transfer", () => {
+  it("sends timeoutNow immediately to a voter that has the whole log", () => {
     const core = leading(threeMembers());
     core.step(transfer(2n));
     expect(core).toMatchObject({ transferring: true, transferTarget: 2n, role: "leader" });
@@ -43,7 +43,7 @@ describe("a leader that hands over", () => {
     expect(orders(core)).toHaveLength(1);
   });
 
-  it("appends nothing meanwhile, for nobody", () => {
+  it("rejects all proposals while in progress, including forwarded ones", () => {
     const core = leading(threeMembers());
     core.step(transfer(3n));
     const refused = turn(core, propose, proposeChange("remove", 2n, 8));
@@ -58,14 +58,14 @@ describe("a leader that hands over", () => {
     expect(core.lastIndex).toBe(1);
   });
 
-  it("still answers reads", () => {
+  it("does not block reads", () => {
     const core = leading(threeMembers());
     core.step(transfer(3n));
     turn(core, { kind: "read", requestId: 5 });
     expect(turn(core, echo(2n, 1, 1)).reads).toEqual([{ requestId: 5, index: 1 }]);
   });
 
-  it("repeats the order with each heartbeat, since it may be lost", () => {
+  it("resends timeoutNow with each heartbeat, in case it was lost", () => {
     const core = leading(threeMembers());
     core.step(transfer(2n));
     orders(core);
@@ -73,7 +73,7 @@ describe("a leader that hands over", () => {
     expect(orders(core)).toHaveLength(1);
   });
 
-  it("gives up after an election timeout and goes on", () => {
+  it("is aborted after an election timeout, and the leader accepts proposals again", () => {
     const core = leading(threeMembers());
     core.step(transfer(3n));
     ticks(core, 9);
@@ -84,7 +84,7 @@ describe("a leader that hands over", () => {
     expect(turn(core, propose).rejected).toEqual([]);
   });
 
-  it("takes a new target instead of the old one, and the same target for nothing new", () => {
+  it("restarts with a full timeout when the target changes", () => {
     const core = leading(threeMembers());
     core.step(transfer(3n));
     ticks(core, 8);
@@ -96,7 +96,7 @@ describe("a leader that hands over", () => {
     expect(core.transferring).toBe(true);
   });
 
-  it("stops when the target is removed", () => {
+  it("is aborted when the target is removed", () => {
     const core = leading(threeMembers());
     core.step(durable(turn(core, proposeChange("remove", 3n))));
     core.step(transfer(3n));
@@ -104,27 +104,27 @@ describe("a leader that hands over", () => {
     expect(core.transferring).toBe(false);
   });
 
-  it("ends it with its leadership", () => {
+  it("ends when the leader steps down", () => {
     const core = leading(threeMembers());
     core.step(transfer(3n));
     core.step(from(3n, "vote", { term: 2, lastIndex: 9, lastTerm: 1, forced: true }));
     expect(core).toMatchObject({ transferring: false, role: "follower", term: 2 });
   });
 
-  it.each([1n, 4n, 9n])("does not hand over to %s: itself, a learner, a stranger", (to) => {
+  it.each([1n, 4n, 9n])("is ignored for target %s (the leader itself, a learner or a non-member)", (to) => {
     const membership = { voters: [1n, 2n, 3n], learners: [4n] };
     const core = leading(new RaftCore(config(1n), restored([], { membership })));
     core.step(transfer(to));
     expect(core.transferring).toBe(false);
   });
 
-  it("is the only one who can", () => {
+  it("is ignored on a follower", () => {
     const core = threeMembers();
     core.step(transfer(2n));
     expect(core.transferring).toBe(false);
   });
 
-  it("knows who would be best: of those who are heard, the one with the longest log", () => {
+  it("suggests the active voter with the longest log as the target", () => {
     const core = leading(threeMembers());
     expect(core.transferCandidate).toBe(2n);
     turn(core, propose);
@@ -138,11 +138,11 @@ describe("a leader that hands over", () => {
   });
 });
 
-describe("a member that is told to campaign", () => {
+describe("a member that receives timeoutNow", () => {
   const order = from(2n, "timeoutNow", { term: 1 });
   const heard = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
 
-  it("does so in the next term, without a pre-vote, and its requests are forced", () => {
+  it("campaigns in the next term with forced vote requests and no pre-vote", () => {
     const core = threeMembers();
     core.step(durable(turn(core, heard)));
     const effects = turn(core, order);
@@ -153,7 +153,7 @@ describe("a member that is told to campaign", () => {
     ]);
   });
 
-  it("obeys its leader only, in the leader's term", () => {
+  it("campaigns only if the message is from its leader in the current term", () => {
     const core = threeMembers();
     core.step(heard);
     core.step(from(3n, "timeoutNow", { term: 1 }));
@@ -163,14 +163,14 @@ describe("a member that is told to campaign", () => {
     expect(core).toMatchObject({ role: "follower", leader: undefined, term: 5 });
   });
 
-  it("does not obey as a learner", () => {
+  it("does not campaign if it is a learner", () => {
     const core = new RaftCore(config(1n), restored([], { membership: { voters: [2n, 3n], learners: [1n] } }));
     core.step(heard);
     core.step(order);
     expect(core).toMatchObject({ role: "follower", term: 1 });
   });
 
-  it("obeys once, however often the order comes", () => {
+  it("campaigns once even if the message is duplicated", () => {
     const core = threeMembers();
     core.step(heard);
     core.step(order);
@@ -179,8 +179,8 @@ describe("a member that is told to campaign", () => {
   });
 });
 
-describe("thesis 4.2.3, a forced request", () => {
-  it("is heard by members that have a leader", () => {
+describe("thesis 4.2.3, a forced vote request", () => {
+  it("is processed by members that have an active leader", () => {
     const core = threeMembers();
     core.step(durable(turn(core, from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 }))));
     const request = { term: 2, lastIndex: 0, lastTerm: 0 };
@@ -190,7 +190,7 @@ describe("thesis 4.2.3, a forced request", () => {
     expect(messages(effects)).toMatchObject([{ kind: "voteReply", to: 3n, term: 2, granted: true }]);
   });
 
-  it("needs an up-to-date log like any other", () => {
+  it("still requires an up-to-date log", () => {
     const core = leading(threeMembers());
     const effects = turn(core, from(3n, "vote", { term: 2, lastIndex: 0, lastTerm: 0, forced: true }));
     expect(messages(effects)).toMatchObject([{ kind: "voteReply", term: 2, granted: false }]);
