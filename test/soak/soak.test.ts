@@ -1,6 +1,6 @@
 /**
- * An ordinary load on a cluster of three: no error, no election, no event lost, write-ahead logs that stay small, and memory that
- * stops growing. A quarter of a minute in CI; `npm run soak` takes an hour and prints a line a minute.
+ * Soak test: a cluster of three under a mixed load must have no errors, no elections and no lost events, its WALs must stay small, and its
+ * memory must stop growing. It runs for 15 seconds in CI; `npm run soak` runs for an hour and prints one line per minute.
  */
 import { describe, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
@@ -14,26 +14,26 @@ import { Workload } from "./workload.js";
 const minutes = isNightly ? 60 : 0.25;
 const perSecond = 300;
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
-/** How often the members are measured: once a minute, and a few times in a short run. */
+/** Sampling interval: one minute, or a fifth of a short run. */
 const lookMs = Math.min(60_000, (minutes * 60_000) / 5);
 const mebibyte = 2 ** 20;
-/** 64 MiB for the log and 256 MiB for the state: the sizes to which SQLite cuts them back. */
+/** 64 MiB for the log plus 256 MiB for the state, the sizes to which SQLite truncates their WALs. */
 const walBytesMax = 320 * mebibyte;
-/** A process that has run for less is still compiling, and filling its caches. */
+/** Warm-up time, during which a process is still JIT-compiling and filling its caches. */
 const settledMinutes = 15;
 
-/** `part`: 0 for the smallest, 0.5 for the median, 1 for the largest. */
+/** `part` is 0 for the minimum, 0.5 for the median and 1 for the maximum. */
 function quantile(numbers: readonly number[], part: number): number {
   return numbers.toSorted((a, b) => a - b)[Math.floor((numbers.length - 1) * part)] ?? 0;
 }
 
-/** A short run has other tests beside it, which may keep a leader from the processor for a while. */
+/** A short run shares the machine with other tests, which can starve the leader of CPU. */
 const flags = ["--snapshot-count=10000", ...(minutes < 1 ? ["--election-timeout=5000"] : [])];
 
 const inMebibytes = (bytes: readonly number[]): string => bytes.map((one) => Math.round(one / mebibyte)).join("/");
 
 describe("a cluster under a mixed load", { timeout: minutes * 60_000 + 120_000 }, () => {
-  it(`neither fails nor grows in ${minutes} minutes`, async () => {
+  it(`runs for ${minutes} minutes without errors or unbounded growth`, async () => {
     await using cluster = await Cluster.start({ program, size: 3, flags });
     await using observer = createClient({ endpoints: cluster.endpoints });
     await using workload = new Workload(cluster.endpoints, perSecond);

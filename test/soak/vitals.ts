@@ -1,11 +1,11 @@
-/** Measurements of the members at one moment: memory, files and term. */
+/** Measures a member's memory and disk usage. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Member } from "../support/member.js";
 
 export interface Vitals {
   readonly residentBytes: number;
-  /** All write-ahead logs together. */
+  /** Total size of all write-ahead logs. */
   readonly walBytes: number;
   readonly diskBytes: number;
 }

@@ -1,12 +1,10 @@
 /**
- * An ordinary load: reads, writes, transactions, leases, locks and watchers at a steady rate, and now and then a
- * compaction, a snapshot and a defragmentation. Every answer is checked as far as its caller can.
+ * A mixed workload of reads, writes, transactions, leases and watches at a steady rate, with occasional compactions. It records errors and
+ * latencies, and checks that each watcher receives exactly its events.
  */
 import { cmp, createClient, type EtcdClient, op } from "../../src/client/index.js";
 
-/**
- * Different keys that are written; the state stops growing when all exist. A prime, so that every kind of operation meets each.
- */
+/** Number of distinct keys; the state stops growing once all exist. It is prime, so that every kind of operation reaches every key. */
 const keyCount = 19_997;
 const watcherCount = 30;
 const callerCount = 32;
@@ -14,11 +12,11 @@ const valueBytes = [64, 256, 256, 1024, 4096];
 
 export interface WorkloadReport {
   operations: number;
-  /** Of each operation since the last look, in milliseconds. */
+  /** Latency of each operation since the last sample, in ms. */
   latenciesMs: number[];
-  /** What went wrong, each with its operation. */
+  /** Errors, each prefixed with its operation. */
   readonly errors: string[];
-  /** Events that all watchers together were given. */
+  /** Total events that all watchers received. */
   watched: number;
 }
 
@@ -29,12 +27,12 @@ export class Workload implements AsyncDisposable {
   private readonly callers: Promise<void>[] = [];
   private readonly watchers: Promise<void>[] = [];
   private readonly pauseMs: number;
-  /** By the watcher's number: the revisions of the writes that it has to be told of, in order. */
+  /** For each watcher, the revisions of the writes that it must receive. */
   private readonly expected = Array.from({ length: watcherCount }, () => [] as bigint[]);
   private readonly seen = Array.from({ length: watcherCount }, () => [] as bigint[]);
   private turn = 0;
 
-  /** `perSecond`: operations of all callers together, if the cluster keeps up. */
+  /** `perSecond` is the total operation rate of all callers, if the cluster keeps up. */
   constructor(endpoints: readonly string[], perSecond: number) {
     this.clients = endpoints.map((_, first) =>
       createClient({ endpoints: [...endpoints.slice(first), ...endpoints.slice(0, first)] }),
@@ -59,7 +57,7 @@ export class Workload implements AsyncDisposable {
     });
   }
 
-  /** Stops the callers, and returns what the watchers missed or got wrong. */
+  /** Stops the callers, and returns a message for each watcher that received the wrong events. */
   async finish(): Promise<readonly string[]> {
     this.ending.abort();
     await Promise.all(this.callers);
@@ -68,10 +66,12 @@ export class Workload implements AsyncDisposable {
     await Promise.all(this.clients.map((client) => client.close()));
     await Promise.all(this.watchers);
     return this.expected.flatMap((revisions, number) => {
-      // Callers note a revision when they are answered, which may be in another order than that of the writes.
+      // Callers record a revision when the response arrives, which may differ from the order of the writes.
       const due = revisions.toSorted((a, b) => Number(a - b)).join();
       const told = this.seen[number]?.join();
-      return told === due ? [] : [`watcher ${number} was told ${this.seen[number]?.length} of ${revisions.length}`];
+      return told === due
+        ? []
+        : [`watcher ${number} received ${this.seen[number]?.length} of ${revisions.length} events`];
     });
   }
 
@@ -147,7 +147,7 @@ export class Workload implements AsyncDisposable {
     this.expected[number]?.push(header.revision);
   }
 
-  /** Adds one to a counter, unless another caller was faster. */
+  /** Increments a counter with compare-and-swap. Does nothing if another caller wrote first. */
   private async count(client: EtcdClient, turn: number): Promise<void> {
     const key = `counter/${turn % 10}`;
     const now = await client.get(key);
@@ -155,7 +155,7 @@ export class Workload implements AsyncDisposable {
     await client.txn({ if: [guard], then: [op.put(key, String(Number(now?.value ?? "0") + 1))], else: [op.get(key)] });
   }
 
-  /** One in two is revoked; the other ones expire. */
+  /** Grants a lease with one key. Every second lease is revoked, and the others expire. */
   private async lease(client: EtcdClient, turn: number): Promise<void> {
     const lease = await client.leases.grant(5, { keepAlive: false });
     await client.put(`leased/${turn}`, "v", { lease });

@@ -1,4 +1,4 @@
-/** Active time: exact between ticks, and deaf to pauses. */
+/** Tests the active clock, which is exact between ticks and excludes process pauses. */
 import { expect, it } from "vitest";
 import { ActiveClock } from "../../../src/server/replica/leases.js";
 

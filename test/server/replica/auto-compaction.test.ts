@@ -1,4 +1,4 @@
-/** Automatic compaction: what is due when, by time and by number of revisions, and what outlives a restart. */
+/** Tests periodic and revision-based auto-compaction, and the revision history that survives restarts. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ import { silentLogger } from "../../../src/server/runtime/logger.js";
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 
-/** Asks every `stepMs`, and compacts when told to; the revision is the time. */
+/** Polls every `stepMs` and compacts when a compaction is due. The revision equals the current time. */
 function run(compaction: AutoCompaction, times: { from: number; to: number; stepMs: number }): [number, number][] {
   const runs: [number, number][] = [];
   for (let nowMs = times.from; nowMs <= times.to; nowMs += times.stepMs) {
@@ -33,7 +33,7 @@ describe("automatic compaction", () => {
     expect(createAutoCompaction({ kind: "off" }, 0).due(1e9, 1000)).toBeUndefined();
   });
 
-  it("compacts periodically to the revision of one retention ago, first after a whole one", () => {
+  it("compacts periodically to the revision of one retention period ago, starting after the first full period", () => {
     const compaction = createAutoCompaction({ kind: "periodic", retentionMs: 2000 }, 0);
     const runs = run(compaction, { from: 0, to: 8000, stepMs: 100 });
     expect(runs).toEqual([2000, 4000, 6000, 8000].map((atMs) => [atMs, atMs - 2000]));
@@ -46,7 +46,7 @@ describe("automatic compaction", () => {
     expect(compaction.samples).toHaveLength(51);
   });
 
-  it("tries again a tenth of an interval later when a compaction has failed", () => {
+  it("retries a failed compaction after a tenth of the interval", () => {
     const compaction = createAutoCompaction({ kind: "periodic", retentionMs: hourMs }, 0);
     const asked: number[] = [];
     for (let nowMs = 0; nowMs <= 72 * minuteMs; nowMs += minuteMs) {
@@ -55,7 +55,7 @@ describe("automatic compaction", () => {
     expect(asked).toEqual([60, 66, 72]);
   });
 
-  it("skips a periodic run when nothing was written since the last", () => {
+  it("skips a periodic run when nothing was written since the previous run", () => {
     const compaction = createAutoCompaction({ kind: "periodic", retentionMs: 2000 }, 0);
     const targets: number[] = [];
     for (let nowMs = 0; nowMs <= 10_000; nowMs += 200) {
@@ -67,7 +67,7 @@ describe("automatic compaction", () => {
     expect(targets).toEqual([42]);
   });
 
-  it("keeps so many revisions, every five minutes, when there are more", () => {
+  it("compacts all but the configured number of revisions every five minutes", () => {
     const compaction = createAutoCompaction({ kind: "revision", retentionRevisions: 100 }, 0);
     expect(compaction.due(4 * minuteMs, 500)).toBeUndefined();
     expect(compaction.due(5 * minuteMs, 90)).toBeUndefined();
@@ -80,7 +80,7 @@ describe("automatic compaction", () => {
   });
 });
 
-describe("the compactor of a member", () => {
+describe("AutoCompactor", () => {
   let dir: string;
   let nowMs: number;
   let wallMs: number;
@@ -118,14 +118,14 @@ describe("the compactor of a member", () => {
   async function live(member: AutoCompactor, minutes: number): Promise<void> {
     for (let minute = 0; minute < minutes; minute += 1) {
       member.tick(nowMs);
-      // What it proposed comes to something before the next minute.
+      // Let the proposal settle before the next minute.
       await new Promise(setImmediate);
       nowMs += minuteMs;
       wallMs += minuteMs;
     }
   }
 
-  it("compacts nothing while it follows, and goes on from its own samples when it leads", async () => {
+  it("does not compact as a follower, and uses its own samples once it becomes leader", async () => {
     role = "follower";
     const member = compactor();
     await live(member, 200);
@@ -135,7 +135,7 @@ describe("the compactor of a member", () => {
     expect(compactions).toHaveLength(1);
   });
 
-  it("takes a store that is compacted further for a success, and tries again after any other failure", async () => {
+  it("treats an already-compacted error as success, and retries after any other failure", async () => {
     const member = compactor();
     failure = new WireError(status.Timeout);
     await live(member, 185);
@@ -149,20 +149,20 @@ describe("the compactor of a member", () => {
     expect(compactions).toHaveLength(1);
   });
 
-  it("remembers over restarts how old each revision is", async () => {
+  it("persists the age of revisions across restarts", async () => {
     for (let life = 0; life < 4; life += 1) {
       const history = new RevisionHistoryFile(dir, silentLogger);
       await live(compactor(history), 60);
       await history.settled();
-      // The next process begins to count anew, ten minutes later.
+      // The next process starts ten minutes later, with a new monotonic clock.
       nowMs = 5;
       wallMs += 10 * minuteMs;
     }
-    // The third life sees the first revision grow old enough, and the fourth looks as soon as it begins.
+    // The first revision becomes old enough during the third boot, and the fourth boot checks as soon as it starts.
     expect(compactions).toEqual([1000n, 1030n]);
   });
 
-  it("begins anew when what it remembers cannot be read or cannot be true", () => {
+  it("discards a history file that is unreadable, and samples that are impossible", () => {
     const clock = { monotonicMs: () => 7, wallMs: () => 1000 };
     const history = new RevisionHistoryFile(dir, silentLogger);
     expect(history.read(clock, 100)).toEqual([]);
@@ -173,7 +173,7 @@ describe("the compactor of a member", () => {
     expect(history.read(clock, 100)).toEqual([{ atMs: -93, revision: 50 }]);
   });
 
-  it("writes no more than a thousand samples, the oldest and the newest among them", async () => {
+  it("writes at most a thousand samples, including the oldest and the newest", async () => {
     const history = new RevisionHistoryFile(dir, silentLogger);
     const samples = Array.from({ length: 5000 }, (_, at) => ({ atMs: at, revision: at }));
     history.write({ monotonicMs: () => 0, wallMs: () => 0 }, samples);

@@ -1,6 +1,6 @@
 /**
- * A cluster in memory: real cores, logs, states and replicas, plugged together as in production, with a clock that the
- * test turns, messages that are delivered in order, and members that can be cut off, stopped and started again.
+ * An in-memory cluster of real cores, logs, states and replicas, wired together as in production. The test advances the clock, messages are
+ * delivered in order, and members can be partitioned, killed and restarted.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -31,7 +31,7 @@ const electionMs = 1000;
 const heartbeatMs = 100;
 const chunkBytes = 16_384;
 
-/** What a test changes about all members. */
+/** Options that apply to all members. */
 export type WorldOptions = Partial<
   Pick<
     MemberWorld,
@@ -43,21 +43,21 @@ export type WorldOptions = Partial<
     | "scrubIntervalMs"
   >
 > & {
-  /** Whether a member that stops refuses connections, as a process that ended on a host that lives. */
+  /** Whether a killed member refuses connections, like an exited process on a running host. */
   readonly refuses?: boolean;
-  /** Limits of the cores; those of production if not given. */
+  /** Limits of the Raft cores. Defaults to the production limits. */
   readonly raft?: RaftLimits;
   /** Entries between two marks of the rolling hash. */
   readonly markIntervalEntries?: number;
 };
 
-/** A member from one start to its end. */
+/** One run of a member, from start to stop. */
 export interface Life extends AssembledMember {
   readonly id: bigint;
   readonly core: RaftCore;
   readonly stores: Stores;
   readonly startedMs: number;
-  /** The members that it has links to. */
+  /** The peers that this member has links to. */
   linked: readonly PeerAddress[];
   removed: boolean;
   alive: boolean;
@@ -71,26 +71,26 @@ interface Timer {
 export class ClusterWorld {
   nowMs = 1000;
   readonly fatal: unknown[] = [];
-  /** Every message that was delivered, for tests that look at the traffic. */
+  /** Every delivered message, for tests that inspect the traffic. */
   readonly delivered: Message[] = [];
-  /** Decides which messages are lost. */
+  /** Returns true for messages that should be lost. */
   drops: (message: Message) => boolean = () => false;
-  /** A member whose transport says that it is connected to no other. */
+  /** A member whose transport reports no connected peers. */
   claimsUnconnected: bigint | undefined;
-  /** A member that tells other hashes than it has: of what it applied, or of what it has stored. */
+  /** Members that report wrong hashes: of the applied entries (marks), or of the stored keys (HashKV). */
   spoilMarks: bigint | undefined;
   spoilHashes: bigint | undefined;
-  /** A member whose disk answers nothing, and one whose state does not. */
+  /** Members whose log writes, or whose state machine calls, hang. */
   hangingDisk: bigint | undefined;
   hangingState: bigint | undefined;
   snapshotsSent = 0;
   snapshotsTried = 0;
-  /** Snapshots arrive, but for their end, and wait for this. */
+  /** A snapshot transfer waits for this promise after its last chunk, before it finishes. */
   snapshotGate: Promise<void> = Promise.resolve();
-  /** So many snapshots break off half-way, or arrive damaged. */
+  /** Number of upcoming snapshot transfers that break midway, or that are corrupted. */
   breakSnapshots = 0;
   damageSnapshots = 0;
-  /** Made for the first member: many a world is replaced before it has one. */
+  /** Created when the first member starts, because many tests replace the cluster before starting any. */
   private directory: string | undefined;
   private readonly options: WorldOptions;
   private readonly lives = new Map<bigint, Life>();
@@ -102,7 +102,7 @@ export class ClusterWorld {
     this.options = options;
   }
 
-  /** Starts `count` founders, ids 1, 2, …, named n1, n2, … */
+  /** Bootstraps a cluster of `count` members with ids 1, 2, … and names n1, n2, … */
   found(count: number): void {
     const ids = Array.from({ length: count }, (_, n) => BigInt(n + 1));
     const founders = ids.map((id) => ({ id, name: `n${id}`, peerUrls: [urlOf(id)], clientUrls: [], learner: false }));
@@ -117,7 +117,7 @@ export class ClusterWorld {
     else work();
   }
 
-  /** Starts a member that was added, from nothing. */
+  /** Starts a newly added member with an empty data directory. */
   join(id: bigint): Life {
     const membership = { voters: [], learners: [] };
     const firstPeers = [...this.lives.keys()].map((other) => ({ id: other, peerUrls: [urlOf(other)] }));
@@ -138,7 +138,7 @@ export class ClusterWorld {
       ...(this.options.raft === undefined ? {} : { limits: this.options.raft }),
     });
     stores.log.releaseEntries();
-    // The parts below ask for the life that they belong to when they are called.
+    // The components below read `life` lazily, after it has been assigned.
     let life: Life | undefined;
     const isAlive = (): boolean => life?.alive ?? true;
     const clock = this.clockOf(isAlive);
@@ -182,7 +182,7 @@ export class ClusterWorld {
     return life;
   }
 
-  /** Ends a member like kill -9: nothing of it runs any more. */
+  /** Stops a member like `kill -9`: none of its callbacks run afterwards. */
   kill(id: bigint): void {
     const life = this.life(id);
     life.alive = false;
@@ -200,7 +200,7 @@ export class ClusterWorld {
     return this.start(id);
   }
 
-  /** Nothing passes between this member and all others, until `heal`. */
+  /** Partitions this member from all others until `heal` is called. */
   isolate(id: bigint): void {
     for (const other of this.lives.keys()) if (other !== id) this.cut.add(linkName(id, other));
   }
@@ -227,9 +227,9 @@ export class ClusterWorld {
     return [...this.lives.values()].filter(({ alive }) => alive);
   }
 
-  /** The leader that all running members agree on, once there is one. */
+  /** Waits until all running members agree on a leader, and returns it. */
   async leader(): Promise<Life> {
-    await this.until(() => this.agreedLeader() !== undefined, "a leader that everybody knows");
+    await this.until(() => this.agreedLeader() !== undefined, "all members agree on a leader");
     return this.agreedLeader() as Life;
   }
 
@@ -238,32 +238,32 @@ export class ClusterWorld {
     return this.running().find(({ id }) => id !== leader.id) as Life;
   }
 
-  /** Lets so much time pass. */
+  /** Runs the cluster for the given simulated time. */
   async run(durationMs: number): Promise<void> {
     for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; ) await this.step();
   }
 
-  /** The whole machine stood still for so long: the clock has moved and nothing has run. */
+  /** Simulates a pause of the whole machine: the clock advances but nothing runs. */
   jump(durationMs: number): void {
     this.nowMs += durationMs;
   }
 
   async until(condition: () => boolean, what: string, withinMs = 60_000): Promise<void> {
     for (const endMs = this.nowMs + withinMs; !condition(); ) {
-      if (this.nowMs >= endMs) throw new Error(`not within ${withinMs} ms: ${what}`);
+      if (this.nowMs >= endMs) throw new Error(`timed out after ${withinMs} ms waiting for: ${what}`);
       if (this.fatal.length > 0) throw this.fatal[0];
       await this.step();
     }
   }
 
-  /** Lets time pass until the promise settles. */
+  /** Runs the cluster until the promise settles. */
   async settle<T>(promise: Promise<T>, withinMs = 60_000): Promise<T> {
     let settled = false;
     promise.then(
       () => (settled = true),
       () => (settled = true),
     );
-    await this.until(() => settled, "an answer", withinMs);
+    await this.until(() => settled, "the promise settles", withinMs);
     return promise;
   }
 
@@ -272,7 +272,7 @@ export class ClusterWorld {
     return revision;
   }
 
-  /** A member's local keys with their values. */
+  /** Returns a member's local keys with their values. */
   keys(id: bigint): string[] {
     const all = RangeRequest.fromPartial({ key: new Uint8Array(1), rangeEnd: new Uint8Array(1) });
     const decoder = new TextDecoder();
@@ -291,7 +291,7 @@ export class ClusterWorld {
     if (this.directory !== undefined) rmSync(this.directory, { recursive: true, force: true });
   }
 
-  /** For what a test puts beside the members. */
+  /** The simulated clock, for components that a test runs alongside the members. */
   get clock(): Clock {
     return this.clockOf(() => true);
   }
@@ -308,7 +308,7 @@ export class ClusterWorld {
     return agreed ? leader : undefined;
   }
 
-  /** One step of time: what is due, and everything that follows from it at once. */
+  /** Advances the clock by one step, and runs the due timers and all work that they trigger. */
   private async step(): Promise<void> {
     this.nowMs += stepMs;
     const due = this.timers.filter(({ atMs }) => atMs <= this.nowMs).toSorted((a, b) => a.atMs - b.atMs);
@@ -316,7 +316,7 @@ export class ClusterWorld {
     for (const { callback } of due) this.queue.push(callback);
     for (let turns = 0; turns < 50; turns += 1) {
       for (const work of this.queue.splice(0)) work();
-      // Promises, and files of snapshots on their way.
+      // Let promises and snapshot file I/O make progress.
       await new Promise(setImmediate);
       if (this.queue.length === 0) return;
     }
@@ -387,7 +387,7 @@ export class ClusterWorld {
         const chunk = buffer.subarray(0, await snapshot.content.read(buffer));
         if (this.damageSnapshots > 0) chunk.fill(0, 100);
         await sink.write(chunk);
-        if (this.breakSnapshots > 0) throw new Error("the stream broke");
+        if (this.breakSnapshots > 0) throw new Error("the snapshot stream broke");
       }
     } catch (error) {
       this.breakSnapshots -= 1;
@@ -415,7 +415,7 @@ export class ClusterWorld {
   }
 }
 
-/** A member with data ignores what it is told to begin with. */
+/** Placeholder bootstrap options for a restart. A member with existing data ignores them. */
 function restarts(memberId: bigint): Bootstrap {
   return { kind: "join", identity: { clusterId, memberId }, membership: { voters: [], learners: [] } };
 }
@@ -428,7 +428,7 @@ export function putOf(key: string, value = "v"): CommandBody {
   return { $case: "put", value: PutRequest.fromPartial({ key: text.encode(key), value: text.encode(value) }) };
 }
 
-/** A call whose caller never goes away. */
+/** Returns call options with a signal that is never aborted. */
 export function patient(): { readonly signal: AbortSignal } {
   return { signal: new AbortController().signal };
 }

@@ -1,4 +1,4 @@
-/** Three replicas together: who leads, what is acknowledged, and what a client of any member sees of it. */
+/** Tests three replicas together: elections, acknowledged writes, and what a client of any member observes. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import type { Message } from "../../../src/server/raft/types.js";
@@ -20,7 +20,7 @@ function three(options: ConstructorParameters<typeof ClusterWorld>[0] = {}): Clu
 }
 
 describe("three replicas", () => {
-  it("elect one leader and apply the same writes, whoever is asked", async () => {
+  it("elect one leader and apply the same writes, whichever member receives them", async () => {
     three();
     const leader = await world.leader();
     expect(await world.put(1n, "a")).toBe(2);
@@ -31,7 +31,7 @@ describe("three replicas", () => {
     expect(world.running().filter(({ core }) => core.role === "leader")).toEqual([leader]);
   });
 
-  it("show an acknowledged write to a linearizable read at any member", async () => {
+  it("return an acknowledged write to a linearizable read on any member", async () => {
     three();
     const leader = await world.leader();
     for (const { id } of world.running()) {
@@ -41,16 +41,16 @@ describe("three replicas", () => {
     }
   });
 
-  it("answer writes that came before there was a leader", async () => {
+  it("complete writes that arrived before there was a leader", async () => {
     three();
     const writes = [1n, 2n, 3n].map((id) => world.replica(id).propose<"put">(putOf(`k${id}`)));
     await world.leader();
-    // At once, and not at the next tick.
+    // The writes complete immediately, without waiting for the next tick.
     const outcomes = await world.settle(Promise.all(writes), 50);
     expect(outcomes.map(({ revision }) => revision).toSorted((a, b) => a - b)).toEqual([2, 3, 4]);
   });
 
-  it("keep every acknowledged write when the leader is killed, and write on with the next one", async () => {
+  it("keep every acknowledged write when the leader is killed, and accept writes under the next leader", async () => {
     three();
     const first = await world.leader();
     for (let n = 0; n < 20; n += 1) await world.put(first.id, `k${n}`);
@@ -63,13 +63,13 @@ describe("three replicas", () => {
     await world.until(() => world.keys(first.id).length === 21, "the restarted member has caught up");
   });
 
-  it("apply a write once that is given up by one leader and taken by the next", async () => {
+  it("apply a write once if it is proposed between two leaders", async () => {
     three();
     const leader = await world.leader();
     await world.put(leader.id, "before");
     world.isolate(leader.id);
     const follower = world.running().find(({ id }) => id !== leader.id);
-    await world.until(() => follower?.core.leader !== leader.id, "the others forget the leader");
+    await world.until(() => follower?.core.leader !== leader.id, "the follower drops its leader");
     const write = world.replica(follower?.id ?? 0n).propose<"put">(putOf("once", "x"));
     expect((await world.settle(write)).revision).toBe(3);
     world.heal();
@@ -89,15 +89,18 @@ describe("a burst of large writes", () => {
 
   const eachOnce = Array.from({ length: 20 }, (_, n) => n + 2);
 
-  it.each(["leader", "follower"] as const)("at a %s is not refused, and moves on without ticks", async (role) => {
-    three({ raft });
-    await world.put(1n, "before");
-    const revisions = await world.settle(burst(await world[role]()), 90);
-    expect(revisions).toEqual(eachOnce.map((revision) => revision + 1));
-    expect(world.delivered.filter(({ kind }) => kind === "proposeRejected")).toEqual([]);
-  });
+  it.each(["leader", "follower"] as const)(
+    "on a %s is not rejected, and makes progress without ticks",
+    async (role) => {
+      three({ raft });
+      await world.put(1n, "before");
+      const revisions = await world.settle(burst(await world[role]()), 90);
+      expect(revisions).toEqual(eachOnce.map((revision) => revision + 1));
+      expect(world.delivered.filter(({ kind }) => kind === "proposeRejected")).toEqual([]);
+    },
+  );
 
-  it("is applied once when the leader dies in the middle", async () => {
+  it("is applied exactly once when the leader dies midway", async () => {
     three({ raft, refuses: true });
     const leader = await world.leader();
     const follower = await world.follower();
@@ -114,7 +117,7 @@ describe("a burst of large writes", () => {
 describe("a follower that cannot apply", () => {
   const lagBytesMax = 20_000;
 
-  it("holds no more of the log than its limit, disturbs nobody, and catches up afterwards", async () => {
+  it("keeps its log within the lag limit, does not disrupt the cluster, and catches up afterwards", async () => {
     three({ raft: { ...limits, messageBytesMax: 4096, followerLagBytesMax: lagBytesMax } });
     const leader = await world.leader();
     const follower = await world.follower();
@@ -127,7 +130,7 @@ describe("a follower that cannot apply", () => {
     world.delivered.length = 0;
     await world.run(10_000);
     expect(core.logBytes).toBeLessThan(lagBytesMax + 4096);
-    // One probe a heartbeat, and what answers it.
+    // One probe per heartbeat, plus the append that follows each reply.
     expect(world.delivered.filter(isFor).length).toBeLessThan(2 * 100 + 10);
     expect([leader.core.role, leader.core.term]).toEqual(["leader", term]);
     world.hangingState = undefined;
@@ -138,13 +141,13 @@ describe("a follower that cannot apply", () => {
 });
 
 describe("a member without a quorum", () => {
-  it("answers each call as the table of leader loss says, after the request timeout", async () => {
+  it("fails each kind of call with its own error, after the request timeout unless it is a membership change", async () => {
     three();
     const leader = await world.leader();
     const survivor = await world.follower();
     for (const { id } of world.running()) if (id !== survivor.id) world.kill(id);
     const killedMs = world.nowMs;
-    await world.until(() => survivor.core.leader === undefined, "the survivor notices");
+    await world.until(() => survivor.core.leader === undefined, "the survivor has no leader");
     const startedMs = world.nowMs;
     // Two election timeouts and a heartbeat.
     expect(startedMs - killedMs).toBeLessThanOrEqual(2100);
@@ -165,13 +168,13 @@ describe("a member without a quorum", () => {
     expect(leader.alive).toBe(false);
   });
 
-  it("sends a write again that went to a leader which was dead already, and applies it once", async () => {
+  it("resends a write that was forwarded to a dead leader, and applies it once", async () => {
     three();
     const leader = await world.leader();
     const follower = await world.follower();
     world.kill(leader.id);
     await world.run(500);
-    // It still takes the dead member for the leader.
+    // The follower still considers the dead member its leader.
     expect(follower.core.leader).toBe(leader.id);
     const startedMs = world.nowMs;
     const { revision } = await world.settle(follower.replica.propose(putOf("again")));
@@ -181,7 +184,7 @@ describe("a member without a quorum", () => {
     expect(follower.replica.state.revision()).toBe(2);
   });
 
-  it("sends a write again as soon as its transport says that it never left", async () => {
+  it("resends a write as soon as the transport reports it as unsent", async () => {
     three();
     await world.leader();
     const follower = await world.follower();
@@ -195,13 +198,13 @@ describe("a member without a quorum", () => {
     const startedMs = world.nowMs;
     const { revision } = await world.settle(follower.replica.propose(putOf("late")));
     expect([revision, lost]).toEqual([2, 3]);
-    // Three heartbeats, and not the request timeout.
+    // This takes three heartbeats, not the request timeout.
     expect(world.nowMs - startedMs).toBeLessThan(1000);
     await world.settle(follower.replica.linearizableRead());
     expect(follower.replica.state.revision()).toBe(2);
   });
 
-  it("names the lost connection for a write that never left until its time was up", async () => {
+  it("reports a lost connection for a write that could not be sent before its timeout", async () => {
     three();
     await world.leader();
     const follower = await world.follower();
@@ -215,20 +218,20 @@ describe("a member without a quorum", () => {
     );
   });
 
-  it("names the lost connection for a write that was under way when its link broke", async () => {
+  it("reports a lost connection for a write that was in flight when the link broke", async () => {
     three();
     await world.leader();
     const follower = await world.follower();
     world.drops = ({ kind }) => kind === "proposeForward";
     const write = world.settle(follower.replica.propose(putOf("lost")));
-    // The messages pass, so that there is no election; only what the transport says changes.
+    // Messages are still delivered, so there is no election. Only the transport's reported state changes.
     world.claimsUnconnected = follower.id;
     await expect(write).rejects.toMatchObject(status.TimeoutDueToConnectionLost);
   });
 });
 
-describe("a leader whose disk hangs", () => {
-  it("hands over, and writes go on at the next one", async () => {
+describe("a stalled leader", () => {
+  it("transfers leadership when its disk hangs, and writes continue on the new leader", async () => {
     three();
     const first = await world.leader();
     await world.put(first.id, "before");
@@ -247,7 +250,7 @@ describe("a leader whose disk hangs", () => {
     await world.until(() => world.keys(first.id).includes("after=v"), "the old leader catches up");
   });
 
-  it("goes over from a leader that cannot apply any more", async () => {
+  it("transfers leadership when its state machine hangs", async () => {
     three();
     const first = await world.leader();
     await world.put(first.id, "before");
@@ -262,7 +265,7 @@ describe("a leader whose disk hangs", () => {
     await world.until(() => world.keys(first.id).includes("after=v"), "the old leader catches up");
   });
 
-  it("stays with a leader that has nothing to apply", async () => {
+  it("is not suspected when it simply has nothing to apply", async () => {
     three();
     const first = await world.leader();
     await world.run(5000);

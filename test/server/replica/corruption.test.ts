@@ -1,4 +1,4 @@
-/** One of three members has wrong data on its disk: it is found and named, the others go on, and it is replaced. */
+/** Tests that a member with corrupt data is detected, identified and replaced while the other two members keep running. */
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction, AlarmType } from "../../../proto/gen/etcd/rpc.js";
@@ -17,12 +17,12 @@ async function cluster(options: ConstructorParameters<typeof ClusterWorld>[0]): 
   world.found(3);
   const leader = await world.leader();
   for (const key of ["a", "b", "c"]) await world.put(leader.id, key, "right");
-  // Links have to hold for a while before members may change.
+  // Peers must have been connected for a while before a membership change is allowed.
   await world.run(5000);
   return leader;
 }
 
-/** Changes a stored value and all its checksums, so that only a comparison between members can show it. */
+/** Changes stored values and updates their checksums, so that only a comparison between members can detect the change. */
 function forge(path: string): void {
   inFile(path, (database) => {
     const rows = database.prepare("SELECT id, prev, del, kv FROM rev").safeIntegers().all() as {
@@ -56,8 +56,8 @@ async function replace(leader: Life, broken: bigint): Promise<Life> {
   return fresh;
 }
 
-describe("a member whose data is wrong although every checksum fits", () => {
-  it("gets the CORRUPT alarm, which stops writes; after its replacement and a disarm they go on", async () => {
+describe("a member with wrong data but valid checksums", () => {
+  it("gets the CORRUPT alarm, which blocks writes until the member is replaced and the alarm is disarmed", async () => {
     const leader = await cluster({ corruptCheckIntervalMs: 5000 });
     const broken = (await world.follower()).id;
     forge(world.stateFileOf(broken));
@@ -77,7 +77,7 @@ describe("a member whose data is wrong although every checksum fits", () => {
     expect(world.fatal).toEqual([]);
   });
 
-  it("is found at the next compaction, if that is looked at", async () => {
+  it("is detected at the next compaction if the compact hash check is enabled", async () => {
     const leader = await cluster({ compactHashCheckIntervalMs: 60_000 });
     await world.run(60_000);
     const broken = (await world.follower()).id;
@@ -89,7 +89,7 @@ describe("a member whose data is wrong although every checksum fits", () => {
     expect(leader.replica.state.alarms()).toEqual([{ memberId: broken, type: "CORRUPT" }]);
   });
 
-  it("does not serve, if it is compared before; the others do", async () => {
+  it("fails the initial corruption check, while the other members pass it", async () => {
     const leader = await cluster({});
     const broken = await world.follower();
     await world.settle(broken.replica.checkInitially());
@@ -103,7 +103,7 @@ describe("a member whose data is wrong although every checksum fits", () => {
 });
 
 describe("the scrubber", () => {
-  it("finds a damaged value that nobody reads, and the member ends; the others go on, and it is replaced", async () => {
+  it("stops a member with a damaged value that is never read; the others continue, and the member can be replaced", async () => {
     const leader = await cluster({ scrubIntervalMs: 20_000 });
     await world.run(60_000);
     expect(world.fatal).toEqual([]);
@@ -123,7 +123,7 @@ describe("the scrubber", () => {
     world.fatal.splice(0);
   });
 
-  it("is off if its interval is 0", async () => {
+  it("is disabled if its interval is 0", async () => {
     await cluster({ scrubIntervalMs: 0 });
     const quiet = (await world.follower()).id;
     inFile(world.stateFileOf(quiet), (database) => database.exec("UPDATE rev SET crc = crc + 1 WHERE id >> 20 = 3"));

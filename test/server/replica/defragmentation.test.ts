@@ -1,4 +1,4 @@
-/** Defragmentation while the member goes on: what the new file holds, when applying is paused, and how it fails. */
+/** Tests online defragmentation: the contents of the new file, when applying is paused, and the failure cases. */
 import { readdirSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../../proto/status.js";
@@ -15,7 +15,7 @@ import { apply, close, modes, newDirectory, openDurable, puts } from "../workers
 let directory: ReturnType<typeof newDirectory>;
 let fatal: unknown[];
 let open: Durable | undefined;
-/** What was applied, as a core's log would still hold it. */
+/** The applied entries, as the Raft log would still contain them. */
 let log: Entry[];
 let firstIndex: number;
 let pauses: number;
@@ -36,7 +36,7 @@ async function start(mode: (typeof modes)[number]): Promise<Durable> {
   return open;
 }
 
-/** Puts so many further keys. */
+/** Puts `count` more keys. */
 async function write(durable: Durable, count: number): Promise<void> {
   const entries = puts(log.length + 2, count);
   await apply(durable, entries);
@@ -70,7 +70,7 @@ function rewriter(durable: Durable, more: Partial<DefragmentationOptions> = {}):
   });
 }
 
-/** The runner, with something that happens once the copy is written and before that is reported. */
+/** Wraps the state runner so that `happens` runs after the copy is written but before its completion is reported. */
 function meanwhile({ state }: Durable, happens: () => Promise<void>): StateRunner {
   return new Proxy(state, {
     get: (target, name) => {
@@ -90,7 +90,7 @@ function meanwhile({ state }: Durable, happens: () => Promise<void>): StateRunne
 }
 
 describe.each(modes)("defragmentation of a state %s", (mode) => {
-  it("brings what was applied during the copy into the new file", async () => {
+  it("includes entries applied during the copy in the new file", async () => {
     const durable = await start(mode);
     await write(durable, 10);
     const defragmentation = rewriter(durable, { state: meanwhile(durable, () => write(durable, 2500)) });
@@ -104,7 +104,7 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("keeps the log that the copy still needs, and no longer than that", async () => {
+  it("pins the log entries that the copy needs, and releases them afterwards", async () => {
     const durable = await start(mode);
     await write(durable, 10);
     const pinned: (number | undefined)[] = [];
@@ -117,14 +117,14 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
     expect([...pinned, defragmentation.pinned()]).toEqual([11, undefined]);
   });
 
-  it("gives up, and says why, when the log does not reach back to the copy any more", async () => {
+  it("fails with an explanation when the log entries that the copy needs are compacted", async () => {
     const durable = await start(mode);
     await write(durable, 10);
     const state = meanwhile(durable, async () => {
       await write(durable, 100);
       firstIndex = 50;
     });
-    const message = expect.stringContaining("try again when less is written") as string;
+    const message = expect.stringContaining("retry under a lower write load") as string;
     await expect(rewriter(durable, { state }).run()).rejects.toMatchObject({ code: Code.UNAVAILABLE, message });
     expect(durable.state.file).toBe("state-1.db");
     expect(readdirSync(directory.dir)).not.toContain("state-2.db");
@@ -133,7 +133,7 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
     expect(durable.state.file).toBe("state-2.db");
   });
 
-  it("deletes a copy that there is no room for", async () => {
+  it("deletes the copy when it runs out of disk space", async () => {
     const durable = await start(mode);
     await write(durable, 10);
     const state = meanwhile(durable, () => write(durable, 10));
@@ -150,12 +150,12 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
 });
 
 describe("defragmentation", () => {
-  it("lets applying go on when the copy cannot catch up within a short pause, and tries again", async () => {
+  it("resumes applying and retries when the copy cannot catch up within a short pause", async () => {
     const durable = await start("inline");
     await write(durable, 10);
     let nowMs = 0;
     const slow: StateRunner["applyToCopy"] = (step, done) => {
-      // The first pause finds a disk that takes its time.
+      // The disk is slow during the first pause.
       if (step.pace === "paused" && pauses === 1) nowMs += 30;
       durable.state.applyToCopy(step, done);
     };
@@ -168,7 +168,7 @@ describe("defragmentation", () => {
       clock: { monotonicMs: () => nowMs },
       pauseApply: async () => {
         pauses += 1;
-        // What was on its way when the pause began.
+        // Entries that were in flight when the pause began.
         await write(durable, 300);
         return () => {
           resumed += 1;
@@ -180,22 +180,23 @@ describe("defragmentation", () => {
     expect(durable.state.reader.revision()).toBe(611);
   });
 
-  it("does not begin without room for a second file and some more", async () => {
+  it("does not start without disk space for a second file plus a margin", async () => {
     const durable = await start("inline");
     await write(durable, 100);
     const { inUseBytes } = durable.state.reader.size();
     const mebibyte = 1024 * 1024;
-    // For a small store: its size once more, and an eighth of 5 % of the disk.
+    // For a small store, the margin is its size again plus an eighth of 5% of the disk.
     let freeBytes = 2 * inUseBytes + mebibyte / 8 - 1;
     const defragmentation = rewriter(durable, { diskSpace: async () => ({ freeBytes, totalBytes: 20 * mebibyte }) });
-    const message = "no room for a defragmentation: it needs 1 MiB beside the old file, 0 MiB are free";
+    const message =
+      "not enough disk space to defragment: it needs 1 MiB in addition to the old file, but 0 MiB are free";
     await expect(defragmentation.run()).rejects.toMatchObject({ code: Code.UNAVAILABLE, message });
     freeBytes += 1;
     await defragmentation.run();
     expect(durable.state.file).toBe("state-2.db");
   });
 
-  it("waits for whoever writes the next state file, and ends with the member", async () => {
+  it("waits for the state file lock, and fails if the member stops in the meantime", async () => {
     const durable = await start("inline");
     const [lock, reports] = [new FileLock(), new Reports()];
     const release = lock.tryTake();

@@ -1,6 +1,4 @@
-/**
- * Members that hold different states after the same entries: the leader notices and raises the alarm for the minority.
- */
+/** Tests that the leader detects members whose states differ after the same entries, and raises the alarm for the minority. */
 import { afterEach, describe, expect, it } from "vitest";
 import { differing } from "../../../src/server/replica/corruption.js";
 import { ClusterWorld } from "./cluster-world.js";
@@ -22,7 +20,7 @@ function blamed(...members: ReturnType<typeof marks>[]): bigint[] {
 }
 
 describe("comparing state marks", () => {
-  it("blames nobody while all that share an index agree", () => {
+  it("blames no member if the hashes agree at every shared index", () => {
     expect(blamed(marks(1n, [10, 1], [20, 2]), marks(2n, [10, 1]), marks(3n, [20, 2], [30, 3]))).toEqual([]);
   });
 
@@ -34,18 +32,18 @@ describe("comparing state marks", () => {
     expect(blamed(marks(1n, [10, 9]), marks(2n, [10, 1]), marks(3n, [10, 1]))).toEqual([1n]);
   });
 
-  it("blames member 0, which stands for the cluster, where no hash has a majority", () => {
+  it("blames member 0, meaning the whole cluster, if no hash has a majority", () => {
     expect(blamed(marks(1n, [10, 1]), marks(2n, [10, 9]))).toEqual([0n]);
   });
 
-  it("prefers an index that shows who is in the minority", () => {
+  it("prefers an index that identifies the minority", () => {
     const lagging = marks(3n, [10, 1]);
     expect(blamed(marks(1n, [10, 1], [20, 2]), marks(2n, [10, 9], [20, 8]), lagging)).toEqual([2n]);
   });
 });
 
-describe("a member whose state differs", () => {
-  it("gets the CORRUPT alarm within seconds of the next mark", async () => {
+describe("divergence detection", () => {
+  it("raises the CORRUPT alarm for a divergent member within seconds of the next mark", async () => {
     world = new ClusterWorld({ markIntervalEntries: 8 });
     world.found(3);
     const leader = await world.leader();
@@ -57,7 +55,7 @@ describe("a member whose state differs", () => {
     expect(leader.replica.state.alarms()).toEqual([{ memberId: victim.id, type: "CORRUPT" }]);
   });
 
-  it("in what it has stored gets the alarm at the next comparison, if there are any", async () => {
+  it("raises the alarm for different stored data at the next periodic check, if that check is enabled", async () => {
     for (const corruptCheckIntervalMs of [0, 20_000]) {
       await world.close();
       world = new ClusterWorld({ corruptCheckIntervalMs });
@@ -74,7 +72,7 @@ describe("a member whose state differs", () => {
     }
   });
 
-  it("is compared again and again while writes and compactions go on, and not suspected", async () => {
+  it("raises no false alarm when checks run during writes and compactions", async () => {
     world = new ClusterWorld({ corruptCheckIntervalMs: 200 });
     world.found(3);
     const leader = await world.leader();
@@ -98,7 +96,7 @@ describe("a member whose state differs", () => {
     expect(leader.replica.state.alarms()).toEqual([]);
   });
 
-  it("is not suspected while all agree", async () => {
+  it("raises no alarm while all members agree", async () => {
     world = new ClusterWorld({ markIntervalEntries: 8 });
     world.found(3);
     const leader = await world.leader();

@@ -1,4 +1,4 @@
-/** Snapshot files of a directory: whole and durable, or gone. */
+/** Tests the snapshot files in a data directory: each is either complete and durable, or deleted. */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -16,7 +16,7 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true }));
 
 describe("snapshot files", () => {
-  it("hold what was written, in order", async () => {
+  it("contain the written chunks in order", async () => {
     const file = await snapshotFilesIn(dir, silentLogger).create("state-2.db");
     await file.write(new Uint8Array([1, 2]));
     await file.write(new Uint8Array([3]));
@@ -24,7 +24,7 @@ describe("snapshot files", () => {
     expect([...readFileSync(join(dir, "state-2.db"))]).toEqual([1, 2, 3]);
   });
 
-  it("are brought to the disk in steps of 4 MiB, and are at most one step behind", async () => {
+  it("are synced every 4 MiB, with at most one sync outstanding", async () => {
     const handle = await open(dir, "r");
     const synced = vi.spyOn(Object.getPrototypeOf(handle) as Pick<FileHandle, "datasync">, "datasync");
     await handle.close();
@@ -41,7 +41,7 @@ describe("snapshot files", () => {
     expect(Array.from({ length: 13 }, (_, part) => content[part * 1024 * 1024])).toEqual([...Array(13).keys()]);
   });
 
-  it("fail with the write that failed, before they count as finished", async () => {
+  it("report a failed write from finish", async () => {
     const handle = await open(dir, "r");
     const writing = vi.spyOn(Object.getPrototypeOf(handle) as { write: () => Promise<never> }, "write");
     await handle.close();
@@ -52,7 +52,7 @@ describe("snapshot files", () => {
     writing.mockRestore();
   });
 
-  it("replace an old file of the same name with all that lay beside it", async () => {
+  it("replace an old file of the same name, and delete its WAL", async () => {
     for (const name of ["state-2.db", "state-2.db-wal", "state-3.db"]) writeFileSync(join(dir, name), "old");
     const file = await snapshotFilesIn(dir, silentLogger).create("state-2.db");
     await file.finish();
@@ -60,7 +60,7 @@ describe("snapshot files", () => {
     expect(readFileSync(join(dir, "state-2.db"))).toHaveLength(0);
   });
 
-  it("are gone when they are discarded or removed", async () => {
+  it("are deleted when they are discarded or removed", async () => {
     const files = snapshotFilesIn(dir, silentLogger);
     const file = await files.create("state-2.db");
     await file.write(new Uint8Array([1]));
@@ -72,11 +72,11 @@ describe("snapshot files", () => {
     expect(readdirSync(dir)).toEqual([]);
   });
 
-  it("free their names at once and their space in the background", async () => {
+  it("release their names immediately on removal, and their disk space in the background", async () => {
     const files = snapshotFilesIn(dir, silentLogger);
     for (const name of ["state-2.db", "state-2.db-wal", "state-2.db-shm"]) writeFileSync(join(dir, name), name);
     files.remove("state-2.db");
-    // A file of a gigabyte would have held up the event loop.
+    // Deleting a gigabyte file synchronously would block the event loop.
     expect(readdirSync(dir).toSorted()).toEqual(["removed-1.tmp", "removed-2.tmp"]);
     writeFileSync(join(dir, "state-2.db"), "another");
     files.remove("state-2.db");
@@ -84,7 +84,7 @@ describe("snapshot files", () => {
     expect(readdirSync(dir)).toEqual([]);
   });
 
-  it("that a process left behind while it removed them go with the next one", async () => {
+  it("left behind by an interrupted removal are deleted by the next process", async () => {
     for (const name of ["removed-7.tmp", "raft.db"]) writeFileSync(join(dir, name), name);
     const files = snapshotFilesIn(dir, silentLogger);
     writeFileSync(join(dir, "state-2.db"), "old");
@@ -93,7 +93,7 @@ describe("snapshot files", () => {
     expect(readdirSync(dir)).toEqual(["raft.db"]);
   });
 
-  it("that cannot be deleted are told of", async () => {
+  it("that cannot be deleted cause a warning", async () => {
     const warnings: unknown[] = [];
     mkdirSync(join(dir, "removed-1.tmp"));
     const files = snapshotFilesIn(dir, { warn: (message) => warnings.push(message) });

@@ -1,4 +1,4 @@
-/** The peer-down hint: a leader whose process is gone is replaced without waiting for the election timeout. */
+/** Tests the peer-down hint, which replaces a leader whose process has exited without waiting for the election timeout. */
 import { afterEach, describe, expect, it } from "vitest";
 import type { RaftEvent } from "../../../src/server/raft/types.js";
 import { PeerDown } from "../../../src/server/replica/leadership.js";
@@ -13,7 +13,7 @@ afterEach(async () => {
 });
 
 describe("a leader whose host refuses connections", () => {
-  it("is replaced within a fraction of the election timeout, time after time", async () => {
+  it("is replaced within a fraction of the election timeout, repeatedly", async () => {
     world = new ClusterWorld({ refuses: true });
     world.found(3);
     for (let round = 0; round < 10; round += 1) {
@@ -28,14 +28,14 @@ describe("a leader whose host refuses connections", () => {
     }
   });
 
-  it("leaves a member electing for one election timeout, however often it campaigns", async () => {
+  it("makes a survivor report an election in progress for one election timeout, however often it campaigns", async () => {
     world = new ClusterWorld({ refuses: true });
     world.found(3);
     expect(world.replica(1n).isElecting()).toBe(false);
     const { id, replica } = await world.follower();
     expect(replica.isElecting()).toBe(false);
     for (const other of world.running()) if (other.id !== id) world.kill(other.id);
-    await world.until(() => !replica.hasLeader(), "the survivor notices");
+    await world.until(() => !replica.hasLeader(), "the survivor has no leader");
     await world.run(900);
     expect(replica.isElecting()).toBe(true);
     await world.run(100);
@@ -45,7 +45,7 @@ describe("a leader whose host refuses connections", () => {
     }
   });
 
-  it("keeps its place when it is the leader of a majority all the same", async () => {
+  it("stays leader if a majority still follows it", async () => {
     world = new ClusterWorld();
     world.found(3);
     const leader = await world.leader();
@@ -57,7 +57,7 @@ describe("a leader whose host refuses connections", () => {
     expect(leader.core.term).toBe(term);
   });
 
-  it("is not doubted because another member refuses connections", async () => {
+  it("is not suspected when the connection is refused by a different member", async () => {
     world = new ClusterWorld();
     world.found(3);
     const leader = await world.leader();
@@ -68,7 +68,7 @@ describe("a leader whose host refuses connections", () => {
   });
 });
 
-/** A member that is told that its leader 1 refuses connections, with a clock that the test turns. */
+/** Creates a `PeerDown` for a follower of leader 1, with a clock that the test advances. */
 function waiting() {
   const core = { leader: 1n as bigint | undefined, role: "follower" as const, term: 2 };
   const events: { readonly kind: RaftEvent["kind"]; readonly atMs: number }[] = [];
@@ -107,8 +107,8 @@ function waiting() {
   return { core, hint, events, run };
 }
 
-describe("a member whose leader is gone", () => {
-  it("stands within 50 ms, and again with jitter until a leader is known", () => {
+describe("a member whose leader has exited", () => {
+  it("campaigns within 50 ms, and retries with jitter until a leader is known", () => {
     const { core, hint, events, run } = waiting();
     hint.refused(1n);
     run(400);
@@ -123,7 +123,7 @@ describe("a member whose leader is gone", () => {
     expect(events).toHaveLength(4);
   });
 
-  it("leaves it to the core's own timeout after two election timeouts", () => {
+  it("falls back to the core's election timer after two election timeouts", () => {
     const { hint, events, run } = waiting();
     hint.refused(1n);
     run(60_000);

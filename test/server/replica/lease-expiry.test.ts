@@ -1,4 +1,4 @@
-/** Lease time on the leader: nothing expires early, nothing lives for ever, a paused clock revokes nothing. */
+/** Tests lease expiry on the leader: no lease expires early, every lease eventually expires, and a paused clock revokes nothing. */
 import { describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { LeaseExpiry } from "../../../src/server/replica/lease-expiry.js";
@@ -46,7 +46,7 @@ describe("lease expiry", () => {
     expect(ids()).toEqual([7n]);
   });
 
-  it("revokes on time however many other leases are renewed meanwhile", () => {
+  it("revokes on time regardless of how many other leases are renewed", () => {
     const { expiry, advance, ids } = leader();
     const renewed = Array.from({ length: 5000 }, (_, index) => BigInt(index + 10));
     expiry.follow([...renewed, 7n].map((id) => ({ kind: "granted", id, ttlSeconds: 3 })));
@@ -60,7 +60,7 @@ describe("lease expiry", () => {
     expect(ids()).toEqual([7n]);
   });
 
-  it("shortens what a leader change has added when the lease is renewed", () => {
+  it("drops the extension from a leader change when the lease is renewed", () => {
     const { expiry, advance, ids } = leader([{ id: 1n, ttlSeconds: 10 }]);
     expiry.renewRunning(1n);
     advance(9_999);
@@ -71,7 +71,7 @@ describe("lease expiry", () => {
     expect(ids()).toEqual([1n]);
   });
 
-  it("gives every lease its full time and one election more after a leader change", () => {
+  it("gives every lease its full TTL plus one election timeout after a leader change", () => {
     const { expiry, advance, ids } = leader([{ id: 1n, ttlSeconds: 10 }]);
     expect(expiry.remainingSeconds(1n)).toBe(11);
     advance(10_999);
@@ -79,7 +79,7 @@ describe("lease expiry", () => {
     expect(ids()).toEqual([]);
   });
 
-  it("blocks the renewal of an expired lease until it is gone and then answers 0", async () => {
+  it("blocks the renewal of an expired lease until it is revoked, and then returns 0", async () => {
     const { expiry, advance } = leader();
     expiry.follow([{ kind: "granted", id: 7n, ttlSeconds: 2 }]);
     advance(2000);
@@ -90,7 +90,7 @@ describe("lease expiry", () => {
     expect(expiry.renew(7n)).toBeUndefined();
   });
 
-  it("waits for a renewal that has come in time, and for none that came too late", async () => {
+  it("defers expiry for a pending renewal that arrived in time, but not for a late one", async () => {
     const { expiry, advance, ids } = leader([
       { id: 1n, ttlSeconds: 2 },
       { id: 2n, ttlSeconds: 2 },
@@ -112,7 +112,7 @@ describe("lease expiry", () => {
     expect(ids()).toEqual([2n, 1n]);
   });
 
-  it("tries a failed revocation again, so that no key lives for ever", async () => {
+  it("retries a failed revocation, so that no key outlives its lease forever", async () => {
     const { expiry, advance, revoked, ids } = leader();
     expiry.follow([{ kind: "granted", id: 7n, ttlSeconds: 2 }]);
     advance(2000);
@@ -124,7 +124,7 @@ describe("lease expiry", () => {
     expect(ids()).toEqual([7n, 7n]);
   });
 
-  it("has at most sixteen revocations under way and goes on as they finish", async () => {
+  it("has at most sixteen revocations in flight, and starts more as they finish", async () => {
     const { expiry, advance, revoked } = leader();
     for (let id = 1n; id <= 40n; id += 1n) expiry.follow([{ kind: "granted", id, ttlSeconds: 2 }]);
     advance(2000);
@@ -138,7 +138,7 @@ describe("lease expiry", () => {
     expect(revoked).toHaveLength(32);
   });
 
-  it("expires nothing on a member that does not lead", () => {
+  it("expires nothing on a member that is not the leader", () => {
     const { expiry, advance, ids } = leader([{ id: 1n, ttlSeconds: 2 }]);
     expiry.demote();
     advance(60_000);
@@ -148,7 +148,7 @@ describe("lease expiry", () => {
     expect(expiry.ordered()).toEqual([]);
   });
 
-  it("ends a blocked renewal with not a primary lessor when this member leads no longer", async () => {
+  it("fails a blocked renewal with NotPrimaryLessor when the member loses leadership", async () => {
     const { expiry, advance } = leader();
     expiry.follow([{ kind: "granted", id: 7n, ttlSeconds: 2 }]);
     advance(2000);
@@ -157,12 +157,12 @@ describe("lease expiry", () => {
     await expect(renewal).rejects.toMatchObject(status.NotPrimaryLessor);
   });
 
-  it("starts a lease with what its checkpoint left of it", () => {
+  it("starts a lease with the remaining TTL from its checkpoint", () => {
     const { expiry } = leader([{ id: 1n, ttlSeconds: 1000, remainingSeconds: 400 }]);
     expect(expiry.remainingSeconds(1n)).toBe(401);
   });
 
-  it("lets at most 750 of a thousand leases end in one second, and none earlier than its time", () => {
+  it("spreads the expiry of a thousand leases to at most 750 per second, and expires none early", () => {
     const { expiry, advance, revoked } = leader(
       Array.from({ length: 1000 }, (_, n) => ({ id: BigInt(n + 1), ttlSeconds: 10 })),
     );
@@ -174,12 +174,12 @@ describe("lease expiry", () => {
     expect(ends.filter((seconds) => seconds === 1)).toHaveLength(250);
   });
 
-  it("leaves fewer leases than that where they are", () => {
+  it("does not spread the expiry of fewer than a thousand leases", () => {
     const { expiry } = leader(Array.from({ length: 999 }, (_, n) => ({ id: BigInt(n + 1), ttlSeconds: 10 })));
     expect(new Set(expiry.ordered().map((id) => expiry.remainingSeconds(id)))).toEqual(new Set([11]));
   });
 
-  it("checkpoints only leases with much time left, rounded up, and remembers it until it is taken back", () => {
+  it("checkpoints only leases with a long remaining TTL, rounded up, and tracks each checkpoint until it is cleared", () => {
     const { expiry, advance } = leader();
     expiry.follow([
       { kind: "granted", id: 1n, ttlSeconds: 600 },
@@ -189,7 +189,7 @@ describe("lease expiry", () => {
     expect(expiry.checkpoint(300)).toEqual([{ id: 1n, remainingSeconds: 599 }]);
     expect(expiry.standingCheckpoints(1n)).toBe(1);
     expect(expiry.standingCheckpoints(2n)).toBeUndefined();
-    // Another checkpoint is asked for while the first one is taken back: it still stands.
+    // A second checkpoint is proposed while the first is being cleared, so the second stays active.
     expiry.checkpoint(300);
     expiry.tookBack(1n, 1);
     expect(expiry.standingCheckpoints(1n)).toBe(2);
@@ -197,7 +197,7 @@ describe("lease expiry", () => {
     expect(expiry.standingCheckpoints(1n)).toBeUndefined();
   });
 
-  it("lists leases by the time they have left", () => {
+  it("lists leases in order of remaining time", () => {
     const { expiry } = leader();
     expiry.follow([
       { kind: "granted", id: 1n, ttlSeconds: 30 },

@@ -1,4 +1,6 @@
-/** Leases in a cluster: the leader keeps their time, every member answers for it, and no leader change shortens it. */
+/**
+ * Tests leases in a cluster: the leader tracks their TTLs, any member serves lease requests, and a leader change never shortens a lease.
+ */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
 import type { Message, RaftEvent } from "../../../src/server/raft/types.js";
@@ -36,7 +38,7 @@ function holdsEntries(message: Message): boolean {
 }
 
 describe("a lease in a cluster", () => {
-  it("is renewed and asked for at any member", async () => {
+  it("can be renewed and queried on any member", async () => {
     const leader = await three();
     const follower = await world.follower();
     await grant(follower, 7n, 60n);
@@ -47,7 +49,7 @@ describe("a lease in a cluster", () => {
     expect(await remaining(leader, 7n)).toBe(59);
   });
 
-  it("that is gone is renewed to 0 and has no time, at any member", async () => {
+  it("that does not exist renews to 0 and has no TTL, on any member", async () => {
     const leader = await three();
     for (const life of [leader, await world.follower()]) {
       expect(await renew(life, 99n)).toBe(0);
@@ -55,19 +57,19 @@ describe("a lease in a cluster", () => {
     }
   });
 
-  it("expires on all members, by the leader alone", async () => {
+  it("is expired by the leader and removed on all members", async () => {
     const leader = await three();
     await grant(leader, 7n, 5n);
     await world.run(4900);
     expect(world.running().every(({ replica }) => replica.state.lease(7n) !== undefined)).toBe(true);
     await world.until(
       () => world.running().every(({ replica }) => replica.state.lease(7n) === undefined),
-      "it is gone",
+      "the lease is revoked",
       2000,
     );
   });
 
-  it("has its full time again after a leader change, and never less", async () => {
+  it("gets at least its full TTL again after a leader change", async () => {
     const leader = await three();
     await grant(leader, 7n, 20n);
     await world.run(12_000);
@@ -78,15 +80,15 @@ describe("a lease in a cluster", () => {
     expect(await remaining(next, 7n)).toBeGreaterThanOrEqual(20);
     await world.run(19_000);
     expect(next.replica.state.lease(7n)).toBeDefined();
-    await world.until(() => next.replica.state.lease(7n) === undefined, "it expires under the new leader", 5000);
+    await world.until(() => next.replica.state.lease(7n) === undefined, "the lease expires under the new leader", 5000);
   });
 
-  it("is never expired by a leader that was cut off, however long it was", async () => {
+  it("is never expired by a partitioned leader, however long the partition lasts", async () => {
     const old = await three();
     await grant(old, 7n, 5n);
     world.isolate(old.id);
     const others = world.running().filter(({ id }) => id !== old.id);
-    await world.until(() => others.some(({ core }) => core.role === "leader"), "another one leads");
+    await world.until(() => others.some(({ core }) => core.role === "leader"), "a new leader");
     const client = others[0] as Life;
     for (let n = 0; n < 10; n += 1) {
       await world.run(2000);
@@ -98,7 +100,7 @@ describe("a lease in a cluster", () => {
     expect(client.replica.state.lease(7n)).toBeDefined();
   });
 
-  it("is renewed only by a leader that a quorum still follows", async () => {
+  it("is renewed only by a leader that has confirmed its quorum", async () => {
     const leader = await three();
     await grant(leader, 7n, 60n);
     world.isolate(leader.id);
@@ -115,7 +117,7 @@ describe("a lease in a cluster", () => {
     expect(await world.settle(renewal)).toBe(60);
   });
 
-  it("does not expire while a renewal that came in time waits for the leader to be sure of itself", async () => {
+  it("does not expire while a timely renewal waits for the leader to confirm its quorum", async () => {
     const leader = await three();
     await grant(leader, 7n, 5n);
     await world.run(4700);
@@ -127,14 +129,14 @@ describe("a lease in a cluster", () => {
     expect(await world.settle(renewal)).toBe(5);
     await world.run(4000);
     expect(leader.replica.state.lease(7n)).toBeDefined();
-    await world.until(() => leader.replica.state.lease(7n) === undefined, "it expires after all", 3000);
+    await world.until(() => leader.replica.state.lease(7n) === undefined, "the lease expires", 3000);
   });
 
-  it("keeps a blocked renewal of an expired one waiting over a leader change, and then renews it", async () => {
+  it("that has expired is renewed by the next leader if its revocation never committed", async () => {
     const leader = await three();
     const follower = await world.follower();
     await grant(leader, 7n, 5n);
-    // Nothing commits any more, so the revocation hangs while the renewal waits for it.
+    // Nothing commits from here on, so the revocation hangs and the renewal waits for it.
     world.drops = (message) => message.from === leader.id && holdsEntries(message);
     await world.run(6500);
     const renewal = follower.replica.leases.renew(7n, patient());
@@ -144,7 +146,7 @@ describe("a lease in a cluster", () => {
     expect(await world.settle(renewal)).toBe(5);
   });
 
-  it("is not revoked after a stall before a quorum says that its leader still leads", async () => {
+  it("is not revoked after a process stall until the leader has confirmed its quorum", async () => {
     const leader = await three();
     await grant(leader, 7n, 5n);
     await world.run(4850);
@@ -155,13 +157,13 @@ describe("a lease in a cluster", () => {
     expect(leader.core.role).toBe("leader");
     expect(leader.core.lastIndex).toBe(lastIndex);
     world.heal();
-    await world.until(() => leader.replica.state.lease(7n) === undefined, "it expires after all", 3000);
+    await world.until(() => leader.replica.state.lease(7n) === undefined, "the lease expires", 3000);
   });
 
-  it("is revoked in the name of the leader's term alone", async () => {
+  it("is expired with a revocation that is valid only in the leader's term", async () => {
     const leader = await three();
     await grant(leader, 7n, 5n);
-    await world.until(() => leader.replica.state.lease(7n) === undefined, "it is gone");
+    await world.until(() => leader.replica.state.lease(7n) === undefined, "the lease is revoked");
     const entries = leader.core.entries({ from: leader.core.firstIndex, to: leader.core.lastIndex });
     const revocations = entries.flatMap(({ kind, data }) => {
       const body = kind === "command" ? decodeCommand(data).body : undefined;
@@ -170,7 +172,7 @@ describe("a lease in a cluster", () => {
     expect(revocations).toEqual([{ id: 7n, onlyInTerm: BigInt(leader.core.term) }]);
   });
 
-  it("does not expire because the process stood still", async () => {
+  it("does not expire because the process was paused", async () => {
     const leader = await three();
     await grant(leader, 7n, 5n);
     world.jump(60_000);
@@ -179,7 +181,7 @@ describe("a lease in a cluster", () => {
     expect(await renew(client, 7n)).toBe(5);
   });
 
-  it("is no longer asked for when the caller goes away", async () => {
+  it("is no longer renewed once the caller aborts", async () => {
     await three();
     const follower = await world.follower();
     for (const { id } of world.running()) if (id !== follower.id) world.kill(id);
@@ -191,7 +193,7 @@ describe("a lease in a cluster", () => {
     await expect(world.settle(renewal, 200)).rejects.toMatchObject(status.Canceled);
   });
 
-  it("is told nothing about by a member without a leader, until the request timeout", async () => {
+  it("fails to renew with NoLeader after the request timeout on a member without a leader", async () => {
     const leader = await three();
     const follower = await world.follower();
     for (const { id } of world.running()) if (id !== follower.id) world.kill(id);
@@ -217,27 +219,30 @@ describe("a lease in a cluster with one voter", () => {
     ["grant", 8n, [{ $case: "leaseGrant", value: { id: 8n, ttlSeconds: 30n } }], 30],
     ["revocation", 7n, [revoke], undefined],
     ["second grant", 7n, [revoke, { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 30n } }], 30],
-  ] as const)("follows a %s that reads show before the core commits it", async (_name, id, bodies, ttlSeconds) => {
-    const { replica, core } = await voterWithLease();
-    const step = core.step.bind(core);
-    const held: RaftEvent[] = [];
-    const holding = vi.spyOn(core, "step").mockImplementation((event) => {
-      if (event.kind === "durable") held.push(event);
-      else step(event);
-    });
-    const proposed = Promise.all(bodies.map((body) => replica.propose(body)));
-    await world.until(() => replica.state.lease(id)?.ttlSeconds === ttlSeconds, "reads show the change");
-    expect(replica.leases.renewAtOnce(id)).toBeUndefined();
-    const calls = Promise.all([replica.leases.renew(id, patient()), replica.leases.timeToLive(id, patient())]);
-    await world.run(50);
-    holding.mockRestore();
-    for (const event of held) step(event);
-    await world.settle(proposed);
-    const [renewed, time] = await world.settle(calls);
-    expect(renewed).toBe(ttlSeconds ?? 0);
-    expect(time?.grantedSeconds).toBe(ttlSeconds);
-    expect(time?.remainingSeconds ?? 0).toBeLessThanOrEqual(ttlSeconds ?? 0);
-  });
+  ] as const)(
+    "reflects a %s that is visible to reads before the core commits it",
+    async (_name, id, bodies, ttlSeconds) => {
+      const { replica, core } = await voterWithLease();
+      const step = core.step.bind(core);
+      const held: RaftEvent[] = [];
+      const holding = vi.spyOn(core, "step").mockImplementation((event) => {
+        if (event.kind === "durable") held.push(event);
+        else step(event);
+      });
+      const proposed = Promise.all(bodies.map((body) => replica.propose(body)));
+      await world.until(() => replica.state.lease(id)?.ttlSeconds === ttlSeconds, "the change is visible to reads");
+      expect(replica.leases.renewAtOnce(id)).toBeUndefined();
+      const calls = Promise.all([replica.leases.renew(id, patient()), replica.leases.timeToLive(id, patient())]);
+      await world.run(50);
+      holding.mockRestore();
+      for (const event of held) step(event);
+      await world.settle(proposed);
+      const [renewed, time] = await world.settle(calls);
+      expect(renewed).toBe(ttlSeconds ?? 0);
+      expect(time?.grantedSeconds).toBe(ttlSeconds);
+      expect(time?.remainingSeconds ?? 0).toBeLessThanOrEqual(ttlSeconds ?? 0);
+    },
+  );
 
   it("is not renewed between the commit of its revocation and the arrival of the result", async () => {
     const { replica, stores } = await voterWithLease();
@@ -259,7 +264,7 @@ describe("a lease in a cluster with one voter", () => {
     await world.until(() => learner.state.lease(7n) !== undefined, "the learner has the lease");
     world.hangingState = 1n;
     const revoked = replica.propose(revoke);
-    await world.until(() => learner.state.lease(7n) === undefined, "the learner has revoked it");
+    await world.until(() => learner.state.lease(7n) === undefined, "the learner has revoked the lease");
     expect(replica.state.lease(7n)).toBeDefined();
     expect(replica.leases.renewAtOnce(7n)).toBeUndefined();
     const renewal = replica.leases.renew(7n, patient());
@@ -273,7 +278,7 @@ describe("a lease in a cluster with one voter", () => {
 describe("lease checkpoints", () => {
   const fiveMinutes = 300_000;
 
-  it("let a long lease live on where it was, not anew, after a leader change", async () => {
+  it("preserve a long lease's remaining TTL across a leader change", async () => {
     const leader = await three({ leaseCheckpoint: true });
     await grant(leader, 7n, 1000n);
     await world.run(fiveMinutes + 1000);
@@ -284,7 +289,7 @@ describe("lease checkpoints", () => {
     expect(left).toBeLessThan(710);
   });
 
-  it("are taken back by a renewal, so that no leader change shortens what was promised", async () => {
+  it("are cleared by a renewal, so that a leader change cannot shorten the renewed TTL", async () => {
     const leader = await three({ leaseCheckpoint: true });
     await grant(leader, 7n, 1000n);
     await world.run(fiveMinutes + 1000);
@@ -295,7 +300,7 @@ describe("lease checkpoints", () => {
     expect(await remaining(await world.leader(), 7n)).toBeGreaterThanOrEqual(1000);
   });
 
-  it("come in entries of a thousand leases at most", async () => {
+  it("are written in entries of at most a thousand leases", async () => {
     const leader = await three({ leaseCheckpoint: true });
     const grants = Array.from({ length: 1500 }, (_, n) => {
       const value = { id: BigInt(n + 1), ttlSeconds: 1000n };
@@ -312,7 +317,7 @@ describe("lease checkpoints", () => {
     expect(sizes).toEqual([1000, 500]);
   });
 
-  it("are not written without the option, nor for short leases", async () => {
+  it("are not written unless the option is enabled", async () => {
     const leader = await three();
     await grant(leader, 7n, 1000n);
     const { appliedIndex } = leader.replica.status();

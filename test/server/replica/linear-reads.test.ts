@@ -1,4 +1,4 @@
-/** The read barrier: one round for all that arrived, fresh ids on retry, leaders that change. */
+/** Tests the barrier for linearizable reads: batching into rounds, new ids on retry, and leader changes. */
 import { describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { LinearReads } from "../../../src/server/replica/reads.js";
@@ -19,7 +19,7 @@ async function settled(promise: Promise<unknown>): Promise<boolean> {
   return (await Promise.race([promise.catch(() => undefined), Promise.resolve(pending)])) !== pending;
 }
 
-describe("linear reads", () => {
+describe("linearizable reads", () => {
   it("serve every read that arrived before the round with one request", async () => {
     const { reads, asked } = barrier();
     const all = [reads.wait(0), reads.wait(0), reads.wait(0)];
@@ -57,7 +57,7 @@ describe("linear reads", () => {
     await late;
   });
 
-  it("retry with a new id after 500 ms and accept an answer to any id of the round", async () => {
+  it("retry with a new id after 500 ms and accept a response to any id of the round", async () => {
     const { reads, asked } = barrier();
     const read = reads.wait(0);
     reads.startRound(0);
@@ -70,7 +70,7 @@ describe("linear reads", () => {
     await read;
   });
 
-  it("ask again at once when a leader becomes known", () => {
+  it("retry immediately when a leader becomes known", () => {
     const { reads, asked } = barrier();
     void reads.wait(0);
     reads.startRound(0);
@@ -78,7 +78,7 @@ describe("linear reads", () => {
     expect(asked).toEqual([1, 2]);
   });
 
-  it("fail with leader changed, and with request timed out after the deadline", async () => {
+  it("fail with LeaderChanged on a leader change, and with Timeout after the deadline", async () => {
     const { reads } = barrier();
     const changed = reads.wait(0);
     reads.startRound(0);
@@ -93,7 +93,7 @@ describe("linear reads", () => {
     expect(reads.failedCount).toBe(2);
   });
 
-  it("end as canceled when their caller goes away, and are not asked for any more", async () => {
+  it("are canceled when the caller aborts, and are not retried", async () => {
     const { reads, asked } = barrier();
     const controller = new AbortController();
     const read = reads.wait(0, controller);

@@ -1,4 +1,4 @@
-/** Clusters in memory in which some or all disks are low on space. */
+/** Tests in-memory clusters in which some or all disks are low on space. */
 import { afterEach, describe, expect, it } from "vitest";
 import { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -13,7 +13,7 @@ afterEach(async () => {
   await world.close();
 });
 
-/** Returns the ids, the leader's first. Every member has the key `a`. */
+/** Starts a cluster in which every member has the key `a`. Returns the member ids, the leader's first. */
 async function start(size: number, options: WorldOptions = {}): Promise<[bigint, bigint, bigint]> {
   world = new ClusterWorld(options);
   world.found(size);
@@ -46,7 +46,7 @@ async function putMany(id: bigint): Promise<void> {
   for (let n = 0; n < 20; n += 1) await world.put(id, `k${n}`);
 }
 
-describe("the allowance between two measurements of a disk with enough space", () => {
+describe("exhausting the write allowance between two disk measurements", () => {
   it("stops a follower, which catches up after the next measurement", async () => {
     const [leader, follower] = await start(3);
     const { core } = world.life(follower);
@@ -105,7 +105,7 @@ describe("one member of three that is low on space", () => {
     expect(world.snapshotsSent).toBe(1);
   });
 
-  it("refuses at once what would wait for the log, and still passes renewals on", async () => {
+  it("immediately rejects requests that would wait for the log, but still forwards lease renewals", async () => {
     const [leader, low] = await start(3);
     await propose(leader, grant(7n));
     const replica = world.replica(low);
@@ -119,7 +119,7 @@ describe("one member of three that is low on space", () => {
     expect(world.keys(leader)).toEqual(["a=v"]);
   });
 
-  it("ends the reads that wait when it pauses", async () => {
+  it("fails its pending reads when it pauses", async () => {
     const [leader, low] = await start(3);
     world.drops = ({ to, kind }) => to === low && kind === "append";
     await world.put(leader, "b");
@@ -136,7 +136,7 @@ describe("one member of three that is low on space", () => {
     await expect(world.settle(put, 500)).resolves.toBeDefined();
   });
 
-  it("hands leadership over without appending or failing a write, and does not get it back", async () => {
+  it("transfers leadership without appending or failing a write, and cannot be a transfer target", async () => {
     const [low] = await start(3);
     const { core } = world.life(low);
     const { term } = core;
@@ -151,7 +151,7 @@ describe("one member of three that is low on space", () => {
     await expect(world.settle(back)).rejects.toThrow(status.BadLeaderTransferee.message);
   });
 
-  it("is passed over by a leader that stops", async () => {
+  it("is not chosen as the successor of a stopping leader", async () => {
     const [leader, low, other] = await start(3);
     await world.put(low, "b");
     fill(low);
@@ -176,11 +176,11 @@ describe("one member of three that is low on space", () => {
     await world.settle(world.replica(low).linearizableRead());
     expect(world.keys(low)).toHaveLength(20);
     world.restart(other);
-    await world.until(() => world.life(low).core.paused, "the pause");
+    await world.until(() => world.life(low).core.paused, "the member pauses");
     await world.put(leader, "b");
   });
 
-  it("is needed while another member waits for a snapshot", async () => {
+  it("keeps replicating for the quorum while another member waits for a snapshot", async () => {
     const [leader, low, other] = await start(3, shortLog);
     world.kill(other);
     await putMany(leader);
@@ -214,7 +214,7 @@ describe("one member of three that is low on space", () => {
     expect(world.life(low).core.lastIndex).toBe(lastIndex);
   });
 
-  it("goes on within its reserve under a leader of an older version, which cannot report that it is needed", async () => {
+  it("keeps replicating within its reserve under an older leader, which cannot signal that the quorum needs it", async () => {
     const [leader, low, other] = await start(3);
     world.drops = (message) => {
       for (const hint of ["space", "disk"]) Reflect.deleteProperty(message, hint);
@@ -235,7 +235,7 @@ describe.each([
   ["the leader and a follower", 3, [0, 1]],
   ["all three members", 3, [0, 1, 2]],
 ])("with %s low on space", (_, size, positions) => {
-  it("writes that add data are refused before the log, others commit, and writes resume by themselves", async () => {
+  it("writes that add data are refused before they are appended, other writes commit, and writes resume automatically", async () => {
     const ids = (await start(size)).slice(0, size);
     await propose(ids[0] ?? 0n, grant(7n));
     const low = positions.map((at) => ids[at] ?? 0n);
@@ -273,7 +273,7 @@ describe("a cluster in which every disk is low on space", () => {
 });
 
 describe("a learner that is low on space", () => {
-  it("pauses without stopping writes, and is not promoted before it has space", async () => {
+  it("pauses without blocking writes, and cannot be promoted until it has space", async () => {
     const [leader] = await start(1);
     const { members } = world.replica(leader);
     await world.settle(

@@ -1,4 +1,4 @@
-/** Work on the state file beside applying: what it leaves behind, what it waits for, and how it ends. */
+/** Tests maintenance of the state file (compaction, hashing, snapshots and defragmentation) while entries are being applied. */
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -47,7 +47,7 @@ type Options = MaintenanceOptions & DefragmentationOptions & SnapshotSourceOptio
 
 const waits = { signal: new AbortController().signal };
 
-/** `more` overrides what both are built from; what is applied in these tests passes by a log that is empty. */
+/** Creates a `Maintenance`; `more` overrides its options. These tests apply entries directly, so the core's log is empty. */
 function maintain(durable: Durable, more: Partial<Options> = {}): Maintenance {
   const appliedIndex = () => durable.state.reader.appliedIndex();
   const shared = {
@@ -82,7 +82,7 @@ function maintain(durable: Durable, more: Partial<Options> = {}): Maintenance {
   });
 }
 
-/** Applies `count` writes of one key and a compaction that leaves only the last of them. */
+/** Applies `count` writes of one key, and a compaction that keeps only the last of them. */
 async function overwrite(durable: Durable, first: number, count: number): Promise<Compaction> {
   const revision = durable.state.reader.revision() + count;
   const same = puts(first, count, 500).map((entry) => ({ ...entry, data: puts(first, 1, 500)[0]?.data ?? entry.data }));
@@ -101,7 +101,7 @@ function changesLeft({ state }: Durable): number {
 }
 
 describe.each(modes)("maintenance of a state %s", (mode) => {
-  it("deletes what a compaction leaves behind, in steps, and says when it is done", async () => {
+  it("deletes compacted revisions in steps, and reports when it has finished", async () => {
     const durable = await start(mode);
     const maintenance = maintain(durable);
     await maintenance.compactionFinished();
@@ -115,14 +115,14 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
-  it("answers HashKV at a compaction with what it was before, until the member ends", async () => {
+  it("serves HashKV at a compaction revision from the hash taken before that compaction, until the member stops", async () => {
     const durable = await start(mode);
     const maintenance = maintain(durable);
     await apply(durable, puts(2, 20));
     const { reader } = durable.state;
     const before: HashResult[] = [];
     for (const [at, index] of [22, 1023, 2024].entries()) {
-      // It does not wait for the deletions of the one before.
+      // Start the next compaction without waiting for the deletions of the previous one.
       const compaction = await overwrite(durable, index, 1000);
       const previous = before.at(-1)?.hashRevision ?? -1;
       expect(compaction).toEqual({ revision: 1021 + at * 1000, previous });
@@ -162,7 +162,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
-  it("goes on with a compaction that the last run did not finish", async () => {
+  it("resumes a compaction that the previous process did not finish", async () => {
     const first = await start(mode);
     await overwrite(first, 2, 3000);
     const size = first.state.reader.size().inUseBytes;
@@ -211,7 +211,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
-  it("syncs the entries that the defragmented copy has caught up with before the pointer moves", async () => {
+  it("syncs the entries replayed into the defragmented copy before the log switches to it", async () => {
     const durable = await start(mode);
     const late = puts(2, 10);
     let durableIndex: unknown;
@@ -243,7 +243,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
-  it("rewrites the state file without what is free, with applying paused at its end", async () => {
+  it("rewrites the state file without its free pages, and pauses applying only at the end", async () => {
     const durable = await start(mode);
     const maintenance = maintain(durable);
     maintenance.compactionStarted(await overwrite(durable, 2, 2000));
@@ -261,7 +261,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     expect((await start(mode)).state).toMatchObject({ file: "state-2.db" });
   });
 
-  it("rewrites one time after the other when asked twice at once", async () => {
+  it("serializes two concurrent defragmentations", async () => {
     const durable = await start(mode);
     const maintenance = maintain(durable);
     await apply(durable, puts(2, 10));
@@ -272,7 +272,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
-  it("finishes a compaction in the new file when the state is rewritten in the middle of it", async () => {
+  it("finishes a compaction in the new file if a defragmentation interrupts it", async () => {
     const durable = await start(mode);
     await overwrite(durable, 2, 5000);
     const maintenance = maintain(durable);
@@ -283,7 +283,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
-  it("keeps the old file, without a pause, when there is no place for the new one", async () => {
+  it("keeps the old file and does not pause if the new file cannot be created", async () => {
     const durable = await start(mode);
     const maintenance = maintain(durable, {
       files: { ...snapshotFilesIn(directory.dir, silentLogger), remove: never },
@@ -305,7 +305,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 function never(): void {}
 
 describe("maintenance", () => {
-  it("sweeps copies of an earlier life, and nothing else", async () => {
+  it("deletes temporary copies left by an earlier process, and nothing else", async () => {
     const durable = await start("inline");
     const leftovers = ["snapshot-1.db.tmp", "snapshot-12.db.tmp-journal", "outgoing-3.db.tmp"];
     for (const name of [...leftovers, "snapshot-mine.db"]) writeFileSync(join(directory.dir, name), "");
@@ -315,7 +315,7 @@ describe("maintenance", () => {
     for (const name of leftovers) expect(names).not.toContain(name);
   });
 
-  it("moves the log's pointer before the state goes over", async () => {
+  it("records the new state file in the log before the state machine opens it", async () => {
     const durable = await start("inline");
     const maintenance = maintain(durable, {
       state: {
@@ -337,7 +337,7 @@ describe("maintenance", () => {
     log.close();
   });
 
-  it("compacts in steps that hold up nobody for long, however far apart the rows are", async () => {
+  it("adapts the size of compaction steps to their measured duration", async () => {
     const durable = await start("inline");
     const asked: number[] = [];
     const msPerRow = 0.05;
@@ -351,7 +351,7 @@ describe("maintenance", () => {
     maintenance.close();
   });
 
-  it("rejects what waits when the member ends, and everything after", async () => {
+  it("rejects pending and later calls when the member stops", async () => {
     const durable = await start("inline");
     const asked: string[] = [];
     const exportTo = (path: string): void => void asked.push(path);

@@ -1,4 +1,6 @@
-/** The checks of membership changes against etcd's rules, as a table: who is started, connected, known and used. */
+/**
+ * Table-driven tests of etcd's rules for membership changes: which members must be started, connected and known, and which ids can be used.
+ */
 import { describe, expect, it } from "vitest";
 import { status, type WireStatus } from "../../../proto/status.js";
 import { type ChangeRequest, type ClusterFacts, prepareChange } from "../../../src/server/replica/membership-checks.js";
@@ -6,7 +8,7 @@ import type { Member } from "../../../src/server/state/types.js";
 
 interface Shape {
   readonly voters: number;
-  /** Voters that never started, and those that cannot be reached; counted from the last one. */
+  /** Numbers of voters that never started and that are unreachable, counted from the highest id. */
   readonly unstarted?: number;
   readonly down?: number;
   readonly learners?: number;
@@ -48,30 +50,40 @@ const remove = (id: bigint): ChangeRequest => ({ kind: "remove", id });
 const promote = (id: bigint): ChangeRequest => ({ kind: "promote", id });
 
 const refused: readonly (readonly [string, ChangeRequest, Shape, WireStatus])[] = [
-  ["a voter beside one of two that never started", voter, { voters: 2, unstarted: 1 }, status.MemberNotEnoughStarted],
-  ["a voter with a link of less than five seconds", voter, { voters: 3, connectedMs: 4999 }, status.Unhealthy],
-  ["a voter while one of three is down", voter, { voters: 3, down: 1 }, status.Unhealthy],
-  ["a learner while one of three is down", learner, { voters: 3, down: 1 }, status.Unhealthy],
-  ["a second learner", learner, { voters: 3, learners: 1 }, status.TooManyLearners],
-  ["removing a connected voter while another one is down", remove(2n), { voters: 3, down: 1 }, status.Unhealthy],
   [
-    "removing a started voter while one never started",
+    "adding a voter while one of two has never started",
+    voter,
+    { voters: 2, unstarted: 1 },
+    status.MemberNotEnoughStarted,
+  ],
+  [
+    "adding a voter when peers have been connected for less than five seconds",
+    voter,
+    { voters: 3, connectedMs: 4999 },
+    status.Unhealthy,
+  ],
+  ["adding a voter while one of three is down", voter, { voters: 3, down: 1 }, status.Unhealthy],
+  ["adding a learner while one of three is down", learner, { voters: 3, down: 1 }, status.Unhealthy],
+  ["adding a second learner", learner, { voters: 3, learners: 1 }, status.TooManyLearners],
+  ["removing a connected voter while another is down", remove(2n), { voters: 3, down: 1 }, status.Unhealthy],
+  [
+    "removing a started voter while the other has never started",
     remove(1n),
     { voters: 2, unstarted: 1 },
     status.MemberNotEnoughStarted,
   ],
   ["removing the only voter", remove(1n), { voters: 1, learners: 1 }, status.MemberNotEnoughStarted],
   [
-    "removing the only voter without strictness",
+    "removing the only voter, even without strict checks",
     remove(1n),
     { voters: 1, strict: false },
     status.MemberNotEnoughStarted,
   ],
-  ["removing a stranger", remove(99n), { voters: 3 }, status.MemberNotFound],
-  ["promoting a stranger", promote(99n), { voters: 3 }, status.MemberNotFound],
+  ["removing an unknown member", remove(99n), { voters: 3 }, status.MemberNotFound],
+  ["promoting an unknown member", promote(99n), { voters: 3 }, status.MemberNotFound],
   ["promoting a voter", promote(2n), { voters: 3 }, status.MemberNotLearner],
   [
-    "promoting beside voters that never started",
+    "promoting a learner while two of three voters have never started",
     promote(4n),
     { voters: 3, unstarted: 2, learners: 1 },
     status.MemberNotEnoughStarted,
@@ -79,13 +91,13 @@ const refused: readonly (readonly [string, ChangeRequest, Shape, WireStatus])[] 
 ];
 
 const allowed: readonly (readonly [string, ChangeRequest, Shape])[] = [
-  ["the second voter of a lone member", voter, { voters: 1 }],
-  ["a voter while one of five is down", voter, { voters: 5, down: 1 }],
-  ["a voter without strictness, whatever is down", voter, { voters: 3, down: 2, strict: false }],
+  ["adding a second voter to a single-member cluster", voter, { voters: 1 }],
+  ["adding a voter while one of five is down", voter, { voters: 5, down: 1 }],
+  ["adding a voter without strict checks while two of three are down", voter, { voters: 3, down: 2, strict: false }],
   ["removing a voter that is down", remove(3n), { voters: 3, down: 1 }],
   ["removing one of two voters that are up", remove(2n), { voters: 2 }],
-  ["removing a learner, whatever is down", remove(4n), { voters: 3, down: 2, learners: 1 }],
-  ["promoting a learner that keeps up", promote(4n), { voters: 3, learners: 1 }],
+  ["removing a learner while two of three voters are down", remove(4n), { voters: 3, down: 2, learners: 1 }],
+  ["promoting a learner that has caught up", promote(4n), { voters: 3, learners: 1 }],
 ];
 
 function idOf(peerUrls: readonly string[], nowSeconds: number): bigint {
@@ -102,7 +114,7 @@ describe("a membership change", () => {
   });
 
   it.each([
-    ["below nine tenths of the log", { match: 899, silentMs: 0 }, 1000],
+    ["below 90% of the log", { match: 899, silentMs: 0 }, 1000],
     ["more than a thousand entries behind", { match: 98_999, silentMs: 0 }, 100_000],
     ["silent for more than five seconds", { match: 1000, silentMs: 5001 }, 1000],
   ])("does not promote a learner that is %s", (_what, progress, lastIndex) => {
@@ -110,24 +122,24 @@ describe("a membership change", () => {
     expect(() => prepareChange(promote(4n), cluster)).toThrow(expect.objectContaining(status.LearnerNotReady));
   });
 
-  it("promotes a learner that is just near enough", () => {
+  it("promotes a learner that is exactly at the limits", () => {
     const progress = { lastIndex: 1000, of: () => ({ match: 900, silentMs: 5000 }) };
     const cluster = { ...facts({ voters: 3, learners: 1 }), progress };
     expect(prepareChange(promote(4n), cluster).change).toEqual({ op: "promote", member: 4n });
   });
 
-  it("is not made by a member that does not lead", () => {
+  it("is refused by a member that is not the leader", () => {
     const follower = { ...facts({ voters: 3, learners: 1 }), progress: undefined };
     expect(() => prepareChange(promote(4n), follower)).toThrow(expect.objectContaining(status.NotLeader));
   });
 
-  it("gives a new member an id from its sorted URLs and the second", () => {
+  it("derives a new member's id from its sorted URLs and the time in seconds", () => {
     const urls = ["http://b:1", "http://a:1"];
     expect(idOf(urls, 1)).toBe(idOf(urls.toReversed(), 1));
     expect(idOf(urls, 1)).not.toBe(idOf(urls, 2));
   });
 
-  it("never brings an id back that was removed", () => {
+  it("never reuses the id of a removed member", () => {
     const cluster = { ...facts({ voters: 1 }), isRemoved: () => true };
     expect(() => prepareChange(voter, cluster)).toThrow(expect.objectContaining(status.MemberNotFound));
   });

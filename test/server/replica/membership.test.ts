@@ -1,5 +1,6 @@
 /**
- * Members that come, go and change: decided by the leader, whichever member is asked, with etcd's checks and errors.
+ * Tests adding, updating, promoting and removing members, and leadership transfer. The leader decides each change, whichever member
+ * receives the request, with etcd's checks and errors.
  */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
@@ -14,7 +15,7 @@ afterEach(async () => {
   expect(fatal).toEqual([]);
 });
 
-/** A cluster whose links have held for long enough. */
+/** Starts a cluster and waits until its peers have been connected long enough for membership changes. */
 async function healthy(count: number): Promise<Life> {
   world = new ClusterWorld();
   world.found(count);
@@ -33,7 +34,7 @@ async function publish(life: Life): Promise<void> {
 }
 
 describe("adding a member", () => {
-  it("asked of a follower gives it a new id and lets it join by a snapshot", async () => {
+  it("through a follower assigns a new id, and the member joins from a snapshot", async () => {
     const leader = await healthy(3);
     await world.put(leader.id, "a");
     const follower = await world.follower();
@@ -48,13 +49,16 @@ describe("adding a member", () => {
     expect(joined.replica.state.hashAll()).toBe(leader.replica.state.hashAll());
   });
 
-  it("grows a lone member to three", async () => {
+  it("grows a single-member cluster to three", async () => {
     const first = await healthy(1);
     await world.put(1n, "a");
     for (const port of [2n, 3n]) {
       const added = await add(first, port);
       const joined = world.join(added.id);
-      await world.until(() => joined.core.leader === 1n && world.keys(joined.id).length === 1, "it has joined");
+      await world.until(
+        () => joined.core.leader === 1n && world.keys(joined.id).length === 1,
+        "the new member has joined",
+      );
       await publish(joined);
       await world.run(6000);
     }
@@ -63,7 +67,7 @@ describe("adding a member", () => {
     expect(await world.put(leader.id, "b")).toBe(3);
   });
 
-  it("refuses a URL that is in use, a second learner, and a cluster that is not healthy", async () => {
+  it("is refused for a URL in use, a second learner, or an unhealthy cluster", async () => {
     const leader = await healthy(3);
     await expect(add(leader, 2n)).rejects.toMatchObject(status.PeerURLExist);
     await add(leader, 8n, true);
@@ -74,14 +78,14 @@ describe("adding a member", () => {
     await expect(add(await world.follower(), 9n)).rejects.toMatchObject(status.Unhealthy);
   });
 
-  it("refuses right after the start, when links have not held for five seconds", async () => {
+  it("is refused right after startup, until peers have been connected for five seconds", async () => {
     world = new ClusterWorld();
     world.found(3);
     const leader = await world.leader();
     await expect(add(leader, 4n)).rejects.toMatchObject(status.Unhealthy);
   });
 
-  it("lets two changes that are asked for at once follow each other", async () => {
+  it("is serialized with a concurrent change", async () => {
     const leader = await healthy(3);
     const follower = await world.follower();
     const both = Promise.all([
@@ -96,17 +100,17 @@ describe("adding a member", () => {
 });
 
 describe("updating a member", () => {
-  it("changes its URLs and tells the transport of every other member", async () => {
+  it("changes its URLs and updates the transport of every other member", async () => {
     const leader = await healthy(3);
     await world.settle(leader.replica.members.update(3n, ["http://moved:2380"], patient()));
     await world.until(
       () => [1n, 2n].every((id) => world.life(id).linked.some(({ peerUrls }) => peerUrls[0] === "http://moved:2380")),
-      "the links follow",
+      "the links have the new URL",
     );
     expect(leader.core.membership.voters).toEqual([1n, 2n, 3n]);
   });
 
-  it("refuses a member that is not there and a URL of another one", async () => {
+  it("is refused for an unknown member and for another member's URL", async () => {
     const leader = await healthy(3);
     const { members } = leader.replica;
     await expect(world.settle(members.update(9n, ["http://x:1"], patient()))).rejects.toMatchObject(
@@ -116,8 +120,8 @@ describe("updating a member", () => {
   });
 });
 
-describe("a change that the leader may or may not have heard of", () => {
-  it("is not asked for again, and its caller is told that the connection was lost", async () => {
+describe("a change that the leader may or may not have received", () => {
+  it("is not retried, and fails with a lost-connection error", async () => {
     const leader = await healthy(3);
     const follower = await world.follower();
     world.isolate(leader.id);
@@ -125,7 +129,7 @@ describe("a change that the leader may or may not have heard of", () => {
     await expect(world.settle(update)).rejects.toMatchObject(status.TimeoutDueToConnectionLost);
   });
 
-  it("ends when its caller goes away, whoever leads or not", async () => {
+  it("is canceled when the caller aborts, even without a leader", async () => {
     const leader = await healthy(3);
     const follower = await world.follower();
     for (const { id } of world.running()) if (id !== follower.id) world.kill(id);
@@ -140,7 +144,7 @@ describe("a change that the leader may or may not have heard of", () => {
 });
 
 describe("promoting a learner", () => {
-  it("waits until it has caught up, then lets it vote", async () => {
+  it("is refused until it has caught up, and then makes it a voter", async () => {
     const leader = await healthy(3);
     for (let n = 0; n < 20; n += 1) await world.put(leader.id, `k${n}`);
     const { id } = await add(leader, 4n, true);
@@ -151,12 +155,12 @@ describe("promoting a learner", () => {
     expect(learner.replica.status().learner).toBe(true);
     await world.run(1000);
     await promote();
-    await world.until(() => !learner.replica.status().learner, "the learner knows that it votes");
+    await world.until(() => !learner.replica.status().learner, "the learner has applied its promotion");
     expect(leader.core.membership.voters).toContain(id);
     await expect(promote()).rejects.toMatchObject(status.MemberNotLearner);
   });
 
-  it("refuses a member that is not there", async () => {
+  it("is refused for an unknown member", async () => {
     const follower = await healthy(3).then(() => world.follower());
     const promote = world.settle(follower.replica.members.promote(99n, patient()));
     await expect(promote).rejects.toMatchObject(status.MemberNotFound);
@@ -164,7 +168,7 @@ describe("promoting a learner", () => {
 });
 
 describe("removing a member", () => {
-  it("tells it, and the rest goes on without it", async () => {
+  it("notifies the member, and the cluster continues without it", async () => {
     const leader = await healthy(3);
     const victim = await world.follower();
     await world.settle(leader.replica.members.remove(victim.id, patient()));
@@ -173,10 +177,10 @@ describe("removing a member", () => {
     await world.put(leader.id, "a");
     const again = world.settle(leader.replica.members.remove(victim.id, patient()));
     await expect(again).rejects.toMatchObject(status.MemberNotFound);
-    await world.until(() => victim.removed, "it knows that it was removed", 3000);
+    await world.until(() => victim.removed, "the member reports its removal", 3000);
   });
 
-  it("reaches a member that was cut off by the word of a peer", async () => {
+  it("that is partitioned takes effect on it when a peer rejects its connection", async () => {
     const leader = await healthy(3);
     const victim = await world.follower();
     world.isolate(victim.id);
@@ -187,13 +191,13 @@ describe("removing a member", () => {
     expect(leader.replica.isRemoved(victim.id)).toBe(true);
     expect(leader.linked.map(({ id }) => id)).not.toContain(victim.id);
     expect(victim.removed).toBe(false);
-    // When it asks for a link, it is told.
+    // Peers report the removal when the member tries to connect.
     victim.listener.removed();
     victim.listener.removed();
-    await world.until(() => victim.removed, "it knows that it was removed", 3000);
+    await world.until(() => victim.removed, "the member reports its removal", 3000);
   });
 
-  it("that is gone ends the search for it as soon as another one has its address", async () => {
+  it("that is unreachable drops the link to it as soon as a new member has its address", async () => {
     const leader = await healthy(3);
     const victim = await world.follower();
     const linked = (): readonly bigint[] => leader.linked.map(({ id }) => id);
@@ -205,7 +209,7 @@ describe("removing a member", () => {
     expect(linked()).not.toContain(victim.id);
   });
 
-  it("of the leader waits until those who stay know of it, however long they are away", async () => {
+  it("that is the leader keeps it running until the remaining members learn of the removal, however long they are partitioned", async () => {
     const leader = await healthy(2);
     const other = await world.follower();
     world.drops = ({ kind, to }) => kind === "heartbeat" && to === other.id;
@@ -216,64 +220,64 @@ describe("removing a member", () => {
     await world.run(20_000);
     expect(leader.removed).toBe(false);
     world.heal();
-    await world.until(() => other.core.role === "leader", "the other one leads alone");
+    await world.until(() => other.core.role === "leader", "the remaining member is the leader");
     expect(other.core.membership.voters).toEqual([other.id]);
   });
 
-  it("of the leader is answered by it when somebody else knows of it, too", async () => {
+  it("that is the leader returns only after another member has learned of the commit", async () => {
     const leader = await healthy(3);
     const others = world.running().filter(({ id }) => id !== leader.id);
-    // They hold the change and do not hear that it is committed.
+    // The followers store the change but do not learn that it is committed.
     world.drops = (message) =>
       message.kind === "heartbeat" || (message.kind === "append" && message.entries.length === 0);
     const isUnaware = ({ core }: Life): boolean => core.membership.voters.includes(leader.id);
     let answered = false;
     const removal = leader.replica.members.remove(leader.id, patient()).then(() => (answered = true));
-    await world.until(() => leader.replica.state.isRemoved(leader.id), "the leader has applied it");
+    await world.until(() => leader.replica.state.isRemoved(leader.id), "the leader has applied its removal");
     await world.run(200);
     expect([answered, others.every(isUnaware)]).toEqual([false, true]);
     world.drops = () => false;
     await world.settle(removal, 1000);
-    // The machine may be destroyed now.
+    // From here on it is safe to destroy the removed member.
     world.kill(leader.id);
     const next = await world.leader();
     expect(next.core.membership.voters).not.toContain(leader.id);
   });
 
-  it("of the leader asked of a follower is answered, too", async () => {
+  it("that is the leader also returns when requested through a follower", async () => {
     const leader = await healthy(2);
     const follower = await world.follower();
     await world.settle(follower.replica.members.remove(leader.id, patient()), 2000);
     world.kill(leader.id);
-    await world.until(() => follower.core.role === "leader", "the other one leads alone");
+    await world.until(() => follower.core.role === "leader", "the remaining member is the leader");
   });
 
-  it("of the leader reaches the only one left through the removed one, also when that comes back from a crash", async () => {
+  it("that is the leader reaches the only remaining member through the removed one, even after a crash and restart", async () => {
     const leader = await healthy(2);
     const other = await world.follower();
-    // The other one holds the change, does not hear that it is committed, and so needs a vote that is not to be had.
+    // The other member stores the change but does not learn that it is committed, so it needs a vote that it cannot get.
     world.drops = (message) =>
       message.kind === "heartbeat" || (message.kind === "append" && message.entries.length === 0);
     void leader.replica.members.remove(leader.id, patient()).catch(() => undefined);
-    await world.until(() => leader.replica.state.isRemoved(leader.id), "the leader has applied it");
+    await world.until(() => leader.replica.state.isRemoved(leader.id), "the leader has applied its removal");
     world.kill(leader.id);
     world.drops = () => false;
     await world.run(10_000);
     expect(other.core.role).not.toBe("leader");
     const back = world.restart(leader.id);
-    await world.until(() => other.core.role === "leader", "the other one leads alone", 10_000);
+    await world.until(() => other.core.role === "leader", "the remaining member is the leader", 10_000);
     expect(other.replica.state.isRemoved(back.id)).toBe(true);
     expect(await world.put(other.id, "a")).toBe(2);
     expect(back.core.role).toBe("follower");
   });
 
-  it("of the leader hands over, and the removed one says so about a second later", async () => {
+  it("that is the leader transfers leadership, and the member reports its removal about a second later", async () => {
     const leader = await healthy(3);
     await world.put(leader.id, "a");
     await world.settle(leader.replica.members.remove(leader.id, patient()));
     expect(leader.removed).toBe(false);
     const removedMs = world.nowMs;
-    await world.until(() => leader.removed, "it knows that it was removed");
+    await world.until(() => leader.removed, "the member reports its removal");
     expect(world.nowMs - removedMs).toBeLessThan(3000);
     world.kill(leader.id);
     const next = await world.leader();
@@ -281,14 +285,14 @@ describe("removing a member", () => {
     expect(next.core.membership.voters).not.toContain(leader.id);
   });
 
-  it("asked of a follower about itself answers though it may never apply it", async () => {
+  it("returns on a follower that removes itself, although it may never apply the change", async () => {
     const leader = await healthy(3);
     const victim = await world.follower();
     await world.settle(victim.replica.members.remove(victim.id, patient()));
     expect(leader.replica.state.isRemoved(victim.id)).toBe(true);
   });
 
-  it("is refused where the rest could not go on, and safe for a member that is down", async () => {
+  it("is refused if the rest would lose quorum, but allowed for a member that is down", async () => {
     const leader = await healthy(3);
     const down = await world.follower();
     const up = world.running().find(({ id }) => id !== leader.id && id !== down.id) as Life;
@@ -306,8 +310,8 @@ describe("removing a member", () => {
   });
 });
 
-describe("handing leadership over", () => {
-  it("resolves when the target leads, and loses no write on the way", async () => {
+describe("leadership transfer", () => {
+  it("resolves when the target is the leader, and loses no concurrent writes", async () => {
     const leader = await healthy(3);
     const target = await world.follower();
     const transfer = leader.replica.members.transfer(target.id, patient());
@@ -317,13 +321,13 @@ describe("handing leadership over", () => {
     expect((await Promise.all(writes)).toSorted((a, b) => a - b)).toEqual([2, 3, 4, 5, 6]);
   });
 
-  it("to the leader itself is done already", async () => {
+  it("to the current leader succeeds immediately", async () => {
     const leader = await healthy(3);
     await world.settle(leader.replica.members.transfer(leader.id, patient()));
     expect(leader.core.role).toBe("leader");
   });
 
-  it("can only be asked of the leader, and only to a voter", async () => {
+  it("must be requested on the leader, and the target must be a voter", async () => {
     const leader = await healthy(3);
     const follower = await world.follower();
     const { id: learner } = await add(leader, 4n, true);
@@ -334,7 +338,7 @@ describe("handing leadership over", () => {
     await expect(transfer(leader, learner)).rejects.toMatchObject(status.BadLeaderTransferee);
   });
 
-  it("to a member that is down ends after two election timeouts, and the leader goes on", async () => {
+  it("to a member that is down times out after two election timeouts, and the leader continues", async () => {
     const leader = await healthy(3);
     const target = await world.follower();
     world.kill(target.id);
@@ -347,9 +351,9 @@ describe("handing leadership over", () => {
     expect(leader.core.role).toBe("leader");
   });
 
-  it("does not hold up a stop when all members stop at once", async () => {
+  it("does not delay shutdown when all members stop at once", async () => {
     const leader = await healthy(3);
-    // The others have passed the point at which they would take over, and are gone a moment later.
+    // The other members are too far into their shutdown to take over, and exit shortly afterwards.
     world.drops = ({ kind }) => kind === "timeoutNow";
     const closed = leader.close({ transfer: true });
     await world.run(50);
@@ -360,7 +364,7 @@ describe("handing leadership over", () => {
     expect(world.nowMs - startedMs).toBeLessThan(100);
   });
 
-  it("goes to the next best when the best goes away meanwhile", async () => {
+  it("falls back to the next best voter if the target dies", async () => {
     const leader = await healthy(3);
     world.drops = ({ kind }) => kind === "timeoutNow";
     const handedOver = leader.replica.handOver();
@@ -370,10 +374,10 @@ describe("handing leadership over", () => {
     world.kill(target ?? 0n);
     await world.settle(handedOver, 500);
     const other = world.running().find(({ id }) => id !== leader.id);
-    await world.until(() => other?.core.role === "leader", "the other one leads", 200);
+    await world.until(() => other?.core.role === "leader", "the other voter is the leader", 200);
   });
 
-  it("comes before a graceful stop", async () => {
+  it("precedes a graceful shutdown", async () => {
     const leader = await healthy(3);
     const { term } = leader.core;
     const closed = leader.close({ transfer: true });

@@ -1,4 +1,4 @@
-/** One replica over the real core, log and state in a directory, in real time and without a network. */
+/** A single replica with the real core, log and state in a directory. It runs in real time and without a network. */
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import {
@@ -40,7 +40,7 @@ export const defaultLimits: ReplicaLimits = {
   compactionSleepMs: 10,
 };
 
-/** A cluster of one has no peers. */
+/** A single-member cluster has no peers. */
 const noPeers: Peers = {
   send: () => undefined,
   setMembers: () => undefined,
@@ -63,7 +63,7 @@ export interface Stores {
   readonly state: State;
 }
 
-/** Opens or founds what a member keeps on disk. */
+/** Opens or bootstraps a member's log and state. */
 export function openStores(
   dir: string,
   bootstrap: Bootstrap,
@@ -82,7 +82,7 @@ export function openStores(
   }
 }
 
-/** What does not differ between the members of a test. */
+/** Options that all test members share. */
 export const sameForAll = {
   random: systemRandom,
   firstPeers: [],

@@ -1,7 +1,7 @@
 /**
- * Power cuts: the disk keeps what was synced and any part of what was not. The log is synced before anything is
- * acknowledged; the state file is not, so after a cut it may be older than the log, or its write-ahead log may end
- * anywhere. Either way every acknowledged write must be there, at its revision, and none twice.
+ * Tests recovery from power loss, where the disk keeps everything that was synced and any part of what was not. The log is synced before a
+ * write is acknowledged. The state file is not, so it may be older than the log, or its WAL may end anywhere. In both cases every
+ * acknowledged write must be present exactly once, at its revision.
  */
 import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -37,7 +37,7 @@ async function startIn(dataDir: string, catchUpEntries = 5000): Promise<Member> 
   return member;
 }
 
-/** `count` puts in flight at once; resolves when all are acknowledged. */
+/** Sends `count` concurrent puts, and resolves when all are acknowledged. */
 function write(member: Member, from: number, count: number): Promise<Acknowledged[]> {
   return Promise.all(
     Array.from({ length: count }, async (_, n): Promise<Acknowledged> => {
@@ -49,7 +49,7 @@ function write(member: Member, from: number, count: number): Promise<Acknowledge
   );
 }
 
-/** Copies the files of a member that is idle, as a disk would hold them. `which` picks by name. */
+/** Copies an idle member's files as they are on disk. `which` selects them by name. */
 function copyFiles(from: string, to: string, which: RegExp): void {
   mkdirSync(join(to, "member"), { recursive: true });
   for (const name of readdirSync(join(from, "member"))) {
@@ -79,19 +79,19 @@ async function expectAll(dataDir: string, writes: readonly Acknowledged[]): Prom
 const logFiles = /^raft\./;
 const stateFiles = /^state-/;
 
-describe("after a power cut", () => {
-  it("a state file of any earlier moment catches up from the log", async () => {
+describe("after a power loss", () => {
+  it("a state file from any earlier point catches up from the log", async () => {
     const live = join(scratch, "live");
     const member = await startIn(live);
     const writes: Acknowledged[] = [];
     const moments = 8;
     for (let moment = 0; moment < moments; moment += 1) {
-      copyFiles(live, join(scratch, `moment-${moment}`), stateFiles);
+      copyFiles(live, join(scratch, `earlier-${moment}`), stateFiles);
       writes.push(...(await write(member, moment * 25, 25)));
     }
-    for (let moment = 0; moment < moments; moment += 1) copyFiles(live, join(scratch, `moment-${moment}`), logFiles);
+    for (let moment = 0; moment < moments; moment += 1) copyFiles(live, join(scratch, `earlier-${moment}`), logFiles);
     await member.close();
-    for (let moment = 0; moment < moments; moment += 1) await expectAll(join(scratch, `moment-${moment}`), writes);
+    for (let moment = 0; moment < moments; moment += 1) await expectAll(join(scratch, `earlier-${moment}`), writes);
   });
 
   it("a state file that lost any tail of its write-ahead log catches up from the log", async () => {
@@ -117,7 +117,7 @@ describe("after a power cut", () => {
     await fc.assert(lost, { numRuns: 25 });
   });
 
-  it("a log that was shortened never needs more than what was made durable before", async () => {
+  it("a compacted log still covers every state file that can survive", async () => {
     const live = join(scratch, "live");
     const member = await startIn(live, 50);
     const writes: Acknowledged[] = [];
@@ -133,7 +133,7 @@ describe("after a power cut", () => {
     const { firstIndex } = reopened.initial;
     await reopened.close();
     expect(firstIndex).toBeGreaterThan(1000);
-    // What was synced when the log was shortened cannot be lost; anything after it can.
+    // State that was synced when the log was compacted cannot be lost, but anything later can.
     const possible = images.filter(({ appliedIndex }) => appliedIndex >= firstIndex - 1 + 50);
     expect(possible.length).toBeGreaterThan(2);
     for (const { dir } of [possible.at(0), possible.at(-1)].flatMap((image) => image ?? [])) {

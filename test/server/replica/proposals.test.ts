@@ -1,6 +1,4 @@
-/**
- * Waiting calls: answered once, by result, by failure or by the one deadline they share; kept while there is no leader.
- */
+/** Tests pending proposals. Each is settled once, by a result, a failure or the shared timeout, and is held while there is no leader. */
 import { describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { Proposals, type Submission } from "../../../src/server/replica/proposals.js";
@@ -46,7 +44,7 @@ describe("proposals", () => {
     expect(proposals.pendingCount).toBe(0);
   });
 
-  it("reject with the status that applying gave", async () => {
+  it("reject with the error status from applying their entry", async () => {
     const { proposals, submit } = world();
     const { sequence, answer } = submit();
     proposals.settle(sequence, applied({ kind: "failed", revision: 2, status: status.LeaseNotFound }));
@@ -64,7 +62,7 @@ describe("proposals", () => {
     await expect(second.answer).rejects.toMatchObject(status.Stopped);
   });
 
-  it("end as canceled when their caller goes away", async () => {
+  it("are canceled when the caller aborts", async () => {
     const { proposals, submit } = world();
     const controller = new AbortController();
     const { answer } = submit({ options: controller });
@@ -73,7 +71,7 @@ describe("proposals", () => {
     await expect(answer).rejects.toMatchObject(status.Canceled);
   });
 
-  it("say so when they never left this member", async () => {
+  it("fail with ContextDeadlineExceeded if they never left this member", async () => {
     const { proposals, submit, given } = world();
     const { answer } = submit({}, false);
     proposals.expire({ nowMs: 7000, ...healthy });
@@ -82,17 +80,17 @@ describe("proposals", () => {
   });
 
   it.each([
-    ["started two election timeouts before the new leader", 8001, status.TimeoutDueToLeaderFail],
-    ["started longer before", 7999, status.Timeout],
-    ["started under the present leader", 10_000, status.Timeout],
-  ])("name the leader's failure only when they %s", async (_when, startedMs, expected) => {
+    ["started within two election timeouts before the election", 8001, status.TimeoutDueToLeaderFail],
+    ["started more than two election timeouts before the election", 7999, status.Timeout],
+    ["started under the current leader", 10_000, status.Timeout],
+  ])("report whether a leader failure caused their timeout when they %s", async (_when, startedMs, expected) => {
     const { proposals, submit } = world();
     const { answer } = submit({ startedMs });
     proposals.expire({ ...healthy, nowMs: 20_000, leaderElectedMs: 10_000 });
     await expect(answer).rejects.toMatchObject(expected);
   });
 
-  it("name a connection that was lost since they started", async () => {
+  it("report a connection that was lost since they started", async () => {
     const { proposals, submit } = world();
     const early = submit({ startedMs: 100 });
     const late = submit({ startedMs: 200 });
@@ -103,7 +101,7 @@ describe("proposals", () => {
 });
 
 describe("proposals that were not appended", () => {
-  it("are handed over again under a new number when a leader is known", () => {
+  it("are proposed again with a new request id when a leader is known", () => {
     const { proposals, submit, given } = world();
     void submit();
     void submit();
@@ -114,18 +112,18 @@ describe("proposals that were not appended", () => {
     expect(given).toEqual([1, 2, 3]);
   });
 
-  it("are not handed over again because an old refusal comes twice", () => {
+  it("are not proposed again because of a duplicated old rejection", () => {
     const { proposals, submit, given } = world();
     void submit();
     proposals.notAppended(1);
     proposals.giveHeld();
-    // The second copy of the first refusal: attempt 2 may have been appended by now.
+    // A duplicate of the first rejection. Attempt 2 may have been appended by now.
     expect(proposals.notAppended(1)).toBe(true);
     proposals.giveHeld();
     expect(given).toEqual([1, 2]);
   });
 
-  it("are answered by the entry whichever attempt brought it", async () => {
+  it("are settled by their entry, whichever attempt appended it", async () => {
     const { proposals, submit } = world();
     const { sequence, answer } = submit();
     proposals.notAppended(sequence);
@@ -135,7 +133,7 @@ describe("proposals that were not appended", () => {
     expect(proposals.notAppended(2)).toBe(false);
   });
 
-  it("are refused beyond the bytes that may wait", async () => {
+  it("are rejected above the limit of held bytes", async () => {
     const { submit, proposals } = world(250);
     void submit({}, false);
     void submit({}, false);
@@ -145,21 +143,21 @@ describe("proposals that were not appended", () => {
     expect(proposals.pendingCount).toBe(3);
   });
 
-  it("are dropped when they rest on being the leader", async () => {
+  it("are dropped if they require this member to be the leader", async () => {
     const { proposals, submit } = world();
     const { sequence, answer } = submit({ where: "here" });
     proposals.notAppended(sequence);
     await expect(answer).rejects.toMatchObject(status.RaftProposalDropped);
   });
 
-  it("leave a number that is no proposal's to whoever it belongs to", () => {
+  it("ignore a request id that does not belong to a proposal", () => {
     const { proposals } = world();
     expect(proposals.notAppended(proposals.nextSequence())).toBe(false);
   });
 });
 
-describe("a leader that is gone", () => {
-  it("leaves commands that are known to be lost once a later term has begun, and these are handed over again", async () => {
+describe("after a leader change", () => {
+  it("proposals that were not applied before the new term began are proposed again", async () => {
     const { proposals, given, submit, core } = world();
     const [applies, lost] = [submit(), submit()];
     proposals.settle(applies.sequence, applied({ kind: "ok", revision: 2, response: { kind: "compact" } }));
@@ -170,7 +168,7 @@ describe("a leader that is gone", () => {
     expect(given).toEqual([applies.sequence, lost.sequence, later.sequence, 4]);
     proposals.settle(lost.sequence, applied({ kind: "ok", revision: 3, response: { kind: "compact" } }));
     expect(await lost.answer).toMatchObject({ revision: 3 });
-    // Lost once more, by the leader of the third term.
+    // The leader of term 3 loses a proposal too.
     core.term = 4;
     proposals.termBegan(4);
     proposals.giveHeld();
@@ -180,7 +178,7 @@ describe("a leader that is gone", () => {
     expect(proposals.pendingCount).toBe(0);
   });
 
-  it("leaves those in doubt that a snapshot may hold: they wait for their deadline", async () => {
+  it("proposals that a snapshot may contain are not proposed again, and time out", async () => {
     const { proposals, given, submit, core } = world();
     const doubtful = submit();
     const held = submit({}, false);
@@ -194,7 +192,7 @@ describe("a leader that is gone", () => {
     await expect(held.answer).rejects.toMatchObject(status.Timeout);
   });
 
-  it("fails what only it could append", async () => {
+  it("proposals that only the old leader could append fail", async () => {
     const { proposals, submit } = world();
     const { answer } = submit({ where: "here" });
     proposals.termBegan(3);
@@ -202,7 +200,7 @@ describe("a leader that is gone", () => {
   });
 });
 
-/** Two of them fill the window. */
+/** Two large proposals fill the window. */
 const large = { data: new Uint8Array(10_000) };
 const done = applied({ kind: "ok", revision: 2, response: { kind: "none" } });
 

@@ -1,4 +1,4 @@
-/** The replica over the real core, log and state: what it acknowledges, what it bounds, what survives its restart. */
+/** Tests a replica with the real core, log and state: acknowledgements, limits and restarts. */
 import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -53,7 +53,7 @@ function keys(member: Member): string[] {
   return member.replica.state.range(request).kvs.map(({ key }) => new TextDecoder().decode(key));
 }
 
-it("a member ticks its watch hub at the time that the hub asks for", () => {
+it("a member ticks its watch hub at the time that the hub requests", () => {
   const member = openOne();
   vi.spyOn(member.hub, "tick").mockImplementation((nowMs) => nowMs + 337);
   using after = vi.spyOn(systemClock, "after");
@@ -62,14 +62,14 @@ it("a member ticks its watch hub at the time that the hub asks for", () => {
 });
 
 describe("a replica that is the only voter", () => {
-  it("leads term 2 at once and gives the first write revision 2", async () => {
+  it("becomes leader of term 2 immediately and gives the first write revision 2", async () => {
     const { replica } = startOne();
     expect((await replica.propose<"put">(put("a"))).revision).toBe(2);
     expect(replica.status()).toMatchObject({ term: 2, role: "leader", learner: false });
     expect(replica.status().leader).toBe(replica.status().memberId);
   });
 
-  it("answers calls that came before it led", async () => {
+  it("completes calls that arrived before it became leader", async () => {
     const member = openOne();
     const write = member.replica.propose<"put">(put("a"));
     const read = member.replica.linearizableRead();
@@ -78,20 +78,20 @@ describe("a replica that is the only voter", () => {
     await read;
   });
 
-  it("shows every acknowledged write to a linearizable read", async () => {
+  it("returns every acknowledged write to a linearizable read", async () => {
     const member = startOne();
     await Promise.all(Array.from({ length: 50 }, (_, n) => member.replica.propose(put(`k${n}`))));
     await member.replica.linearizableRead();
     expect(keys(member)).toHaveLength(50);
   });
 
-  it("gives writes of one turn their own revisions in the order they came", async () => {
+  it("gives the writes of one batch separate revisions in arrival order", async () => {
     const { replica } = startOne();
     const outcomes = await Promise.all(["a", "b", "c"].map((key) => replica.propose<"put">(put(key))));
     expect(outcomes.map(({ revision }) => revision)).toEqual([2, 3, 4]);
   });
 
-  it("keeps all of it over a restart and goes on in the next term", async () => {
+  it("keeps its data across a restart and continues in the next term", async () => {
     const first = startOne();
     await first.replica.propose(put("a"));
     await first.replica.propose(put("b"));
@@ -102,13 +102,13 @@ describe("a replica that is the only voter", () => {
     expect(second.replica.status().term).toBe(3);
   });
 
-  it("refuses a command above the request limit and takes one at it", async () => {
+  it("rejects a command above the request size limit and accepts one within it", async () => {
     const { replica } = startOne({ requestBytesMax: 1000 });
     await expect(replica.propose(put("k", "x".repeat(1000)))).rejects.toMatchObject(status.RequestTooLarge);
     expect((await replica.propose<"put">(put("k", "x".repeat(900)))).revision).toBe(2);
   });
 
-  it("rejects what still waits when it is closed, and everything after", async () => {
+  it("rejects pending and later calls when it is closed", async () => {
     const member = openOne();
     const waiting = member.replica.propose(put("a"));
     const reading = member.replica.linearizableRead();
@@ -131,7 +131,7 @@ describe("a replica that is the only voter", () => {
     expect(initial.firstIndex).toBeLessThanOrEqual(appliedIndex - 9);
   });
 
-  it("restores after a compaction of the log", async () => {
+  it("restarts correctly after a log compaction", async () => {
     const first = startOne({ catchUpEntries: 10, logSlackEntries: 1000 });
     for (let batch = 0; batch < 8; batch += 1) {
       await Promise.all(Array.from({ length: 200 }, (_, n) => first.replica.propose(put(`k${n % 20}`))));
@@ -143,7 +143,7 @@ describe("a replica that is the only voter", () => {
     expect(keys(second)).toHaveLength(21);
   });
 
-  it("defragments while it serves, into a file that the next start opens", async () => {
+  it("defragments online, and opens the new file after a restart", async () => {
     const first = startOne();
     await Promise.all(Array.from({ length: 300 }, (_, n) => first.replica.propose(put(`k${n}`, "x".repeat(2000)))));
     const request = {
@@ -162,7 +162,7 @@ describe("a replica that is the only voter", () => {
     expect(keys(startOne())).toEqual(["after"]);
   });
 
-  it("expires a lease with its keys by itself", async () => {
+  it("automatically expires a lease and its keys", async () => {
     const { replica } = startOne();
     await replica.propose({ $case: "leaseGrant", value: { id: 7n, ttlSeconds: 1n } });
     const held = PutRequest.fromPartial({ key: text.encode("held"), value: text.encode("v"), lease: 7n });
@@ -173,7 +173,7 @@ describe("a replica that is the only voter", () => {
     expect(await replica.leases.renew(7n, patient)).toBe(0);
   });
 
-  it("gives a lease its full time again after a restart", async () => {
+  it("resets a lease to its full TTL after a restart", async () => {
     const first = startOne();
     await first.replica.propose({ $case: "leaseGrant", value: { id: 7n, ttlSeconds: 100n } });
     await closeOne(first);
@@ -185,7 +185,7 @@ describe("a replica that is the only voter", () => {
 });
 
 describe("a member whose state file is unusable", () => {
-  it("says so and lets go of its directory", async () => {
+  it("fails with the file's name and releases its data directory", async () => {
     const first = startOne({ catchUpEntries: 10, logSlackEntries: 100 });
     for (let batch = 0; batch < 8; batch += 1) {
       await Promise.all(Array.from({ length: 100 }, (_, n) => first.replica.propose(put(`k${n}`))));

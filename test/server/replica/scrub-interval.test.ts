@@ -1,4 +1,4 @@
-/** The scrubber's interval on the system's clock, whose timers have a maximum. */
+/** Tests the scrubber's interval on the system clock, whose timers have a maximum delay. */
 import { afterEach, expect, it, vi } from "vitest";
 import { Scrubber } from "../../../src/server/replica/corruption.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";

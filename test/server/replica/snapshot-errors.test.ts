@@ -1,4 +1,4 @@
-/** Sending and receiving snapshots release their files, read points and locks when the disk fails or the member stops. */
+/** Tests that snapshot senders and receivers release their files, read points and locks when the disk fails or the member stops. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -44,7 +44,7 @@ function createReceiver() {
   return { ...parts, receiver };
 }
 
-/** Without a live image the source streams a converted copy. */
+/** Without a live image, the source streams a converted copy. */
 function createSource(kind: "live" | "copy") {
   const parts = createMocks();
   const image = { index: 1, term: 1, sizeBytes: 100, read: vi.fn(), close: vi.fn(async () => undefined) };
@@ -122,7 +122,7 @@ describe("the snapshot source", () => {
     await source.open();
     await source.close();
     expect(files.remove.mock.calls).toEqual([["snapshot-1.db.tmp"]]);
-    expect(warn).toHaveBeenCalledWith("failed to delete the copy for a snapshot", { error });
+    expect(warn).toHaveBeenCalledWith("failed to delete a snapshot copy", { error });
   });
 });
 

@@ -1,4 +1,4 @@
-/** When snapshots share a read point, queue, and are cancelled. */
+/** Tests when outgoing snapshots share a read point, queue, or are cancelled. */
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
@@ -10,7 +10,7 @@ import { ManualClock } from "../grpc/harness.js";
 
 const mebibyte = 1024 * 1024;
 
-/** A store of 100 MiB on a disk of 400 MiB, whose reserve is 20 MiB. */
+/** Simulates a store of 100 MiB on a disk of 400 MiB with a reserve of 20 MiB. */
 function setUp(needsCopy = false) {
   const clock = new ManualClock();
   const world = { appliedIndex: 1, walBytes: 0, stateBytes: 100 * mebibyte, freeBytes: 80 * mebibyte, held: 0 };
@@ -122,7 +122,7 @@ describe("snapshots", () => {
     expect(stream.signal.aborted).toBe(true);
   });
 
-  it("go on when the disk is nearly full for other reasons", async () => {
+  it("continue when the disk is nearly full for other reasons", async () => {
     const { source, world, growWal } = setUp();
     const stream = await source.open();
     world.freeBytes = 8 * mebibyte;
@@ -136,7 +136,7 @@ describe("snapshots", () => {
     expect(exportTo).not.toHaveBeenCalled();
   });
 
-  it("end with the member", async () => {
+  it("fail when the member stops", async () => {
     const { source, world } = setUp();
     const stream = await source.open();
     await source.close();

@@ -1,4 +1,4 @@
-/** Snapshots between members: for one that lags, for one that is new, and whatever goes wrong on the way. */
+/** Tests snapshots between replicas: catching up a lagging member, and recovering from failed transfers. */
 import { EventEmitter, once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
 import { dirname } from "node:path";
@@ -15,7 +15,7 @@ afterEach(async () => {
   expect(fatal).toEqual([]);
 });
 
-/** Logs stay short, so that a member that misses some entries needs a snapshot. */
+/** Starts a cluster that compacts its logs early, so that a member that misses some entries needs a snapshot. */
 async function shortLogs(): Promise<Life> {
   world = new ClusterWorld({ limits: { ...defaultLimits, catchUpEntries: 10, logSlackEntries: 10 } });
   world.found(3);
@@ -34,7 +34,7 @@ async function lagging(): Promise<{ readonly leader: Life; readonly lagging: Lif
   const follower = await world.follower();
   world.isolate(follower.id);
   await write(leader, 100);
-  await world.until(() => leader.core.firstIndex > 50, "the leader's log is short");
+  await world.until(() => leader.core.firstIndex > 50, "the leader's log is compacted");
   return { leader, lagging: follower };
 }
 
@@ -47,64 +47,64 @@ function leftovers(life: Life): string[] {
   return readdirSync(dirname(world.stateFileOf(life.id))).filter((name) => name.includes("tmp"));
 }
 
-describe("a member that missed more than the log holds", () => {
-  it("gets the state, keeps its watchers, and goes on with the log", async () => {
+describe("a member that lags behind the leader's compacted log", () => {
+  it("installs a snapshot, keeps its watchers, and resumes replication", async () => {
     const { leader, lagging: follower } = await lagging();
     const stream = follower.hub.open(() => undefined);
     stream.create(watching("k", { rangeEnd: "l" }));
     world.heal();
-    await world.until(() => world.keys(follower.id).length === 100, "it has the data");
+    await world.until(() => world.keys(follower.id).length === 100, "the follower has the data");
     expect(follower.replica.state.hashAll()).toBe(leader.replica.state.hashAll());
     const events = drain(stream).flatMap((message) => (message.kind === "events" ? message.events : []));
     expect(new Set(events.map(({ kv }) => kv?.modRevision)).size).toBe(100);
     stream.close();
     await world.put(leader.id, "next");
-    await world.until(() => world.keys(follower.id).length === 101, "it follows the log");
+    await world.until(() => world.keys(follower.id).length === 101, "the follower replicates the log");
     expect(follower.stores.state.file).not.toBe("state-1.db");
   });
 
-  it("finds its new state after a restart", async () => {
+  it("opens the installed state after a restart", async () => {
     const { leader, lagging: follower } = await lagging();
     world.heal();
-    await world.until(() => world.keys(follower.id).length === 100, "it has the data");
+    await world.until(() => world.keys(follower.id).length === 100, "the follower has the data");
     world.kill(follower.id);
     await world.put(leader.id, "next");
     world.restart(follower.id);
-    await world.until(() => world.keys(follower.id).length === 101, "it has caught up");
+    await world.until(() => world.keys(follower.id).length === 101, "the follower has caught up");
   });
 
-  it("is served again when the first try breaks off, and nothing is left behind", async () => {
+  it("gets another snapshot if a transfer breaks, and no temporary files remain", async () => {
     const { leader, lagging: follower } = await lagging();
     world.breakSnapshots = 2;
     world.heal();
-    await world.until(() => world.keys(follower.id).length === 100, "it has the data");
+    await world.until(() => world.keys(follower.id).length === 100, "the follower has the data");
     expect(world.breakSnapshots).toBe(0);
     expect(leftovers(follower)).toEqual([]);
     await world.run(61_000);
     expect(leftovers(leader)).toEqual([]);
   });
 
-  it("refuses a damaged snapshot and takes the next one", async () => {
+  it("rejects a damaged snapshot and installs the next one", async () => {
     const { lagging: follower } = await lagging();
     world.damageSnapshots = 1;
     world.heal();
-    await world.until(() => world.keys(follower.id).length === 100, "it has the data");
+    await world.until(() => world.keys(follower.id).length === 100, "the follower has the data");
     expect(world.damageSnapshots).toBe(0);
   });
 
-  it("finds the entries after its snapshot still in the leader's log, however long that was on its way", async () => {
+  it("finds the entries after its snapshot in the leader's log, however long the transfer took", async () => {
     const { leader, lagging: follower } = await lagging();
     const gate = new EventEmitter();
     world.snapshotGate = once(gate, "open").then(() => undefined);
     world.heal();
-    await world.until(() => world.snapshotsTried > 0, "it is served");
+    await world.until(() => world.snapshotsTried > 0, "a snapshot transfer starts");
     await write(leader, 200);
     gate.emit("open");
-    await world.until(() => world.keys(follower.id).length === 200, "it has caught up");
+    await world.until(() => world.keys(follower.id).length === 200, "the follower has caught up");
     expect(world.snapshotsSent).toBe(1);
   });
 
-  it("is served with exponential backoff when that fails", async () => {
+  it("is sent snapshots with exponential backoff when transfers fail", async () => {
     await lagging();
     world.breakSnapshots = 1000;
     world.heal();
@@ -113,13 +113,13 @@ describe("a member that missed more than the log holds", () => {
     expect(world.snapshotsTried).toBe(4);
   });
 
-  it("answers what waits for the entries that the snapshot holds", async () => {
+  it("completes calls that wait for entries covered by the snapshot", async () => {
     const leader = await shortLogs();
     const follower = await world.follower();
     world.drops = ({ kind, to }) => kind === "append" && to === follower.id;
     const updated = follower.replica.members.update(follower.id, ["http://moved:2380"], patient());
     await write(leader, 100);
-    await world.until(() => leader.core.firstIndex > 50, "the leader's log is short");
+    await world.until(() => leader.core.firstIndex > 50, "the leader's log is compacted");
     const read = follower.replica.linearizableRead();
     world.drops = () => false;
     await world.settle(Promise.all([updated, read]), 3000);
@@ -128,30 +128,32 @@ describe("a member that missed more than the log holds", () => {
   });
 });
 
-describe("receiving", () => {
+describe("the snapshot receiver", () => {
   const head = { from: 1n, senderTerm: 99, index: 1000, term: 99, sizeBytes: 10 };
 
-  it("refuses what is committed already and what an old leader sends", async () => {
+  it("refuses a snapshot that is already committed or is from a stale leader", async () => {
     const { listener } = await oneFollower();
-    expect(() => listener.receiveSnapshot({ ...head, index: 1 })).toThrow("is committed here already");
-    expect(() => listener.receiveSnapshot({ ...head, senderTerm: 1 })).toThrow("leads in term 1");
+    expect(() => listener.receiveSnapshot({ ...head, index: 1 })).toThrow("is already committed on this member");
+    expect(() => listener.receiveSnapshot({ ...head, senderTerm: 1 })).toThrow(
+      "the sender's term 1 is older than the current term",
+    );
   });
 
-  it("takes one at a time, and a newer one instead of the one under way", async () => {
+  it("receives one snapshot at a time, and replaces a transfer in progress with a newer snapshot", async () => {
     const life = await oneFollower();
     const { listener } = life;
     const first = listener.receiveSnapshot(head);
     await first.write(new Uint8Array(5));
     expect(() => listener.receiveSnapshot(head)).toThrow("another state file is being written");
     const second = listener.receiveSnapshot({ ...head, index: 1001 });
-    await expect(first.write(new Uint8Array(5))).rejects.toThrow("a newer snapshot came");
+    await expect(first.write(new Uint8Array(5))).rejects.toThrow("superseded by a newer snapshot");
     await second.write(new Uint8Array(10));
-    await expect(world.settle(second.finish())).rejects.toThrow("damaged or no state file");
+    await expect(world.settle(second.finish())).rejects.toThrow("damaged or not a state file");
     expect(readdirSync(dirname(world.stateFileOf(life.id)))).not.toContain("state-2.db");
     listener.receiveSnapshot(head).abort(new Error("the stream broke"));
   });
 
-  it("does not write over the file of a defragmentation that was first in line", async () => {
+  it("does not overwrite the file of a defragmentation that was queued first", async () => {
     const life = await oneFollower();
     const { listener, replica } = life;
     const first = listener.receiveSnapshot(head);
@@ -161,7 +163,7 @@ describe("receiving", () => {
     const second = listener.receiveSnapshot({ ...head, index: 1001 });
     await world.settle(defragmented);
     await world.settle(second.write(new Uint8Array(10)));
-    await expect(world.settle(second.finish())).rejects.toThrow("damaged or no state file");
+    await expect(world.settle(second.finish())).rejects.toThrow("damaged or not a state file");
     expect(world.stateFileOf(life.id)).toMatch(/state-2\.db$/);
     expect(existsSync(world.stateFileOf(life.id))).toBe(true);
     await world.settle(replica.maintenance.defragment());
@@ -174,13 +176,13 @@ describe("receiving", () => {
     await expect(sink.write(new Uint8Array(11))).rejects.toThrow("longer than announced");
   });
 
-  it("does not run beside a defragmentation", async () => {
+  it("does not run concurrently with a defragmentation", async () => {
     const { listener, replica } = await oneFollower();
     const sink = listener.receiveSnapshot(head);
     const defragmented = replica.maintenance.defragment();
     await world.run(1000);
     sink.abort(new Error("enough"));
     await world.settle(defragmented);
-    expect(() => listener.receiveSnapshot({ ...head, index: 1 })).toThrow("is committed here already");
+    expect(() => listener.receiveSnapshot({ ...head, index: 1 })).toThrow("is already committed on this member");
   });
 });

@@ -1,4 +1,4 @@
-/** When a leader writes its clock into the log: before it writes anything else, as soon as all members know such marks. */
+/** Tests when a leader writes time marks (its wall clock) to the log: before any other command, once all members support them. */
 import { beforeEach, describe, expect, it } from "vitest";
 import type { RaftEvent } from "../../../src/server/raft/types.js";
 import { TimeMarks, type TimeMarksOptions } from "../../../src/server/replica/time-marks.js";
@@ -6,7 +6,7 @@ import { decodeCommand } from "../../../src/server/state/command.js";
 import { type TimeSpan, unpackSpan } from "../../../src/server/state/milliseconds.js";
 
 let nowMs: number;
-/** How far the wall clock is off. */
+/** Offset of the wall clock from the true time. */
 let errorMs: number;
 let sureSeconds: number;
 let spans: (TimeSpan | undefined)[];
@@ -36,8 +36,8 @@ beforeEach(() => {
   } as unknown as TimeMarksOptions);
 });
 
-describe("a mark", () => {
-  it("is written at the beginning of a term, and then before the first command of a millisecond", () => {
+describe("a time mark", () => {
+  it("is written at the start of a term, and then before the first command of a millisecond", () => {
     marks.beforeCommand();
     marks.termBegan();
     for (const ms of [5000, 5500, 5500, 5501, 9000]) {
@@ -61,7 +61,7 @@ describe("a mark", () => {
     expect(spans.at(-1)?.spanMs).toBe(1);
   });
 
-  it("is written by nobody who does not lead any more, or again only behind what the others have written", () => {
+  it("is not written after leadership is lost, and is written again only once the member's new term has begun", () => {
     marks.termBegan();
     core.role = "follower";
     nowMs = 7000;
@@ -72,7 +72,7 @@ describe("a mark", () => {
     expect(written).toEqual(["101: 5", "102: 7"]);
   });
 
-  it("waits until all members know marks, also if the version was asked for before the term had begun", () => {
+  it("is not written until all members support marks, even if the cluster version was proposed before the term began", () => {
     version = undefined;
     marks.versionProposed(7);
     marks.termBegan();
@@ -83,7 +83,7 @@ describe("a mark", () => {
     expect(written).toEqual(["101: 5"]);
   });
 
-  it("stands behind no version that an older member may know", () => {
+  it("is not written after a proposed cluster version that may not support marks", () => {
     marks.termBegan();
     marks.versionProposed(7);
     nowMs = 6000;
@@ -94,7 +94,7 @@ describe("a mark", () => {
     expect(written).toEqual(["101: 5"]);
   });
 
-  it("that was refused is written again, and so is one behind a refused change of the version", () => {
+  it("is written again after it is rejected, and after a version change is rejected", () => {
     marks.termBegan();
     marks.refused(101);
     marks.beforeCommand();
@@ -104,10 +104,10 @@ describe("a mark", () => {
   });
 });
 
-describe("a clock that goes back", () => {
+describe("a wall clock that jumps backward", () => {
   const hourMs = 3_600_000;
 
-  /** Whether the leader trusts its clock at each step, which is the time that passes and the clock's error. */
+  /** Returns whether the leader trusts its clock after each step. A step is the elapsed time and the clock's offset. */
   function trusted(...steps: (readonly [passedMs: number, errorMs: number])[]): boolean[] {
     nowMs = 100 * hourMs;
     marks.termBegan();
@@ -119,7 +119,7 @@ describe("a clock that goes back", () => {
     });
   }
 
-  it("is not trusted until it is right again, however long the cluster was idle before", () => {
+  it("is not trusted until it is correct again, however long the cluster was idle before", () => {
     expect(trusted([1000, -hourMs], [2000, -hourMs], [1000, 0])).toEqual([false, false, true]);
     expect(trusted([24 * hourMs, -hourMs], [1000, 0])).toEqual([false, true]);
   });
@@ -133,11 +133,11 @@ describe("a clock that goes back", () => {
     ]);
   });
 
-  it("is trusted at once if it undoes a jump forward, or goes back by little", () => {
+  it("is trusted immediately if it undoes a forward jump, or if the jump is small", () => {
     expect(trusted([1000, hourMs], [1000, 0], [10, -1500])).toEqual([true, true, true]);
   });
 
-  it("is not trusted in a new leader that is behind the stored times", () => {
+  it("is not trusted on a new leader whose clock is behind the stored times", () => {
     sureSeconds = (101 * hourMs) / 1000;
     expect(trusted([1000, 0], [1000, hourMs])).toEqual([false, true]);
   });

@@ -1,11 +1,11 @@
-/** What a cluster in memory has instead of chance and of a disk that takes its time. */
+/** Deterministic fakes for the in-memory cluster: a seeded PRNG and synchronous snapshot files. */
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import type { SnapshotFiles } from "../../../src/server/replica/types.js";
 import type { Random } from "../../../src/server/runtime/clock.js";
 import { removeDatabase } from "../../../src/server/sqlite/files.js";
 
-/** The same numbers in every run. */
+/** Returns a PRNG that produces the same numbers in every run. */
 export function seededRandom(seed: number): Random {
   let state = seed;
   const next = (): number => {
@@ -19,7 +19,7 @@ export function seededRandom(seed: number): Random {
   };
 }
 
-/** Files that are written at once: the world's time does not wait for the disk. */
+/** Returns snapshot files that use synchronous I/O, because simulated time does not wait for the disk. */
 export function filesIn(dir: string): SnapshotFiles {
   return {
     names: () => readdirSync(dir),
