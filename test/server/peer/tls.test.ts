@@ -102,12 +102,18 @@ describe("mutual TLS", () => {
     const cases: [TlsConfig, string][] = [
       [trusting, "peer did not return a certificate"],
       [{ ...trusting, identity: showing(await theirs.issue()) }, "signed by unknown authority"],
-      [{ ...trusting, identity: showing(await ours.issue({ validHours: { from: -3, until: -1 } })) }, "it has expired"],
+      [
+        { ...trusting, identity: showing(await ours.issue({ validHours: { from: -3, until: -1 } })) },
+        "client certificate: expired",
+      ],
       [
         { ...trusting, identity: showing(await ours.issue({ validHours: { from: 1, until: 3 } })) },
-        "it is not yet valid",
+        "client certificate: not yet valid",
       ],
-      [{ ...trusting, identity: showing(await ours.issue({ usages: ["server"] })) }, "it is not for clients"],
+      [
+        { ...trusting, identity: showing(await ours.issue({ usages: ["server"] })) },
+        "not valid for client authentication",
+      ],
     ];
     for (const [config, reason] of cases) {
       await using a = await caller(1n, config);
@@ -127,7 +133,7 @@ describe("mutual TLS", () => {
     await using a = await caller(1n, await mutualTls({ signedBy: ours, certificate: elsewhere }));
     await using strict = await secureRoom(2n);
     sees(a, strict);
-    await expect.poll(() => said(strict, "and its owner calls from 127.0.0.1"), polling).toBe(true);
+    await expect.poll(() => said(strict, "but the peer connected from 127.0.0.1"), polling).toBe(true);
     expect(strict.ear.heard).toEqual([]);
     await using lax = await secureRoom(3n, await mutualTls({ signedBy: ours, change: { skipAddressCheck: true } }));
     sees(a, lax);
@@ -160,7 +166,7 @@ describe("mutual TLS", () => {
     await expect.poll(() => a.room.connectedSinceMs(2n), polling).toBeDefined();
     await using c = await secureRoom(3n, await both({}));
     sees(c, b);
-    await expect.poll(() => said(b, "it is not for clients"), polling).toBe(true);
+    await expect.poll(() => said(b, "not valid for client authentication"), polling).toBe(true);
   });
 
   it("rejects revoked certificates on incoming and outgoing connections", async () => {
@@ -188,7 +194,7 @@ describe("mutual TLS", () => {
     await using b = await secureRoom(2n);
     await using a = await caller(1n, config);
     sees(a, b);
-    await expect.poll(() => said(b, "it has expired"), polling).toBe(true);
+    await expect.poll(() => said(b, "client certificate: expired"), polling).toBe(true);
     const fresh = await ours.issue();
     if (config.identity?.kind !== "files") throw new Error("expected a certificate loaded from files");
     writeFileSync(config.identity.certFile, fresh.cert);
