@@ -315,7 +315,7 @@ function linked(operations: readonly Operation[]): Entry {
   return head;
 }
 
-function newEntry(content: Pick<Entry, "operation" | "mark" | "isCall" | "returnEntry">): Entry {
+function newEntry(content: Pick<Entry, "operation" | "mark" | "isCall" | "answer">): Entry {
   return { ...content, before: undefined, after: undefined };
 }
 
