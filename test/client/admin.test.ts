@@ -1,4 +1,4 @@
-/** Running a cluster: members, alarms, hashes, downgrades, and servers that are too old. */
+/** Cluster administration: members, alarms, hashes, downgrades, and methods that an old server does not support. */
 import { describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, op, type Transport, UnsupportedError } from "../../src/client/index.js";
 import { TransportError } from "../../src/client/transport/transport.js";
@@ -10,7 +10,7 @@ onTargets("admin", (target) => {
   let client: EtcdClient;
   withServer(target, (started) => ({ client } = started), { flags: ["--quota-backend-bytes=33554432"] });
 
-  it("adds, moves, refuses to promote and removes a learner", async () => {
+  it("adds, updates and removes a learner, and fails to promote it before it is ready", async () => {
     const [self] = await client.cluster.members();
     const learner = await client.cluster.addLearner(peer(1));
     expect(learner).toMatchObject({ name: "", peerUrls: peer(1), clientUrls: [], learner: true });
@@ -29,7 +29,7 @@ onTargets("admin", (target) => {
     await expect(client.cluster.promote(1n)).rejects.toMatchObject(unknown);
   });
 
-  it("adds a voter, which counts at once", async () => {
+  it("adds a voter, which counts towards the quorum immediately", async () => {
     await using lone = await target.start();
     await using there = createClient({ endpoints: lone.endpoint });
     expect(await there.cluster.add(peer(1))).toMatchObject({ peerUrls: peer(1), learner: false });
@@ -54,12 +54,12 @@ onTargets("admin", (target) => {
     expect(await there.maintenance.alarms()).toEqual([]);
   });
 
-  it("never says of a write that it was not applied when the quota was passed by it", async () => {
+  it("never reports a write that exceeds the quota as not applied", async () => {
     const overfill = async (): Promise<{ readonly kept: number; readonly written: number }> => {
       await using full = await target.start({ flags: ["--quota-backend-bytes=2097152"] });
       await using there = createClient({ endpoints: full.endpoint });
       const value = "x".repeat(200_000);
-      // All at once: etcd accepts them before the quota is exceeded, and applies some of them after that.
+      // Sent concurrently, so etcd accepts them before the quota is exceeded and applies some of them afterwards.
       const writes = Array.from({ length: 150 }, (_, index) => {
         const key = `fill/${index}`;
         return index % 2 === 0 ? there.put(key, value) : there.txn({ then: [op.put(key, value)] });
@@ -74,7 +74,8 @@ onTargets("admin", (target) => {
       return { kept: kvs.length, written };
     };
     let found = await overfill();
-    // litecd answers every write that it has applied with success. etcd refuses some, unless it notices the size in between.
+    // litecd returns success for every write that it applied. etcd fails some applied writes, unless it detects the new size before
+    // accepting them.
     if (target.name !== "etcd") return expect(found.kept).toBe(found.written);
     for (let tries = 1; tries < 15 && found.kept === found.written; tries++) found = await overfill();
     expect(found.kept).toBeGreaterThan(found.written);
@@ -101,7 +102,7 @@ onTargets("admin", (target) => {
     await expect(downgrade.validate("old")).rejects.toMatchObject({ code: "WrongDowngradeVersionFormat" });
     expect((await downgrade.validate(previous)).startsWith(current)).toBe(true);
     if (minor < 6) {
-      // These servers do what is asked, and then time out instead of answering.
+      // These versions execute the request but then time out instead of responding.
       await expect(downgrade.cancel()).rejects.toMatchObject({ code: "NoInflightDowngrade" });
       return;
     }
@@ -111,7 +112,7 @@ onTargets("admin", (target) => {
     expect((await client.maintenance.status()).downgradeTo).toBeUndefined();
   });
 
-  it("says of a method that this server lacks which one it is", async () => {
+  it("names the method in the error if the server does not support it", async () => {
     const { version } = await client.maintenance.status();
     const read = async (): Promise<number> => {
       let count = 0;
@@ -125,8 +126,8 @@ onTargets("admin", (target) => {
   });
 });
 
-describe("a server from before a method", () => {
-  it("is an UnsupportedError, not applied, after one attempt", async () => {
+describe("a call to a method that the server is too old to support", () => {
+  it("fails after one attempt with an UnsupportedError whose outcome is not-applied", async () => {
     const refusal = new TransportError("unknown method AuthStatus", { grpcStatus: 12, sent: true });
     const unary = (): Promise<never> => Promise.reject(refusal);
     const connection = { isReady: () => true, ready: () => Promise.resolve(), unary, close: () => {} };

@@ -1,4 +1,4 @@
-/** Users, roles and permissions: what is granted is allowed, what is revoked is not, for ranges of every form. */
+/** Users, roles and permissions: granting and revoking access for every form of key range. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { keyRangeOf } from "../../src/client/auth.js";
 import { createClient, type EtcdClient, type KeyRange } from "../../src/client/index.js";
@@ -17,12 +17,12 @@ const ranges: readonly KeyRange[] = [
   { prefix: bytes },
 ];
 
-describe("a range of a permission", () => {
-  it("is read back in the words in which it was granted", () => {
+describe("the key range of a permission", () => {
+  it("is decoded to the form in which it was granted", () => {
     expect(ranges.map((range) => keyRangeOf(wireRange(range)))).toEqual(ranges);
   });
 
-  it("keeps the bytes of every range, also where two words fit", () => {
+  it("round-trips to the same bytes, even if two forms describe the range", () => {
     for (const range of [...ranges, { prefix: "" }, { from: "" }, { from: "a", to: "b" }]) {
       expect(wireRange(keyRangeOf(wireRange(range)))).toEqual(wireRange(range));
     }
@@ -55,7 +55,7 @@ onTargets("auth", (target) => {
 
   const refused = { code: "PermissionDenied", outcome: "not-applied" };
 
-  it("lists, names and forgets users and roles", async () => {
+  it("lists, gets and deletes users and roles", async () => {
     const { users, roles } = admin.auth;
     await users.add("short-lived", { password: "x" });
     await roles.add("some");
@@ -72,7 +72,7 @@ onTargets("auth", (target) => {
     expect(await roles.get("some")).toBeUndefined();
   });
 
-  it("says in one word what cannot be done", async () => {
+  it("reports a specific error code for each invalid operation", async () => {
     const { users, roles } = admin.auth;
     await expect(users.add("guest", { password: "y" })).rejects.toMatchObject({ code: "UserAlreadyExist" });
     await expect(users.delete("nobody")).rejects.toMatchObject({ code: "UserNotFound" });
@@ -83,7 +83,7 @@ onTargets("auth", (target) => {
     await expect(roles.revoke("twice", "x")).rejects.toMatchObject({ code: "PermissionNotGranted" });
   });
 
-  it("opens exactly the range it grants, and no more than the kind allows", async () => {
+  it("allows access only to the granted range, and only of the granted kind", async () => {
     const { users, roles } = admin.auth;
     await roles.add("reader");
     await roles.grant("reader", [
@@ -102,7 +102,7 @@ onTargets("auth", (target) => {
     await expect(guest.list({ prefix: "r" })).rejects.toMatchObject(refused);
   });
 
-  it("reads every form of a range back as it was granted", async () => {
+  it("returns every form of range as it was granted", async () => {
     const { roles } = admin.auth;
     await roles.add("forms");
     for (const range of ranges) await roles.grant("forms", { kind: "readwrite", range });
@@ -111,7 +111,7 @@ onTargets("auth", (target) => {
     for (const range of ranges) expect(role?.permissions).toContainEqual({ kind: "readwrite", range });
   });
 
-  it("takes away every range of an array, and a key of bytes as one", async () => {
+  it("revokes every range in an array, and treats a byte array as a single key", async () => {
     const { users, roles } = admin.auth;
     await roles.add("taken");
     const granted: readonly KeyRange[] = ["k", { prefix: "p/" }, bytes, "kept"];
@@ -132,7 +132,7 @@ onTargets("auth", (target) => {
     expect((await admin.get("k"))?.value).toBe("1");
   });
 
-  it("changes a password, which ends what the old one opened", async () => {
+  it("changes a password, after which the old password is rejected", async () => {
     const { users } = admin.auth;
     await users.add("changing", { password: "old" });
     await users.changePassword("changing", "new");
@@ -143,7 +143,7 @@ onTargets("auth", (target) => {
     await expect(current.get("x")).rejects.toMatchObject(refused);
   });
 
-  it("adds users without a password, whom no password lets in", async () => {
+  it("adds a user without a password, who cannot log in with any password", async () => {
     const { users } = admin.auth;
     await users.add("by-certificate", { noPassword: true });
     for (const password of ["", "x"]) {
@@ -155,7 +155,7 @@ onTargets("auth", (target) => {
     }
   });
 
-  it("says whether it is on, and each change raises the revision", async () => {
+  it("reports whether auth is enabled, and increments the auth revision on a change", async () => {
     const before = await admin.auth.status();
     await admin.auth.roles.add("counted");
     expect(await admin.auth.status()).toEqual({ enabled: true, revision: before.revision + 1n });

@@ -1,5 +1,5 @@
-/** A range selects the keys that satisfy all of its fields, in every function that takes one. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** In every function that takes a range, the range selects only the keys that satisfy all of its fields. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 
 import { beforeEach, describe, expect, it } from "vitest";
 import { contains, intervalOf, keyText } from "../../src/base/keys.js";
@@ -30,7 +30,7 @@ const someBytes = (minLength: number) =>
 const untyped = (value: unknown): never => value as never;
 
 describe("a range with several fields", () => {
-  it("is their intersection on the wire, in a namespace and as an interval", () => {
+  it("selects the intersection of the fields on the wire, in a namespace and as an interval", () => {
     const anyRange = fc.record(
       { prefix: someBytes(0), from: someBytes(0), to: someBytes(0) },
       { requiredKeys: ["prefix"] },
@@ -52,12 +52,12 @@ describe("a range with several fields", () => {
     fc.assert(property, { numRuns: 3_000, seed: seedOr(1) });
   });
 
-  it("is narrowed by fields beside all: true", () => {
+  it("is narrowed by other fields when all is true", () => {
     expect(wireRange(untyped({ all: true, prefix: "a" }))).toEqual(wireRange({ prefix: "a" }));
     expect(wireRange(untyped({ all: true, to: "b" }))).toEqual(wireRange({ from: "", to: "b" }));
   });
 
-  it("is refused if a field is unknown or the prefix has no value", () => {
+  it("is rejected if a field is unknown or has no valid value", () => {
     expect(() => wireRange(untyped({ prefix: "a", end: "ab" }))).toThrow('a range has no field "end"');
     expect(() => wireRange(untyped({ from: "a", limit: 1 }))).toThrow('a range has no field "limit"');
     expect(() => wireRange(untyped({ prefix: undefined, from: "a" }))).toThrow(TypeError);
@@ -90,7 +90,7 @@ onTargets("a prefix with bounds", (target) => {
     expect(await stored()).toEqual(["lob", "log/2025", "loh"]);
   });
 
-  it("limits the guards and operations of a transaction", async () => {
+  it("limits the compares and operations of a transaction", async () => {
     const done = await client.txn({
       if: [cmp.value(middle).equal("log/2025")],
       then: [op.get(middle), op.delete(middle)],
@@ -116,7 +116,7 @@ onTargets("a prefix with bounds", (target) => {
     for (const range of emptyRanges) expect(cache.peekList(range).kvs).toEqual([]);
   });
 
-  it("limits what stm lists, including its own writes, and guards each range", async () => {
+  it("limits what stm lists, including its own writes, and detects conflicts in each range", async () => {
     let attempts = 0;
     const listed = await stm(client, async (tx) => {
       tx.put("log/2027", "new");
@@ -133,13 +133,13 @@ onTargets("a prefix with bounds", (target) => {
       expect(await client.delete(range)).toMatchObject({ deleted: 0 });
       await client.txn({ then: [op.delete(range), op.put("log/2026", "again")] });
       await expect(client.watch(range).started).rejects.toThrow(/range is empty/);
-      await expect(createCache(client, range)).rejects.toThrow(/range of the cache is empty/);
+      await expect(createCache(client, range)).rejects.toThrow(/cache range is empty/);
     }
     await client.namespace("log/").delete({ prefix: "", to: "\0" });
     expect(await stored()).toEqual(keys);
   });
 
-  it("is refused as options, before anything is read or deleted", async () => {
+  it("is rejected if passed as options, before anything is read or deleted", async () => {
     await using cache = await createCache(client, { all: true });
     const flag = untyped({ prefix: true });
     const calls = [
@@ -180,7 +180,7 @@ onTargets("a prefix with bounds", (target) => {
     expect(await stored()).toEqual(keys);
   });
 
-  it("accepts a configuration as options if its prefix adds nothing", async () => {
+  it("accepts a configuration object as options if its prefix does not narrow the range", async () => {
     const config = untyped({ prefix: "log/" });
     expect(await client.count({ prefix: "log/2" }, config)).toBe(3);
     expect(await client.count({ from: "log/", to: "log0" }, config)).toBe(3);

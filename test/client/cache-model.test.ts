@@ -1,7 +1,4 @@
-/**
- * The cache against its model, the server: random writes, cuts and compactions, and after every few of them a read
- * whose answer the history of the store decides.
- */
+/** Model-based test of the cache: random writes, disconnects and compactions, with reads checked against the server's history. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { type Cache, type CacheBatch, createCache } from "../../src/client/cache/index.js";
 import { createClient, type EtcdClient, isEtcdError, type KeyValue, op } from "../../src/client/index.js";
@@ -11,7 +8,7 @@ import { onTargets } from "./on-targets.js";
 
 const rounds = 40;
 
-/** A generator of numbers below a bound, the same for the same seed (mulberry32). */
+/** Returns a seeded PRNG (mulberry32) that generates integers below a bound. */
 function random(seed: number): (below: number) => number {
   let state = seed;
   return (below) => {
@@ -25,7 +22,7 @@ function random(seed: number): (below: number) => number {
 type Below = ReturnType<typeof random>;
 const prefix = "model/";
 
-/** One write of a random kind; resolves with its revision. */
+/** Performs a random write and returns its revision. */
 async function write(client: EtcdClient, below: Below): Promise<bigint> {
   const key = (): string => `${prefix}${below(30)}`;
   switch (below(5)) {
@@ -42,7 +39,7 @@ async function write(client: EtcdClient, below: Below): Promise<bigint> {
   }
 }
 
-/** What the proxy does to the cache's connection. */
+/** Injects a random fault: a disconnect, delayed responses or a compaction. */
 async function disturb(proxy: TcpProxy, direct: EtcdClient, below: Below): Promise<void> {
   switch (below(12)) {
     case 0:
@@ -55,7 +52,7 @@ async function disturb(proxy: TcpProxy, direct: EtcdClient, below: Below): Promi
       return;
     }
     case 3: {
-      // A gap: what is written while the cache is disconnected is compacted.
+      // Create a gap: write while the cache is disconnected, then compact those revisions.
       proxy.admit("refuse");
       proxy.cut();
       let revision = 0n;
@@ -70,7 +67,7 @@ async function disturb(proxy: TcpProxy, direct: EtcdClient, below: Below): Promi
   }
 }
 
-/** The store as it was; undefined if that is compacted. */
+/** Returns the keys at `revision`, or undefined if that revision is compacted. */
 async function truth(direct: EtcdClient, revision: bigint): Promise<KeyValue<string>[] | undefined> {
   try {
     return (await direct.list({ prefix }, { revision })).kvs;
@@ -80,7 +77,7 @@ async function truth(direct: EtcdClient, revision: bigint): Promise<KeyValue<str
   }
 }
 
-/** A second copy, kept by the batches that a reader of the cache is given. */
+/** A copy of the cache's content, built from the batches that `cache.watch` yields. */
 class Replay {
   readonly kvs = new Map<string, KeyValue<string>>();
   revision = 0n;
@@ -103,7 +100,7 @@ class Replay {
   }
 }
 
-/** What the cache answers is the store at the revision it claims; false if that is compacted and cannot be told. */
+/** Checks that a cache read equals the store at the revision it reports. Returns false if that revision is compacted. */
 async function checkRead(cache: Cache<string>, direct: EtcdClient, strength: "weak" | "strong"): Promise<boolean> {
   const consistency = strength === "strong" ? "linearizable" : "serializable";
   const { revision, kvs } = await cache.list({ prefix }, { consistency });
@@ -113,7 +110,7 @@ async function checkRead(cache: Cache<string>, direct: EtcdClient, strength: "we
   return true;
 }
 
-/** A read has seen what was written before it began, also if another was on its way already. */
+/** Checks that a read sees all earlier writes, even if another read is already in flight. */
 async function checkFresh(cache: Cache<string>, direct: EtcdClient, below: Below): Promise<void> {
   const before = await write(direct, below);
   const early = cache.catchUp();
@@ -135,35 +132,38 @@ onTargets("cache model", (target) => {
     await server.stop();
   });
 
-  it.each([1, 2])("is the store at some revision, and at a new enough one (seed %i)", async (seed) => {
-    const below = random(seed);
-    await using proxy = await startTcpProxy(server.endpoint);
-    await using client = createClient({ endpoints: proxy.endpoint });
-    await direct.delete({ prefix });
-    await using cache = await createCache(client, { prefix });
-    const replay = new Replay();
-    const replaying = (async () => {
-      for await (const batch of cache.watch(undefined, { initial: "state" })) replay.take(batch);
-    })();
-    let checked = 0;
-    for (let round = 0; round < rounds; round++) {
-      await write(direct, below);
-      await disturb(proxy, direct, below);
-      const strength = below(2) === 0 ? "strong" : "weak";
-      // Held replies would hold a strong read for ever.
-      if (strength === "strong") {
-        proxy.flow({ replies: "pass" });
-        await checkFresh(cache, direct, below);
+  it.each([1, 2])(
+    "matches the store at the reported revision, and linearizable reads are up to date (seed %i)",
+    async (seed) => {
+      const below = random(seed);
+      await using proxy = await startTcpProxy(server.endpoint);
+      await using client = createClient({ endpoints: proxy.endpoint });
+      await direct.delete({ prefix });
+      await using cache = await createCache(client, { prefix });
+      const replay = new Replay();
+      const replaying = (async () => {
+        for await (const batch of cache.watch(undefined, { initial: "state" })) replay.take(batch);
+      })();
+      let checked = 0;
+      for (let round = 0; round < rounds; round++) {
+        await write(direct, below);
+        await disturb(proxy, direct, below);
+        const strength = below(2) === 0 ? "strong" : "weak";
+        // A linearizable read would block forever while responses are held back.
+        if (strength === "strong") {
+          proxy.flow({ replies: "pass" });
+          await checkFresh(cache, direct, below);
+        }
+        if (await checkRead(cache, direct, strength)) checked++;
       }
-      if (await checkRead(cache, direct, strength)) checked++;
-    }
-    proxy.flow({ replies: "pass" });
-    const { revision, kvs } = await cache.list();
-    expect(kvs).toEqual((await direct.list({ prefix }, { revision })).kvs);
-    await cache.close();
-    await replaying;
-    expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
-    expect(checked).toBeGreaterThan(rounds / 4);
-    expect(replay.resyncs).toBeGreaterThan(0);
-  });
+      proxy.flow({ replies: "pass" });
+      const { revision, kvs } = await cache.list();
+      expect(kvs).toEqual((await direct.list({ prefix }, { revision })).kvs);
+      await cache.close();
+      await replaying;
+      expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
+      expect(checked).toBeGreaterThan(rounds / 4);
+      expect(replay.resyncs).toBeGreaterThan(0);
+    },
+  );
 });

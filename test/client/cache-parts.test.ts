@@ -1,4 +1,4 @@
-/** The parts of the cache that need no server: the order of keys and the sorted map. */
+/** Unit tests of the cache's key ordering, key ranges and sorted map. */
 
 import { describe, expect, it } from "vitest";
 import { contains } from "../../src/base/keys.js";
@@ -16,8 +16,8 @@ function keyAt(index: number): string {
   return String(index).padStart(5, "0");
 }
 
-describe("the order of keys", () => {
-  it("is that of their bytes", () => {
+describe("cache keys and ranges", () => {
+  it("sorts keys in byte order", () => {
     const key = fc.oneof(fc.uint8Array({ minLength: 1, maxLength: 6 }), fc.string({ minLength: 1, unit: "binary" }));
     fc.assert(
       fc.property(key, key, (a, b) => {
@@ -28,7 +28,7 @@ describe("the order of keys", () => {
     );
   });
 
-  it("is asked about ranges and keys alone", () => {
+  it("accepts only keys and ranges", () => {
     for (const range of ["k", { all: true }, { prefix: "k" }, { from: "k" }] as const)
       expect(checked(range)).toBe(range);
     expect(checked(new Uint16Array([1]) as never)).toEqual(Uint8Array.of(1, 0));
@@ -37,7 +37,7 @@ describe("the order of keys", () => {
     }
   });
 
-  it("puts a key into the ranges that have it, and into no other", () => {
+  it("finds a key in exactly the ranges that contain it", () => {
     const bytes = fc.uint8Array({ minLength: 0, maxLength: 3, min: 253 });
     fc.assert(
       fc.property(bytes, bytes, bytes, (key, start, end) => {
@@ -56,7 +56,7 @@ describe("the order of keys", () => {
     );
   });
 
-  it("knows which ranges lie in which", () => {
+  it("determines whether one range covers another", () => {
     expect(inside({ prefix: "a/" }, { prefix: "a/b" })).toBe(true);
     expect(inside({ prefix: "a/" }, "a/")).toBe(true);
     expect(inside({ prefix: "a/" }, { from: "a/", to: "a0" })).toBe(true);
@@ -69,14 +69,14 @@ describe("the order of keys", () => {
     expect(inside("a", { prefix: "a" })).toBe(false);
   });
 
-  it("names a key of each range that may be read with it", () => {
+  it("returns a first key for each range, which a user with access to the range may read", () => {
     expect([firstKey("a"), firstKey({ prefix: "p" }), firstKey({ from: "f" })].map(String)).toEqual(["a", "p", "f"]);
     expect([firstKey({ all: true }), firstKey({ prefix: "" }), firstKey({ from: "" })]).toEqual(["\0", "\0", "\0"]);
   });
 });
 
 describe("the sorted map", () => {
-  it("is a map in order, whatever is done to it", () => {
+  it("behaves like an ordered map under random operations", () => {
     const step = fc.tuple(fc.constantFrom("set", "delete", "run"), fc.nat(3_000), fc.nat(900));
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {

@@ -1,4 +1,4 @@
-/** The cache: what it answers is what the server would have answered, over cuts and compactions. */
+/** The SDK cache returns the same results as the server, including after disconnects and compactions. */
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { type Cache, type CacheBatch, createCache } from "../../src/client/cache/index.js";
 import { CompactedError, createClient, type EtcdClient, json, type KeyValue } from "../../src/client/index.js";
@@ -40,7 +40,7 @@ onTargets("cache", (target) => {
     };
   });
 
-  it("answers a linearizable read with what was written just before", async () => {
+  it("returns the latest write from a linearizable read", async () => {
     await direct.put("fresh/0", "old");
     await using cache = await createCache(client, { prefix: "fresh/" });
     expect(cache.peek("fresh/0")?.value).toBe("old");
@@ -54,7 +54,7 @@ onTargets("cache", (target) => {
     expect(cache.size).toBe(0);
   });
 
-  it("knows that nothing changed although the store moved on elsewhere", async () => {
+  it("advances its revision when only keys outside its range change", async () => {
     await direct.put("quiet/0", "same");
     await using cache = await createCache(client, { prefix: "quiet/" });
     const { header } = await direct.put("elsewhere", "1");
@@ -63,7 +63,7 @@ onTargets("cache", (target) => {
     expect(cache.state).toBe("live");
   });
 
-  it("waits for a revision without asking for the newest", async () => {
+  it("waits for minRevision in a serializable read, until a timeout or an abort", async () => {
     await using cache = await createCache(client, { prefix: "own/" });
     const { header } = await client.put("own/1", "mine");
     const read = { consistency: "serializable", minRevision: header.revision } as const;
@@ -76,7 +76,7 @@ onTargets("cache", (target) => {
     await expect(given).rejects.toMatchObject({ code: "Aborted", cause: { message: "no more" } });
   });
 
-  it("lists parts of its range in the order of bytes, and refuses what is outside", async () => {
+  it("lists subranges in byte order, and rejects keys outside its range", async () => {
     const keys = ["order/a", "order/b/1", "order/b/2", "order/\u{1f600}", "order/\uff5e"];
     for (const key of keys) await direct.put(key, "1");
     const binary = [Uint8Array.of(...Buffer.from("order/"), 0xff, 1), Uint8Array.of(...Buffer.from("order/"), 0xff, 2)];
@@ -94,7 +94,7 @@ onTargets("cache", (target) => {
     await expect(cache.list({ all: true })).rejects.toThrow(RangeError);
   });
 
-  it("tells its readers each revision whole, with what it replaced", async () => {
+  it("delivers each revision to watchers as one batch, with the previous values", async () => {
     await direct.put("told/0", "before");
     await using cache = await createCache(client, { prefix: "told/" });
     const all = cache.watch(undefined, { initial: "state" })[Symbol.asyncIterator]();
@@ -124,7 +124,7 @@ onTargets("cache", (target) => {
     expect(await all.next()).toMatchObject({ done: true });
   });
 
-  it("ends a reader that is too slow, and no other", async () => {
+  it("fails a slow watcher without affecting the others", async () => {
     await using cache = await createCache(client, { prefix: "slow/" });
     await live(cache);
     const slow = cache.watch(undefined, { highWaterMark: 3 })[Symbol.asyncIterator]();
@@ -146,7 +146,7 @@ onTargets("cache", (target) => {
     }
   });
 
-  it("serves old answers while disconnected, says so, and catches up", async () => {
+  it("serves stale data and reports its state while disconnected, then catches up", async () => {
     await direct.put("cut/0", "old");
     await using cache = await createCache(client, { prefix: "cut/" });
     await live(cache);
@@ -162,7 +162,7 @@ onTargets("cache", (target) => {
     await expect.poll(() => cache.state).toBe("live");
   });
 
-  it("is not stale while live, and counts from its last change once disconnected", async () => {
+  it("reports staleMs as 0 while live, and measures it from the last change once disconnected", async () => {
     await using cache = await createCache(client, { prefix: "age/" });
     await live(cache);
     const beforeChangeMs = performance.now();
@@ -175,7 +175,7 @@ onTargets("cache", (target) => {
     expect(cache.staleMs).toBeLessThan(performance.now() - beforeChangeMs);
   });
 
-  it("does not answer from content older than maxStaleMs", async () => {
+  it("does not serve content older than maxStaleMs", async () => {
     await direct.put("stale/0", "old");
     await using cache = await createCache(client, { prefix: "stale/" }, { maxStaleMs: 0, timeoutMs: 15_000 });
     proxy.flow({ replies: "hold" });
@@ -186,7 +186,7 @@ onTargets("cache", (target) => {
     expect((await read)?.value).toBe("new");
   });
 
-  it("tells the difference when a compaction tore a gap", async () => {
+  it("reports the net changes as a resync after missed revisions were compacted", async () => {
     for (const key of ["gone", "kept", "changed", "reborn"]) await direct.put(`gap/${key}`, "1");
     await using cache = await createCache(client, { prefix: "gap/" });
     const changes = cache.watch()[Symbol.asyncIterator]();
@@ -219,7 +219,7 @@ onTargets("cache", (target) => {
     expect(text((await cache.list()).kvs)).toEqual(["gap/changed=2", "gap/kept=1", "gap/new=2", "gap/reborn=2"]);
   });
 
-  it("sees a namespace and a codec", async () => {
+  it("uses the client's namespace and codec", async () => {
     const view = client.namespace("space/").as(json<{ readonly n: number }>());
     await view.put("a", { n: 1 });
     await direct.put("outside", "1");
@@ -229,10 +229,10 @@ onTargets("cache", (target) => {
     expect((await cache.get("b"))?.value).toEqual({ n: 2 });
     await direct.put("space/c", "no json");
     const bad = await cache.get("c");
-    expect(() => bad?.value).toThrow("cannot be decoded");
+    expect(() => bad?.value).toThrow("failed to decode the value");
   });
 
-  it("has the last good value for whoever asks, when one value cannot be decoded", async () => {
+  it("returns the last decodable value from lastGood if the current value cannot be decoded", async () => {
     const view = client.as(json<number>());
     await direct.put("good/a", "1");
     await direct.put("good/b", "?");
@@ -252,7 +252,7 @@ onTargets("cache", (target) => {
     expect([cache.lastGood("good/a")?.value, cache.lastGood("good/c")]).toEqual([4, undefined]);
   });
 
-  it("is disconnected when no server is there before its watch has begun", async () => {
+  it("reports disconnected if the server becomes unreachable before the watch starts", async () => {
     await using cache = await createCache(client, { prefix: "early/" });
     proxy.admit("refuse");
     proxy.cut();
@@ -261,7 +261,7 @@ onTargets("cache", (target) => {
     await expect.poll(() => cache.state).toBe("live");
   });
 
-  it("is disconnected when no server is there while it reads everything again", async () => {
+  it("reports disconnected if the server is unreachable during a reload", async () => {
     const gone = new CompactedError({ compactRevision: 2n, resumeRevision: 1n }, {});
     const tear = (): Promise<never> => Promise.reject(gone);
     let isFirst = true;
@@ -280,7 +280,7 @@ onTargets("cache", (target) => {
     await expect.poll(() => cache.state, { timeout: 10_000 }).toBe("live");
   });
 
-  it("ends with a typed error when it would hold too much", async () => {
+  it("fails with CacheFull when it exceeds keysMax or bytesMax", async () => {
     for (let index = 0; index < 3; index++) await direct.put(`full/${index}`, "x".repeat(10));
     const keysMax = createCache(client, { prefix: "full/" }, { keysMax: 2 });
     await expect(keysMax).rejects.toMatchObject({ code: "CacheFull" });
@@ -297,7 +297,7 @@ onTargets("cache", (target) => {
     await cache.close();
   });
 
-  it("ends with its client, with its signal and when closed", async () => {
+  it("closes when its client closes, its signal is aborted or close() is called", async () => {
     const giveUp = new AbortController();
     const signalled = await createCache(client, { prefix: "end/" }, { signal: giveUp.signal });
     const closed = await createCache(client, { prefix: "end/" });
@@ -315,7 +315,7 @@ onTargets("cache", (target) => {
     }
   });
 
-  it("rejects when the first content cannot be read", async () => {
+  it("rejects if the initial load fails", async () => {
     proxy.admit("refuse");
     const attempt = createCache(client, { prefix: "never/" }, { timeoutMs: 200 });
     await expect(attempt).rejects.toMatchObject({ code: "TimedOut" });

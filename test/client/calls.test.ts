@@ -1,4 +1,4 @@
-/** Calls under faults: what is repeated, what is not, and what the error says. */
+/** SDK calls under network faults: which calls are retried, and what their errors report. */
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -10,7 +10,7 @@ import type { RealEtcd } from "../support/real-etcd.js";
 import { waitedOutMs } from "../support/timing.js";
 import { onTargets, withProxy, withServer } from "./on-targets.js";
 
-/** The built client: Node cannot run the sources without help. */
+/** Path of the built client, since plain Node cannot run the sources. */
 const built = fileURLToPath(new URL("../../dist/src/client/index.js", import.meta.url));
 
 onTargets("calls", (target) => {
@@ -28,7 +28,7 @@ onTargets("calls", (target) => {
   const applied = (key: string, version: number): Promise<void> =>
     expect.poll(async () => (await direct.get(key))?.version).toBe(version);
 
-  it("applies a put once and says unknown when the reply is lost", async () => {
+  it("applies a put once and reports an unknown outcome if the response is lost", async () => {
     await client.get("warm");
     proxy.flow({ replies: "swallow" });
     const put = client.put("lost-reply", "1").catch((error: unknown) => error);
@@ -40,7 +40,7 @@ onTargets("calls", (target) => {
     expect((await direct.get("lost-reply"))?.version).toBe(1);
   });
 
-  it("repeats a put whose reply is lost if the caller vouches for it", async () => {
+  it("retries a put whose response is lost if the caller marks it as idempotent", async () => {
     await client.get("warm");
     proxy.flow({ replies: "swallow" });
     const put = client.put("vouched", "1", { retry: "idempotent" });
@@ -51,7 +51,7 @@ onTargets("calls", (target) => {
     expect((await direct.get("vouched"))?.version).toBe(2);
   });
 
-  it("repeats a read whose reply is lost", async () => {
+  it("retries a read whose response is lost", async () => {
     await direct.put("read", "1");
     await client.get("warm");
     proxy.flow({ replies: "swallow" });
@@ -62,7 +62,7 @@ onTargets("calls", (target) => {
     expect((await get)?.value).toBe("1");
   });
 
-  it("says unknown when the deadline passes after a put was sent, and not applied when it never was", async () => {
+  it("reports a timed-out put as unknown if it was sent, and as not-applied if it was not", async () => {
     await client.get("warm");
     proxy.flow({ replies: "swallow" });
     await expect(client.put("late", "1", { timeoutMs: 300 })).rejects.toMatchObject({
@@ -86,7 +86,7 @@ onTargets("calls", (target) => {
     expect(await direct.get("never")).toBeUndefined();
   });
 
-  it("rejects with the caller's reason and says what it knows of the outcome", async () => {
+  it("rejects an aborted call with the caller's reason and the outcome", async () => {
     await client.get("warm");
     proxy.flow({ replies: "swallow" });
     const controller = new AbortController();
@@ -107,7 +107,7 @@ onTargets("calls", (target) => {
     expect((await direct.get("patient"))?.version).toBe(1);
   });
 
-  it("gives up on a port that accepts and says nothing after connectTimeoutMs, and tries again", async () => {
+  it("abandons an unresponsive connection after connectTimeoutMs and reconnects", async () => {
     proxy.admit("silent");
     const startMs = performance.now();
     const get = client.get("silent");
@@ -118,7 +118,7 @@ onTargets("calls", (target) => {
     expect(await get).toBeUndefined();
   });
 
-  it("names no other endpoint when a call to a certain one gets no answer", async () => {
+  it("mentions only the target endpoint in the error of a targeted call", async () => {
     await using lost = createClient({ endpoints: ["127.0.0.1:1", "127.0.0.1:2"] });
     await lost.get("x", { timeoutMs: 100 }).catch(() => undefined);
     const options = { timeoutMs: waitedOutMs, target: { endpoint: "127.0.0.1:3" } };
@@ -127,7 +127,7 @@ onTargets("calls", (target) => {
     expect(error.message).not.toMatch(/127\.0\.0\.1:[12]\b/);
   });
 
-  it("uses another endpoint when one refuses, and names each endpoint's cause when all do", async () => {
+  it("fails over if an endpoint refuses connections, and reports each endpoint's error if all do", async () => {
     const dead = `http://127.0.0.1:${await freePort()}`;
     await using both = createClient({ endpoints: [dead, server.endpoint], routing: "pinned" });
     await both.put("either", "1");
@@ -140,7 +140,7 @@ onTargets("calls", (target) => {
     expect((error as EtcdError).message).toContain("ECONNREFUSED");
   });
 
-  it("moves calls and watches to another endpoint when theirs dies", async () => {
+  it("moves calls and watches to another endpoint when their endpoint fails", async () => {
     await using second = await startTcpProxy(server.endpoint);
     await using both = createClient({ endpoints: [proxy.endpoint, second.endpoint], routing: "pinned" });
     await using watch = both.watch({ prefix: "move/" });
@@ -157,7 +157,7 @@ onTargets("calls", (target) => {
     expect(second.connectionCount).toBeGreaterThan(0);
   });
 
-  it("leaves a black hole by pings", async () => {
+  it("detects a black-holed connection with keepalive pings and fails over", async () => {
     await using second = await startTcpProxy(server.endpoint);
     const endpoints = [proxy.endpoint, second.endpoint];
     const keepAlive = { timeMs: 1_000, timeoutMs: 500 };
@@ -168,14 +168,14 @@ onTargets("calls", (target) => {
     expect(second.connectionCount).toBe(1);
   });
 
-  it("sends one call to the endpoint it names, be it in the list or not", async () => {
+  it("sends a call to its target endpoint, even if that endpoint is not configured", async () => {
     await using other = createClient({ endpoints: `http://127.0.0.1:${await freePort()}` });
     const status = await other.maintenance.status({ target: { endpoint: proxy.endpoint } });
     expect(status.version).toMatch(/^3\./);
     expect(proxy.connectionCount).toBe(1);
   });
 
-  it("uses the endpoints it was given last", async () => {
+  it("applies setEndpoints to a pending call", async () => {
     await using moved = createClient({ endpoints: `http://127.0.0.1:${await freePort()}` });
     const get = moved.get("moved");
     moved.setEndpoints([proxy.endpoint]);
@@ -183,7 +183,7 @@ onTargets("calls", (target) => {
     expect(moved.endpoints).toEqual([proxy.endpoint]);
   });
 
-  it("rejects what waits when the client closes", async () => {
+  it("rejects pending calls when the client closes", async () => {
     proxy.admit("silent");
     const get = client.get("closing").catch((error: unknown) => error);
     await expect.poll(() => proxy.connectionCount).toBe(1);
@@ -193,7 +193,7 @@ onTargets("calls", (target) => {
     await expect(client.get("closed")).rejects.toMatchObject({ code: "ClientClosed" });
   });
 
-  it.skipIf(!existsSync(built))("lets the process end by itself when nothing waits, and only then", async () => {
+  it.skipIf(!existsSync(built))("keeps the process alive only while a call is pending", async () => {
     const script = `
         const { createClient } = await import(${JSON.stringify(pathToFileURL(built).href)});
         const client = createClient({ endpoints: ${JSON.stringify(server.endpoint)} });
@@ -217,7 +217,7 @@ onTargets("calls", (target) => {
     });
   });
 
-  it("refuses to take in more than responseBytesMax, and asks only once", async () => {
+  it("rejects a response larger than responseBytesMax without retrying", async () => {
     await using small = createClient({ endpoints: server.endpoint, responseBytesMax: 300 });
     await small.put("big", "x".repeat(400));
     const refused = { grpcStatus: 8, attempts: 1, message: expect.stringContaining("responseBytesMax") };
@@ -226,9 +226,9 @@ onTargets("calls", (target) => {
     expect((await small.get("big"))?.value).toBe("x");
   });
 
-  it("refuses endpoints that nobody can read", async () => {
+  it("rejects invalid endpoints", async () => {
     expect(() => createClient({ endpoints: " , " })).toThrow("at least one endpoint");
     await using odd = createClient({ endpoints: "gopher://host:1" });
-    await expect(odd.get("x")).rejects.toThrow('scheme "gopher" is not known');
+    await expect(odd.get("x")).rejects.toThrow('unknown scheme "gopher"');
   });
 });

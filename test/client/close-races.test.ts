@@ -1,4 +1,4 @@
-/** No connection stays open, and no process alive, whatever is under way when a client closes or its endpoints change. */
+/** Closing a client or changing its endpoints leaks no connection, whichever operation is in flight. */
 import { describe, expect, it } from "vitest";
 import {
   type Connection,
@@ -9,13 +9,13 @@ import {
 } from "../../src/client/index.js";
 import { WatchTransport } from "../support/watch-transport.js";
 
-/** Counts the open connections. Each has to be connected before it is ready. */
+/** A transport that counts open connections. A connection is not ready until `ready()` has resolved. */
 class Counting implements Transport {
   open = 0;
   readonly service = new WatchTransport();
   private readonly refusing: string | undefined;
 
-  /** `refusing`: the endpoint that cannot be connected to. */
+  /** `refusing` is an endpoint that refuses connections. */
   constructor(refusing?: string) {
     this.refusing = refusing;
     this.service.onCreate = (stream, _, index) => stream.confirm(index);
@@ -40,7 +40,7 @@ class Counting implements Transport {
   }
 }
 
-/** Waits for so many promises, one after the other. */
+/** Waits for `count` microtasks. */
 async function turns(count: number): Promise<void> {
   for (let turn = 0; turn < count; turn++) await Promise.resolve();
 }
@@ -52,14 +52,14 @@ const works: Record<string, (client: EtcdClient) => Promise<unknown>> = {
   "a watch": (client) => client.watch("a", { from: 3 }).started,
   "a watch from now": (client) => client.watch("a").started,
   "a lease": (client) => client.leases.attach(5n, { timeoutMs: 5 }),
-  "a loop": (client) => client.follow("a")[Symbol.asyncIterator]().next(),
+  "a follow loop": (client) => client.follow("a")[Symbol.asyncIterator]().next(),
 };
 
-/** More than any of the calls takes until it waits for an answer. */
+/** More microtasks than any of the operations needs to start waiting for a response. */
 const turnsMax = 40;
 
-describe.each(Object.entries(works))("%s under way", (_name, work) => {
-  it.each([1, 2])("leaves no connection when the client of %i endpoints closes at any moment", async (count) => {
+describe.each(Object.entries(works))("with %s in flight", (_name, work) => {
+  it.each([1, 2])("leaks no connection when a client with %i endpoints closes at any point", async (count) => {
     for (let moment = 0; moment < turnsMax; moment++) {
       const transport = new Counting();
       const client = createClient({ endpoints: ["one:1", "two:2"].slice(0, count), transport });
@@ -68,12 +68,12 @@ describe.each(Object.entries(works))("%s under way", (_name, work) => {
       await client.close();
       await settled;
       await turns(100);
-      expect(transport.open, `after ${moment} turns`).toBe(0);
+      expect(transport.open, `after ${moment} microtasks`).toBe(0);
     }
   });
 
   it.each([undefined, "one:1"])(
-    "leaves none to an endpoint that is removed at any moment (%s refuses)",
+    "leaks no connection when an endpoint is removed at any point (refusing endpoint: %s)",
     async (who) => {
       for (let moment = 0; moment < turnsMax; moment++) {
         const transport = new Counting(who);
@@ -84,7 +84,7 @@ describe.each(Object.entries(works))("%s under way", (_name, work) => {
         await settled;
         await client.close();
         await turns(100);
-        expect(transport.open, `after ${moment} turns`).toBe(0);
+        expect(transport.open, `after ${moment} microtasks`).toBe(0);
       }
     },
   );

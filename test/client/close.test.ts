@@ -1,4 +1,4 @@
-/** What is closed, left or given up ends at once, even while no server answers, and leaves nothing behind. */
+/** Closing, returning early or aborting takes effect immediately and leaks nothing, even if no server responds. */
 import { afterEach, describe, expect, it } from "vitest";
 import { LeaseGrantResponse, StatusResponse } from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
@@ -30,7 +30,7 @@ function cancelled(): TransportError {
   return new TransportError("Cancelled on client", { grpcStatus: Code.CANCELLED, sent: true });
 }
 
-/** Takes calls and answers none. */
+/** A transport that accepts calls and never responds. */
 class Mute implements Transport {
   readonly calls: WireCall[] = [];
 
@@ -55,8 +55,8 @@ class Mute implements Transport {
   }
 }
 
-describe("a watch from now", () => {
-  it("is closed at once while no server says when now is, and takes its question back", async () => {
+describe("a watch from the current revision", () => {
+  it("closes immediately while its revision read is pending, and cancels the read once no watch needs it", async () => {
     const transport = new Mute();
     const client = connected(transport);
     const watches = [client.watch("a"), client.watch("b")];
@@ -67,7 +67,7 @@ describe("a watch from now", () => {
     expect(transport.calls[0]?.signal?.aborted).toBe(true);
   });
 
-  it("that is asked for behind one that was given up gets an answer of its own", async () => {
+  it("starts even if an earlier watch that shares its revision read is closed", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const client = connected(service);
@@ -77,7 +77,7 @@ describe("a watch from now", () => {
     expect(await second.started).toBe(11n);
   });
 
-  it("that is asked for in the turn in which another one was given up gets one, too", async () => {
+  it("starts even if it is created in the same tick in which another watch is closed", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const client = connected(service);
@@ -88,7 +88,7 @@ describe("a watch from now", () => {
     expect(await second.started).toBe(11n);
   });
 
-  it("tells who waits for its progress that the client was closed", async () => {
+  it("rejects a pending requestProgress with ClientClosed when the client closes", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const client = connected(service);
@@ -112,8 +112,8 @@ function opened(): { client: EtcdClient; service: WatchTransport } {
   return { client: connected(service), service };
 }
 
-describe("an iterator that is left while it waits for news", () => {
-  it("of a watch ends, and the next loop gets what comes", async () => {
+describe("calling return() on an iterator while next() is pending", () => {
+  it("ends a watch iterator, and a new iterator receives later events", async () => {
     const { client, service } = opened();
     const watch = client.watch("k", { from: 11 });
     await watch.started;
@@ -126,7 +126,7 @@ describe("an iterator that is left while it waits for news", () => {
     expect(await soon(watch[Symbol.asyncIterator]().next())).toMatchObject({ value: { revision: 11n } });
   });
 
-  it("of a follow ends, and closes its watch", async () => {
+  it("ends a follow iterator and closes its watch", async () => {
     const { client, service } = opened();
     const left = client.follow("k")[Symbol.asyncIterator]();
     expect(await left.next()).toMatchObject({ value: { kind: "snapshot" } });
@@ -138,7 +138,7 @@ describe("an iterator that is left while it waits for news", () => {
     await expect.poll(() => service.open.length).toBe(0);
   });
 
-  it("of a follow ends while the first snapshot is read", async () => {
+  it("ends a follow iterator while it reads the first snapshot", async () => {
     const transport = new Mute();
     const left = connected(transport).follow("k")[Symbol.asyncIterator]();
     const waiting = left.next();
@@ -147,7 +147,7 @@ describe("an iterator that is left while it waits for news", () => {
     expect(await soon(waiting)).toEqual({ done: true, value: undefined });
   });
 
-  it("of a cache ends", async () => {
+  it("ends a cache iterator", async () => {
     const { client } = opened();
     await using cache = await createCache(client, "k");
     const left = cache.watch()[Symbol.asyncIterator]();
@@ -158,7 +158,7 @@ describe("an iterator that is left while it waits for news", () => {
 });
 
 describe("a cache", () => {
-  it("asks no more once who waited for a revision has given up", async () => {
+  it("stops sending progress requests once the wait for a revision has timed out", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     let questions = 0;
@@ -170,7 +170,7 @@ describe("a cache", () => {
     const future = cache.get("k", { consistency: "serializable", minRevision: 1_000n, timeoutMs: 50 });
     await expect(future).rejects.toMatchObject({ code: "TimedOut" });
     let before = -1;
-    // Those on their way may still come.
+    // Requests that are already in flight may still arrive.
     await expect
       .poll(
         () => {
@@ -185,7 +185,7 @@ describe("a cache", () => {
 });
 
 describe("a lease", () => {
-  it("that is granted while the client closes is not held", async () => {
+  it("is not kept alive if it is granted while the client closes", async () => {
     let grant: ((value: unknown) => void) | undefined;
     const connection: Connection = {
       isReady: () => true,
@@ -219,8 +219,8 @@ describe("a lease", () => {
   });
 });
 
-describe("a scan whose stream is silent", () => {
-  it("waits as long as it may, also for longer than timers count", async () => {
+describe("a scan whose stream stalls", () => {
+  it("waits for its full timeout, even if that exceeds the maximum timer delay", async () => {
     const transport = new StoreTransport({ always: { hangAfter: 1 } });
     const client = connected(transport);
     for (let number = 0; number < 40; number++) await client.put(`k/${number}`, "");

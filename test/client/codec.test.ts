@@ -1,4 +1,4 @@
-/** Codecs: how values become bytes, and what happens to those that cannot be decoded. */
+/** Codecs: encoding and decoding values, and handling values that cannot be decoded. */
 import { describe, expect, it } from "vitest";
 import {
   bytes,
@@ -28,40 +28,42 @@ function storeClient() {
   return createClient({ endpoints: "store", transport: new StoreTransport() });
 }
 
-describe("text, bytes and JSON", () => {
-  it("come back as they were", () => {
+describe("the utf8, bytes and json codecs", () => {
+  it("round-trip values", () => {
     expect(utf8.decode(utf8.encode("\uFEFFgrüße 🌍"))).toBe("\uFEFFgrüße 🌍");
     expect(bytes.decode(bytes.encode(Uint8Array.of(0, 255)))).toEqual(Uint8Array.of(0, 255));
     expect(json().decode(json().encode({ a: [1, null, "é"] }))).toEqual({ a: [1, null, "é"] });
   });
 
-  it("refuse to write what JSON cannot say instead of writing nothing", () => {
-    expect(() => json().encode(undefined)).toThrow(new TypeError("JSON has no word for undefined"));
+  it("throw for a value that JSON cannot represent", () => {
+    expect(() => json().encode(undefined)).toThrow(new TypeError("cannot encode a value of type undefined as JSON"));
     expect(() => json().encode(1n)).toThrow(TypeError);
   });
 
-  it("do not quote a value that is no JSON", () => {
-    expect(() => json().decode(utf8.encode("secret-token"))).toThrow(new TypeError("the value is no JSON (12 bytes)"));
-    expect(() => json().decode(Uint8Array.of(0x22, 0xff, 0x22))).toThrow("no JSON (3 bytes)");
+  it("do not include an invalid JSON value in the error", () => {
+    expect(() => json().decode(utf8.encode("secret-token"))).toThrow(
+      new TypeError("the value is not valid JSON (12 bytes)"),
+    );
+    expect(() => json().decode(Uint8Array.of(0x22, 0xff, 0x22))).toThrow("not valid JSON (3 bytes)");
   });
 });
 
 describe("a schema", () => {
-  it("makes what is read, and says where a value does not fit", () => {
+  it("produces the decoded value, and reports the path of a mismatch", () => {
     expect(port.decode(utf8.encode('{"port":1,"more":2}'))).toEqual({ port: 1 });
     expect(() => port.decode(utf8.encode("{}"))).toThrow(
-      "the value does not fit its schema: ports.0.port: expected a number",
+      "the value does not match the schema: ports.0.port: expected a number",
     );
   });
 
-  it("that is asynchronous is refused, and its failure ends nothing", () => {
+  it("is rejected if it is asynchronous, without causing an unhandled rejection", () => {
     const slow = json({ "~standard": { validate: () => Promise.reject(new Error("later")) } });
-    expect(() => slow.decode(utf8.encode("1"))).toThrow("the schema of a codec must validate synchronously");
+    expect(() => slow.decode(utf8.encode("1"))).toThrow("a codec's schema must validate synchronously");
   });
 });
 
 describe("a value that cannot be decoded", () => {
-  it("spoils itself and not the list it is in", async () => {
+  it("throws on access without affecting the other values in the list", async () => {
     const client = storeClient();
     await client.put("ports/a", '{"port":1}');
     const { header } = await client.put("ports/b", "no secret in errors");
@@ -77,7 +79,7 @@ describe("a value that cannot be decoded", () => {
     await client.close();
   });
 
-  it("does not make a put look as if it had failed", async () => {
+  it("does not fail a put that returns it as the previous value", async () => {
     const client = storeClient();
     await client.put("k", "?");
     const put = await client.as(port).put("k", { port: 2 }, { previous: true });
@@ -88,7 +90,7 @@ describe("a value that cannot be decoded", () => {
     await client.close();
   });
 
-  it("is thrown by a scan only to who reads it", async () => {
+  it("throws in a scan only when it is accessed", async () => {
     const client = storeClient();
     for (const key of ["a", "b", "c"]) await client.put(key, key === "b" ? "?" : "1");
     const seen: string[] = [];
@@ -108,7 +110,7 @@ describe("a value that cannot be decoded", () => {
 });
 
 describe("a codec", () => {
-  it("that keeps its bytes gets its own, and one that borrows them does not pay for a copy", async () => {
+  it("receives a copy of the bytes unless it sets borrows", async () => {
     const client = storeClient();
     await client.put("k", "value");
     const given: Uint8Array[] = [];
@@ -121,7 +123,7 @@ describe("a codec", () => {
     await client.close();
   });
 
-  it("may throw when it writes, and nothing is sent", async () => {
+  it("that throws while encoding fails the put before anything is sent", async () => {
     const transport = new StoreTransport();
     const client = createClient({ endpoints: "store", transport });
     const view = client.as<string>({
@@ -136,8 +138,8 @@ describe("a codec", () => {
   });
 });
 
-describe("the JSON of results", () => {
-  it("has ids as decimal text and bytes as base64", async () => {
+describe("jsonReplacer", () => {
+  it("serializes bigints as decimal strings and bytes as base64", async () => {
     const client = storeClient();
     await client.as(bytes).put(Uint8Array.of(107), Uint8Array.of(1, 2));
     const text = JSON.stringify(await client.as(bytes).get("k"), jsonReplacer);
@@ -162,7 +164,7 @@ function thrownBy(act: () => unknown): unknown {
   return undefined;
 }
 
-/** The texts of an error and of its causes. */
+/** Returns the messages of an error and its causes. */
 function textsOf(error: unknown): string {
   return error instanceof Error ? `${error.message} ${textsOf(error.cause)}` : "";
 }

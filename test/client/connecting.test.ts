@@ -1,4 +1,4 @@
-/** Endpoints that take a connection and say nothing, as a member does that hangs: they cost a call a moment, and no call is sent twice. */
+/** Endpoints that accept a connection but never respond, like a hung member. They delay a call only briefly, and no call is sent twice. */
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
@@ -19,15 +19,15 @@ afterAll(async () => {
   await new Promise((resolve) => mute.close(resolve));
 });
 
-/** Whoever waits for the silent endpoint waits longer than the test may take. */
+/** These timeouts exceed the test timeout, so a call that waits for the unresponsive endpoint fails the test. */
 const patient = { timeoutMs: 120_000, connectTimeoutMs: 120_000 };
 
-onTargets("a silent endpoint", (target) => {
+onTargets("an unresponsive endpoint", (target) => {
   let server: RealEtcd;
   withServer(target, (started) => ({ server } = started));
 
   it.each(["leader-writes", "spread", "pinned", "nearest"] as const)(
-    "holds nothing up with routing %s",
+    "blocks no call with routing %s",
     async (routing) => {
       await using client = createClient({ endpoints: [silent, server.endpoint], routing, ...patient });
       await client.put("a", routing);
@@ -39,14 +39,14 @@ onTargets("a silent endpoint", (target) => {
     },
   );
 
-  it("holds up no login", async () => {
+  it("does not block a login", async () => {
     const auth = { username: "root", password: "root" };
     await using client = createClient({ endpoints: [silent, server.endpoint], routing: "pinned", auth, ...patient });
     expect(await client.get("nothing")).toBeUndefined();
   });
 });
 
-it("a call goes to one endpoint only, also if the other one is connected a moment later", async () => {
+it("sends a call to only one endpoint, even if the other connects shortly afterwards", async () => {
   await using late = await startGrpcStub();
   await using quick = await startGrpcStub();
   await using proxy = await startTcpProxy(late.endpoint);

@@ -1,4 +1,4 @@
-/** Tokens: fetched once for all, replaced when refused, and never shown. */
+/** Auth tokens: one login for concurrent calls, replacement of rejected tokens, and no secrets in errors. */
 import { inspect } from "node:util";
 import { describe, expect, it } from "vitest";
 import { EtcdError } from "../../src/client/index.js";
@@ -6,7 +6,7 @@ import { Credentials, type PasswordLogin } from "../../src/client/transport/cred
 
 const password = { username: "root", password: "secret" };
 
-/** A server that gives out numbered tokens when told to. */
+/** A fake login function whose calls stay pending until the test grants or rejects them. */
 class Logins {
   readonly names: string[] = [];
   private readonly waiting: { resolve: (token: string) => void; reject: (error: unknown) => void }[] = [];
@@ -31,14 +31,14 @@ function refusal(code: "AuthFailed" | "AuthNotEnabled"): EtcdError {
   return new EtcdError(code, { code, grpcStatus: 3, outcome: "not-applied" });
 }
 
-/** The token, whether it is there or has to be waited for. */
+/** Returns the token as a promise, even if it is available synchronously. */
 async function tokenOf(credentials: Credentials): Promise<string | undefined> {
   return await credentials.token();
 }
 
-const nobodyLogsIn: PasswordLogin = () => Promise.reject(new Error("nobody logs in"));
+const nobodyLogsIn: PasswordLogin = () => Promise.reject(new Error("unexpected login"));
 
-/** Waits for the logins: each begins only when the password has been provided. */
+/** Waits until `times` logins have started. A login starts asynchronously, after the password is resolved. */
 async function asked(logins: Logins, times: number): Promise<void> {
   await expect.poll(() => logins.names.length).toBe(times);
 }
@@ -53,8 +53,8 @@ async function holding(token: string): Promise<{ logins: Logins; credentials: Cr
   return { logins, credentials };
 }
 
-describe("a token that went unanswered", () => {
-  it("is replaced once for fifty calls, and its successor not right away", async () => {
+describe("a token whose request got no response", () => {
+  it("is replaced once for 50 calls, and the new token is not replaced again immediately", async () => {
     const { logins, credentials } = await holding("abc.50");
     for (let call = 0; call < 50; call++) void credentials.renew("abc.50");
     const next = tokenOf(credentials);
@@ -83,8 +83,8 @@ describe("a token that went unanswered", () => {
   });
 });
 
-describe("a token by password", () => {
-  it("is fetched once for fifty who wait, when the first of them asks", async () => {
+describe("a token from a password login", () => {
+  it("is fetched on first use, once for 50 concurrent callers", async () => {
     const logins = new Logins();
     const credentials = new Credentials(password, logins.login);
     expect(logins.names).toEqual([]);
@@ -96,7 +96,7 @@ describe("a token by password", () => {
     expect(logins.names).toEqual(["root"]);
   });
 
-  it("is replaced once when fifty calls were refused with it, in whatever order they say so", async () => {
+  it("is replaced once when 50 calls report it as rejected, before or after the new login", async () => {
     const logins = new Logins();
     const credentials = new Credentials(password, logins.login);
     const first = credentials.token();
@@ -119,7 +119,7 @@ describe("a token by password", () => {
     expect(logins.names).toHaveLength(2);
   });
 
-  it("is asked for again by the next call after a failure", async () => {
+  it("is fetched again by the next call after a failed login", async () => {
     const logins = new Logins();
     const credentials = new Credentials(password, logins.login);
     const waiting = [tokenOf(credentials), tokenOf(credentials)];
@@ -133,7 +133,7 @@ describe("a token by password", () => {
     expect(await again).toBe("t2");
   });
 
-  it("is none while the server knows no users, and fetched when it begins to", async () => {
+  it("is undefined while auth is disabled, and is fetched once auth is enabled", async () => {
     const logins = new Logins();
     const credentials = new Credentials(password, logins.login);
     const first = credentials.token();
@@ -150,8 +150,8 @@ describe("a token by password", () => {
   });
 });
 
-describe("providers", () => {
-  it("of passwords are asked for every login", async () => {
+describe("credential providers", () => {
+  it("calls a password provider for every login", async () => {
     const passwords = ["old", "new"];
     const used: string[] = [];
     const login: PasswordLogin = async (sent) => {
@@ -166,7 +166,7 @@ describe("providers", () => {
     expect(used).toEqual(["old", "new"]);
   });
 
-  it("of tokens need no login, and a fixed token cannot be replaced", async () => {
+  it("uses a token provider without a login, and cannot refresh a fixed token", async () => {
     const tokens = ["a", "b"];
     const changing = new Credentials({ token: () => tokens.shift() ?? "" }, nobodyLogsIn);
     expect(await changing.token()).toBe("a");
@@ -177,7 +177,7 @@ describe("providers", () => {
     expect(new Credentials(undefined, nobodyLogsIn).token()).toBeUndefined();
   });
 
-  it("that throw are told apart from servers that refuse", async () => {
+  it("reports a provider that throws as CredentialsFailed", async () => {
     const vault = new Error("the vault is sealed");
     const credentials = new Credentials({ token: () => Promise.reject(vault) }, () => Promise.reject(new Error("no")));
     await expect(credentials.token()).rejects.toMatchObject({
@@ -188,7 +188,7 @@ describe("providers", () => {
     });
   });
 
-  it("are not spoken of", async () => {
+  it("does not include the password in a login error", async () => {
     const credentials = new Credentials({ username: "root", password: "hunter2" }, () =>
       Promise.reject(refusal("AuthFailed")),
     );

@@ -1,4 +1,4 @@
-/** What the client publishes of its work, and that it costs nothing when nobody listens. */
+/** The client's diagnostics channels: their messages, and no overhead without subscribers. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { inspect } from "node:util";
@@ -19,7 +19,7 @@ import { startGrpcStub } from "../support/grpc-stub.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets, withServer } from "./on-targets.js";
 
-/** Every message of some channels, in order, until disposed. */
+/** Records the messages of the given channels in order, until disposed. */
 class Recording<Name extends DiagnosticsChannel> implements Disposable {
   readonly all: { readonly name: Name; readonly message: DiagnosticsMessages[Name] }[] = [];
   private readonly listening: Disposable[];
@@ -37,13 +37,13 @@ class Recording<Name extends DiagnosticsChannel> implements Disposable {
   }
 }
 
-it("makes nothing for a call while nobody listens", () => {
+it("allocates nothing for a call if there is no subscriber", () => {
   const method = { path: "/a.B/C", kind: "read", leader: "irrelevant" } as const;
-  expect(observedCall(method, {}, "one answer")).toBeUndefined();
+  expect(observedCall(method, {}, "unary")).toBeUndefined();
   const listening = observe("litecd:call:end", () => {});
-  expect(observedCall(method, {}, "one answer")).toBeDefined();
+  expect(observedCall(method, {}, "unary")).toBeDefined();
   listening[Symbol.dispose]();
-  expect(observedCall(method, {}, "one answer")).toBeUndefined();
+  expect(observedCall(method, {}, "unary")).toBeUndefined();
 });
 
 it("has typed messages", () => {
@@ -53,12 +53,12 @@ it("has typed messages", () => {
   })[Symbol.dispose]();
 });
 
-it("sends along what a subscriber adds, and gives it the caller's own context", async () => {
+it("runs a subscriber in the caller's async context, and sends the metadata that it adds", async () => {
   await using stub = await startGrpcStub();
   await using client = createClient({ endpoints: stub.endpoint });
   const contexts = new AsyncLocalStorage<string>();
   const seen: (string | undefined)[] = [];
-  // Without `observe`, as any program can subscribe to Node's channels.
+  // Subscribe through Node's own API instead of `observe`, as any application can.
   const add = (message: unknown): void => {
     const { call } = message as CallStart;
     if (call.path !== "/etcdserverpb.KV/Range") return;
@@ -79,7 +79,7 @@ onTargets("the client", (target) => {
   const connect = (options: Partial<ClientOptions> = {}): EtcdClient =>
     createClient({ endpoints: server.endpoint, ...options });
 
-  it("tells of a call's start, its attempts and its end", async () => {
+  it("publishes a call's start, attempts and end", async () => {
     using record = new Recording("litecd:call:start", "litecd:call:attempt", "litecd:call:end");
     await using client = connect();
     await client.put("told", "1");
@@ -93,7 +93,7 @@ onTargets("the client", (target) => {
     expect(end?.durationMs).toBeGreaterThanOrEqual(attempts[0]?.durationMs ?? Number.POSITIVE_INFINITY);
   });
 
-  it("tells of failures with the error that the caller gets", async () => {
+  it("publishes a failure with the same error that the caller receives", async () => {
     using record = new Recording("litecd:call:end");
     await using client = connect();
     const error = await client.get("x", { revision: 2 ** 40 }).catch((cause: unknown) => cause);
@@ -102,7 +102,7 @@ onTargets("the client", (target) => {
     expect(error).toBe(ends[0]?.error);
   });
 
-  it("tells of connections, and of watches that go on", async () => {
+  it("publishes connection changes and resumed watches", async () => {
     using record = new Recording("litecd:connection", "litecd:watch:resume");
     await using proxy = await startTcpProxy(server.endpoint);
     await using client = createClient({ endpoints: proxy.endpoint });
@@ -120,7 +120,7 @@ onTargets("the client", (target) => {
     expect(types.filter((type) => type === "connected").length).toBeGreaterThanOrEqual(2);
   });
 
-  it("tells of leases that are lost, each once", async () => {
+  it("publishes each lost lease once", async () => {
     using record = new Recording("litecd:lease:lost");
     await using client = connect();
     const lease = await client.leases.grant(60);
@@ -128,7 +128,7 @@ onTargets("the client", (target) => {
     expect(record.of("litecd:lease:lost")).toEqual([{ leaseId: lease.id, reason: "revoked" }]);
   });
 
-  it("holds no values", async () => {
+  it("does not publish stored values", async () => {
     using record = new Recording("litecd:call:start", "litecd:call:attempt", "litecd:call:end", "litecd:connection");
     await using client = connect();
     await client.put("held", "do not tell");
@@ -137,7 +137,7 @@ onTargets("the client", (target) => {
     expect(inspect(record.all, { depth: 10 })).not.toContain("do not tell");
   });
 
-  it("survives a subscriber that leaves in the middle of a call", async () => {
+  it("tolerates a subscriber that unsubscribes during a call", async () => {
     const ends: CallEnd[] = [];
     await using client = connect();
     const listening = observe("litecd:call:end", (end) => ends.push(end));

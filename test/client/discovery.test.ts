@@ -1,4 +1,4 @@
-/** Services that come and go, and the gRPC clients that find them. */
+/** Service discovery: registering services, watching their endpoints, and the gRPC resolver. */
 import { Client, credentials, Server, ServerCredentials } from "@grpc/grpc-js";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import {
@@ -17,7 +17,7 @@ const asBuffer = (text: string): Buffer => Buffer.from(text);
 const asText = (bytes: Buffer): string => bytes.toString();
 const method = { path: "/test.Greeter/Name", requestStream: false, responseStream: false } as const;
 
-/** A gRPC server that answers with its name. */
+/** A gRPC server that responds with its name. */
 interface Greeter extends AsyncDisposable {
   readonly addr: string;
 }
@@ -59,7 +59,7 @@ function ask(client: Client): Promise<string> {
   });
 }
 
-/** The names of the servers that answer, over many calls. */
+/** Makes several calls and returns the names of the servers that responded. */
 async function answering(client: Client): Promise<string[]> {
   const names = new Set<string>();
   for (let call = 0; call < 12; call++) names.add(await ask(client));
@@ -84,7 +84,7 @@ onTargets("discovery", (target) => {
     await server.stop();
   });
 
-  it("writes a service down as Go's manager does, under a lease, and withdraws it", async () => {
+  it("registers a service under a lease in the format of Go's endpoint manager, and deregisters it", async () => {
     const plain = await register(client, "layout", "10.0.0.1:80", { ttl: 30 });
     const rich = await register(client, "layout", "10.0.0.2:80", { metadata: { zone: "a" } });
     const { kvs } = await client.list({ prefix: "layout/" });
@@ -111,13 +111,13 @@ onTargets("discovery", (target) => {
     expect(registration.signal.aborted).toBe(false);
   });
 
-  it("tells all endpoints at once and after every change, and passes over what is none", async () => {
+  it("yields all endpoints initially and after every change, and skips invalid entries", async () => {
     await client.put("told/noise", "not an endpoint");
     await client.put("told/number", "7");
     const giveUp = new AbortController();
     const found = endpoints(client, "told", { signal: giveUp.signal });
     expect(await next(found)).toEqual([]);
-    // As a Go program without metadata writes it.
+    // The format that a Go program writes for an endpoint without metadata.
     await client.put("told/go", '{"Op":0,"Addr":"go:1","Metadata":null}');
     expect(await next(found)).toEqual([{ key: "told/go", addr: "go:1", metadata: undefined }]);
     const registration = await register(client, "told", "js:1", { metadata: [1] });
@@ -134,7 +134,7 @@ onTargets("discovery", (target) => {
     await expect(found.next()).rejects.toMatchObject({ code: "Aborted" });
   });
 
-  it("follows a service over a cut", async () => {
+  it("keeps watching a service across a disconnect", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
     await using through = createClient({ endpoints: proxy.endpoint });
     const found = endpoints(through, "cut");
@@ -145,7 +145,7 @@ onTargets("discovery", (target) => {
     await found.return();
   });
 
-  it("leads a gRPC client to the servers that are there", async () => {
+  it("resolves a gRPC client to the currently registered servers", async () => {
     registerEtcdResolver(client);
     await using one = await startGreeter("one");
     await using two = await startGreeter("two");
@@ -164,7 +164,7 @@ onTargets("discovery", (target) => {
     }
   });
 
-  it("fails calls to a service that is nowhere, until it is somewhere", async () => {
+  it("fails calls to a service until it has an endpoint", async () => {
     registerEtcdResolver(client, { scheme: "etcd-test" });
     const caller = new Client("etcd-test:///nowhere", credentials.createInsecure());
     try {
@@ -178,7 +178,7 @@ onTargets("discovery", (target) => {
     }
   });
 
-  it("stops following when the channel closes", async () => {
+  it("stops watching when the channel closes", async () => {
     const followed: (AbortSignal | undefined)[] = [];
     const spied = {
       follow: (range: KeyRange, options?: FollowOptions) => {
@@ -194,13 +194,13 @@ onTargets("discovery", (target) => {
     await expect.poll(() => followed.map((signal) => signal?.aborted)).toEqual([true]);
   });
 
-  it("says so when its client closes", async () => {
+  it("fails calls with a descriptive error after its etcd client closes", async () => {
     const own = createClient({ endpoints: server.endpoint });
     registerEtcdResolver(own, { scheme: "etcd-own" });
     const caller = new Client("etcd-own:///anything", credentials.createInsecure());
     await expect(ask(caller)).rejects.toMatchObject({ code: 14 });
     await own.close();
-    await expect.poll(() => ask(caller).catch(String)).toContain("cannot be followed");
+    await expect.poll(() => ask(caller).catch(String)).toContain("failed to watch the endpoints of");
     caller.close();
   });
 });

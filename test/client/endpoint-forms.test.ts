@@ -1,4 +1,4 @@
-/** The forms of endpoints: what etcdctl can connect to works, the rest fails at once, and no password is shown. */
+/** Endpoint URLs: every form that etcdctl accepts works, invalid forms fail immediately, and passwords are never shown. */
 import { createServer } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, optionsFromEnv } from "../../src/client/index.js";
@@ -17,11 +17,11 @@ afterAll(() => stub[Symbol.asyncDispose]());
 
 const secret = "hunter2";
 
-/** "answered" for a read that succeeds; otherwise the texts of the error and of its causes. */
+/** Returns "ok" if a read succeeds, otherwise the messages and stacks of the error and its causes. */
 async function outcome(client: EtcdClient): Promise<string> {
   try {
     await client.get("x", { timeoutMs: 15_000 });
-    return "answered";
+    return "ok";
   } catch (error) {
     const texts: string[] = [];
     for (let at: unknown = error; at instanceof Error; at = at.cause) texts.push(`${at.message} ${at.stack}`);
@@ -43,13 +43,13 @@ describe("forms that etcdctl connects to", () => {
   ])("%s", async (form) => {
     const endpoint = form.replace("PORT", port);
     await using client = createClient({ endpoints: endpoint });
-    expect(await outcome(client)).toBe("answered");
+    expect(await outcome(client)).toBe("ok");
     expect(client.endpoints.join()).not.toContain(secret);
     client.setEndpoints([endpoint]);
     expect(client.endpoints.join()).not.toContain(secret);
     await client.get("x", { target: { endpoint } });
     await using fromEnv = createClient(optionsFromEnv({ ETCDCTL_ENDPOINTS: endpoint }));
-    expect(await outcome(fromEnv)).toBe("answered");
+    expect(await outcome(fromEnv)).toBe("ok");
     if (onlyServer === "litecd") return;
     expect(await etcdctl(["put", "k", "v", "--endpoints", endpoint, "--command-timeout", "15s"])).toMatchObject({
       exitCode: 0,
@@ -57,34 +57,34 @@ describe("forms that etcdctl connects to", () => {
   });
 });
 
-describe("forms that lead nowhere fail at once and say why", () => {
+describe("invalid endpoints fail immediately with a specific error", () => {
   it.each([
-    ["http://127.0.0.1:99999", '"99999" is no port: expected a number from 1 to 65535'],
-    ["127.0.0.1:abc", '"abc" is no port'],
-    ["http://127.0.0.1:", '"" is no port'],
-    ["//127.0.0.1:2379", "the scheme is missing"],
-    ["ftp://127.0.0.1:2379", 'scheme "ftp" is not known: use http, https, unix or unixs'],
-    ["http://", "a host is missing"],
-    ["::1:2379", "an IPv6 address stands in brackets"],
-    ["http://127.0.0 .1:2379", "a space in the host"],
-    [`http://root:${secret}/a@127.0.0.1:2379`, "write them as %2F, %3F and %23"],
-    [`http://root:${secret}#a@127.0.0.1:2379`, "write them as %2F, %3F and %23"],
-    [`ftp://root:${secret}@127.0.0.1:2379`, 'scheme "ftp" is not known'],
+    ["http://127.0.0.1:99999", 'invalid port "99999": expected a number from 1 to 65535'],
+    ["127.0.0.1:abc", 'invalid port "abc"'],
+    ["http://127.0.0.1:", 'invalid port ""'],
+    ["//127.0.0.1:2379", "missing scheme"],
+    ["ftp://127.0.0.1:2379", 'unknown scheme "ftp": use http, https, unix or unixs'],
+    ["http://", "missing host"],
+    ["::1:2379", "put an IPv6 address in brackets"],
+    ["http://127.0.0 .1:2379", "the host contains a space"],
+    [`http://root:${secret}/a@127.0.0.1:2379`, "encode them as %2F, %3F and %23"],
+    [`http://root:${secret}#a@127.0.0.1:2379`, "encode them as %2F, %3F and %23"],
+    [`ftp://root:${secret}@127.0.0.1:2379`, 'unknown scheme "ftp"'],
   ])("%s", async (endpoint, why) => {
     await using client = createClient({ endpoints: endpoint });
     const said = await outcome(client);
     expect(said).toContain(why);
-    expect(said).not.toContain("no answer within");
+    expect(said).not.toContain("timed out after");
     expect(said).not.toContain(secret);
   });
 
   it("unless another endpoint works", async () => {
     await using client = createClient({ endpoints: ["http://127.0.0.1:99999", stub.endpoint] });
-    for (let turn = 0; turn < 4; turn++) expect(await outcome(client)).toBe("answered");
+    for (let turn = 0; turn < 4; turn++) expect(await outcome(client)).toBe("ok");
   });
 
-  it("https:// where a server takes no TLS and only hangs up, as etcd does", async () => {
-    // Takes connections that begin with HTTP/2, by their first bytes.
+  it("https:// to a plaintext server that closes the connection, as etcd does", async () => {
+    // Accepts only connections that start with the HTTP/2 preface.
     const picky = createServer((socket) => {
       socket.on("error", () => socket.destroy());
       socket.once("data", (bytes) => {
@@ -98,7 +98,7 @@ describe("forms that lead nowhere fail at once and say why", () => {
     const said = await outcome(client);
     await new Promise((resolve) => void picky.close(resolve));
     expect(said).toContain("the server does not speak TLS: use http://");
-    expect(said).not.toContain("no answer within");
+    expect(said).not.toContain("timed out after");
   });
 });
 

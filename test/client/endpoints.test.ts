@@ -1,4 +1,4 @@
-/** Endpoints that come and go: replaced, drained, synced, reported, and reached over a unix socket. */
+/** Endpoint management: replacing, draining and syncing endpoints, status events, and unix sockets. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -17,7 +17,7 @@ function entry(name: string, url: string, facts: { learner?: boolean } = {}) {
 }
 
 describe("setEndpoints", () => {
-  it("lets calls under way finish where they are, and closes what is left then", async () => {
+  it("lets in-flight calls finish on a removed endpoint, then closes its connection", async () => {
     const cluster = new FakeCluster(["a"]);
     await using client = createClient({ endpoints: "a", transport: cluster });
     await client.get("k");
@@ -33,7 +33,7 @@ describe("setEndpoints", () => {
     expect(cluster.member("a").asked).toEqual(["Range", "Put"]);
   });
 
-  it("keeps the connections of endpoints that stay", async () => {
+  it("keeps the connections to endpoints that remain in the list", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     await using client = createClient({ endpoints: ["a", "b"], transport: cluster });
     await client.ready();
@@ -44,7 +44,7 @@ describe("setEndpoints", () => {
 });
 
 describe("sync", () => {
-  it("takes the client URLs of started voters", async () => {
+  it("uses the client URLs of the started voting members", async () => {
     const cluster = new FakeCluster(["a", "b", "learner"]);
     cluster.memberList = [
       entry("m1", "a"),
@@ -57,7 +57,7 @@ describe("sync", () => {
     expect(client.endpoints).toEqual(["a", "b"]);
   });
 
-  it("keeps the endpoints if none of the new ones can be reached, or all are another cluster's", async () => {
+  it("keeps the old endpoints if all new ones are unreachable or belong to another cluster", async () => {
     const cluster = new FakeCluster(["a"]);
     cluster.add("foreign", { clusterId: 8n });
     cluster.memberList = [entry("m1", "foreign"), entry("m2", "nowhere")];
@@ -69,7 +69,7 @@ describe("sync", () => {
     expect(client.endpoints).toEqual(["a"]);
   });
 
-  it("keeps one that cannot be reached now if another can", async () => {
+  it("accepts an unreachable endpoint if another one is reachable", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     cluster.memberList = [entry("m1", "b"), entry("m2", "nowhere")];
     await using client = createClient({ endpoints: "a", transport: cluster });
@@ -77,20 +77,23 @@ describe("sync", () => {
     expect(client.endpoints).toEqual(["b", "nowhere"]);
   });
 
-  it("repeats by itself if asked to, and says in the log why it failed", async () => {
+  it("runs every syncIntervalMs and logs failures", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     const entries: LogEntry[] = [];
     const log = (line: LogEntry): void => void entries.push(line);
     await using client = createClient({ endpoints: "a", transport: cluster, syncIntervalMs: 20, log });
     await expect.poll(() => entries.length).toBeGreaterThan(0);
-    expect(entries[0]).toMatchObject({ level: "warn", message: expect.stringContaining("sync: no member says") });
+    expect(entries[0]).toMatchObject({
+      level: "warn",
+      message: expect.stringContaining("sync: no member advertises a client URL"),
+    });
     cluster.memberList = [entry("m1", "a"), entry("m2", "b")];
     await expect.poll(() => client.endpoints).toEqual(["a", "b"]);
   });
 });
 
-describe("what a client tells of itself", () => {
-  it("is a stream of events that ends when it closes", async () => {
+describe("client status", () => {
+  it("streams events until the client closes", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     const client = createClient({ endpoints: ["a", "b"], transport: cluster });
     const events: StatusEvent[] = [];
@@ -117,13 +120,13 @@ describe("what a client tells of itself", () => {
     for await (const event of client.status()) expect(event).toEqual({ type: "closed" });
   });
 
-  it("counts failures in a row, and says why", async () => {
+  it("reports the count and cause of consecutive connection failures", async () => {
     const cluster = new FakeCluster(["a"]);
     cluster.member("a").up = false;
     await using client = createClient({ endpoints: "a", transport: cluster });
     const events = client.status();
     for (const attempt of [1, 2]) {
-      // A call tries at least once, however little time it has.
+      // A call makes at least one attempt, however short its timeout is.
       await expect(client.get("k", { timeoutMs: 80 })).rejects.toMatchObject({ code: "ConnectFailed" });
       expect(client.state).toBe("disconnected");
       const { value } = await events.next();
@@ -131,7 +134,7 @@ describe("what a client tells of itself", () => {
     }
   });
 
-  it("is bounded for a listener that does not listen, and ends with its signal", async () => {
+  it("buffers a limited number of events for a slow consumer, and ends when its signal is aborted", async () => {
     const cluster = new FakeCluster(["a"]);
     await using client = createClient({ endpoints: "a", transport: cluster });
     const controller = new AbortController();
@@ -144,7 +147,7 @@ describe("what a client tells of itself", () => {
     expect(seen.at(-1)).toEqual({ type: "endpoints", endpoints: ["a", "b299"] });
   });
 
-  it("includes the cluster, once a member has answered", async () => {
+  it("returns cluster and endpoint information from ready() once a member has responded", async () => {
     const cluster = new FakeCluster(["a", "b", "foreign", "down"]);
     cluster.member("foreign").clusterId = 8n;
     cluster.member("down").up = false;
@@ -167,7 +170,7 @@ onTargets("endpoints", (target) => {
   let direct: EtcdClient;
   withServer(target, (started) => ({ server, client: direct } = started));
 
-  it("move: calls at once, a watch and a lease at the next quiet moment, and nothing is lost", async () => {
+  it("moves calls to a new endpoint immediately, and watches and leases when idle, without losing events", async () => {
     await using first = await startTcpProxy(server.endpoint);
     await using second = await startTcpProxy(server.endpoint);
     await using client = createClient({ endpoints: first.endpoint });
@@ -191,7 +194,7 @@ onTargets("endpoints", (target) => {
     await lease.revoke();
   });
 
-  it("over a unix socket", async () => {
+  it("connects over a unix socket", async () => {
     const directory = await mkdtemp(join(tmpdir(), "litecd-socket-"));
     const path = join(directory, "etcd.sock");
     const { hostname, port } = new URL(server.endpoint);
@@ -211,7 +214,7 @@ onTargets("endpoints", (target) => {
     await rm(directory, { recursive: true });
   });
 
-  it("are synced with what the server advertises", async () => {
+  it("syncs with the URLs that the server advertises", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
     await using client = createClient({ endpoints: [proxy.endpoint, `http://127.0.0.1:${await freePort()}`] });
     await client.sync();

@@ -1,4 +1,4 @@
-/** Options from the environment that etcdctl reads. */
+/** Client options from etcdctl's `ETCDCTL_*` environment variables. */
 import { describe, expect, it } from "vitest";
 import { optionsFromEnv } from "../../src/client/index.js";
 
@@ -6,12 +6,12 @@ const from = (variables: Readonly<Record<string, string>>): ReturnType<typeof op
   optionsFromEnv(Object.fromEntries(Object.entries(variables).map(([name, value]) => [`ETCDCTL_${name}`, value])));
 
 describe("optionsFromEnv", () => {
-  it("has etcdctl's endpoint, and nothing else, without variables", () => {
+  it("returns only etcdctl's default endpoint if no variable is set", () => {
     expect(from({})).toEqual({ endpoints: "127.0.0.1:2379" });
     expect(from({ ENDPOINTS: "", USER: "", COMMAND_TIMEOUT: "" })).toEqual({ endpoints: "127.0.0.1:2379" });
   });
 
-  it("reads endpoints, times and sizes", () => {
+  it("reads endpoints, timeouts and size limits", () => {
     const variables = {
       ENDPOINTS: "a:1, b:2",
       COMMAND_TIMEOUT: "1m30s",
@@ -31,17 +31,17 @@ describe("optionsFromEnv", () => {
     });
   });
 
-  it.each([["abc"], ["5"], ["-5s"], ["5 s"], ["s"], ["1s5"]])("takes no notice of the duration %j", (text) => {
+  it.each([["abc"], ["5"], ["-5s"], ["5 s"], ["s"], ["1s5"]])("ignores the invalid duration %j", (text) => {
     expect(from({ COMMAND_TIMEOUT: text })).toEqual({ endpoints: "127.0.0.1:2379" });
   });
 
-  it("lets discovery win over endpoints", () => {
+  it("prefers SRV discovery to ETCDCTL_ENDPOINTS", () => {
     expect(from({ ENDPOINTS: "a:1", DISCOVERY_SRV: "example.com" }).endpoints).toBe("etcd+srv://example.com");
     const named = from({ DISCOVERY_SRV: "example.com", DISCOVERY_SRV_NAME: "b&c", INSECURE_DISCOVERY: "false" });
     expect(named).toEqual({ endpoints: "etcd+srv://example.com?service=b%26c", tls: { serverName: "example.com" } });
   });
 
-  it("names TLS files without reading them", () => {
+  it("returns the paths of TLS files without reading them", () => {
     expect(from({ CACERT: "/ca", CERT: "/cert", KEY: "/key" }).tls).toEqual({
       ca: { file: "/ca" },
       cert: { file: "/cert" },
@@ -49,10 +49,10 @@ describe("optionsFromEnv", () => {
     });
     expect(from({ INSECURE_SKIP_TLS_VERIFY: "true" }).tls).toEqual({ insecureSkipVerify: true });
     expect(from({ INSECURE_TRANSPORT: "false" }).tls).toEqual({});
-    expect(() => from({ CERT: "/cert" })).toThrow("belong together");
+    expect(() => from({ CERT: "/cert" })).toThrow("must be set together");
   });
 
-  it("reads who the user is as etcdctl does", () => {
+  it("parses credentials as etcdctl does", () => {
     expect(from({ USER: "u:p:q" }).auth).toEqual({ username: "u", password: "p:q" });
     expect(from({ USER: "u:v", PASSWORD: "p" }).auth).toEqual({ username: "u:v", password: "p" });
     expect(from({ USER: "u:p", AUTH_JWT_TOKEN: "t" }).auth).toEqual({ token: "t" });

@@ -1,4 +1,4 @@
-/** What can be built on the public exports alone, and what their errors say. */
+/** The SDK's public API: custom transports, and the fields of the errors that callers receive. */
 import { afterEach, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import {
@@ -24,8 +24,8 @@ afterEach(async () => {
   await Promise.all(clients.splice(0).map((client) => client.close()));
 });
 
-describe("a transport of one's own", () => {
-  it("can say what the retry rules need to know", async () => {
+describe("a custom transport", () => {
+  it("can report a server error that the retry logic classifies", async () => {
     const cluster = new FakeCluster(["one:1", "two:2"]);
     cluster
       .member("one:1")
@@ -38,7 +38,7 @@ describe("a transport of one's own", () => {
 describe("a watch that failed", () => {
   const denied = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 
-  it("names the endpoint that refused it", async () => {
+  it("names the endpoint that rejected it", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream) => stream.send({ watchId: -1n, created: true, canceled: true, cancelReason: denied });
     const watch = connected(service).watch("a", { from: 3 });
@@ -52,7 +52,7 @@ describe("a watch that failed", () => {
     await expect(watch.started).rejects.toMatchObject({ code: "Compacted", endpoint: "one:1", attempts: 1 });
   });
 
-  it("names the endpoint that was tried last when nobody could serve it in time", async () => {
+  it("names the last endpoint tried when maxDisconnectedMs expires", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream) => stream.break();
     const watch = connected(service).watch("a", { from: 3, maxDisconnectedMs: 200 });
@@ -61,8 +61,8 @@ describe("a watch that failed", () => {
   });
 });
 
-describe("a signal that has aborted already", () => {
-  it("is told in the client's words, whatever it was given to", async () => {
+describe("an already aborted signal", () => {
+  it("fails a cache, a registration and a watch with an Aborted error", async () => {
     const client = connected(new FakeCluster(["one:1"]));
     const signal = AbortSignal.abort("enough");
     const told = { code: "Aborted", cause: "enough" };
@@ -72,8 +72,8 @@ describe("a signal that has aborted already", () => {
   });
 });
 
-describe("an endpoint that was closed", () => {
-  it("makes no connection that lives", () => {
+describe("a closed endpoint", () => {
+  it("leaves no new connection open", () => {
     let open = 0;
     const connection = new WatchTransport().connect("one:1");
     const connect = () => {

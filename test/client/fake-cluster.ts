@@ -1,4 +1,4 @@
-/** A simulated cluster as a transport: its members answer as the test says, and record what they were asked. */
+/** A transport that simulates a cluster. Tests configure each member's behaviour, and the members record the calls that they receive. */
 import {
   MemberListResponse,
   PutResponse,
@@ -14,26 +14,26 @@ export interface FakeMember {
   memberId: bigint;
   clusterId: bigint;
   learner: boolean;
-  /** Whether it can be connected to. */
+  /** Whether the member accepts connections. */
   up: boolean;
-  /** How long it takes to answer. */
+  /** Response delay. */
   delayMs: number;
-  /** Says who leads in every header. */
+  /** Whether response headers include the leader's ID. */
   hints: boolean;
   revision: bigint;
-  /** Names of the methods it was asked, Status left out. */
+  /** Names of the methods called on this member, except Status. */
   readonly asked: string[];
   statusCount: number;
-  /** Answers the next calls with these failures. */
+  /** Errors with which the next calls fail, in order. */
   readonly failures: TransportError[];
 }
 
-/** Members by endpoint. They share what a real cluster agrees on: the leader, the term and the member list. */
+/** Fake members by endpoint. They share the leader, the term and the member list, as in a real cluster. */
 export class FakeCluster implements Transport {
   readonly members = new Map<string, FakeMember>();
   leader = 1n;
   term = 2n;
-  /** What the member list says. */
+  /** The members that MemberList returns. */
   memberList: MemberListResponse["members"] = [];
   readonly closed: string[] = [];
   private readonly connections: { readonly endpoint: string; readonly settings: ConnectionSettings }[] = [];
@@ -62,11 +62,11 @@ export class FakeCluster implements Transport {
 
   member(name: string): FakeMember {
     const member = this.members.get(name);
-    if (member === undefined) throw new Error(`there is no member ${name}`);
+    if (member === undefined) throw new Error(`unknown member ${name}`);
     return member;
   }
 
-  /** Reports that the connections to the endpoint broke and are up again. */
+  /** Reports a disconnect followed by a reconnect on every connection to the endpoint. */
   blink(endpoint: string): void {
     for (const { settings } of this.connections.filter((connection) => connection.endpoint === endpoint)) {
       for (const type of ["disconnected", "connected"] as const) settings.onConnection?.({ type, endpoint });
@@ -133,5 +133,5 @@ export class FakeCluster implements Transport {
 }
 
 function noStream(): never {
-  throw new Error("these members have no streams");
+  throw new Error("FakeCluster does not support streams");
 }

@@ -1,4 +1,4 @@
-/** Endpoints that keep leases as the test says, for tests with fake timers: what was sent when, and what is answered. */
+/** A fake LeaseKeepAlive transport for tests with fake timers. Records when each renewal arrives and responds as the test configures. */
 import {
   LeaseGrantRequest,
   LeaseGrantResponse,
@@ -14,33 +14,33 @@ import { TransportError } from "../../src/client/transport/transport.js";
 
 export interface FakeEndpoint {
   readonly memberId: bigint;
-  /** "silent" takes renewals and says nothing; "ending" ends streams without a word. */
-  mode: "answers" | "silent" | "ending" | "refuses" | "no leader";
-  /** When renewals arrived, by lease. */
+  /** "silent" accepts renewals but never responds. "ending" ends each stream without an error. */
+  mode: "responds" | "silent" | "ending" | "refuses" | "no leader";
+  /** The lease ID and arrival time of each renewal. */
   readonly renewals: { readonly id: bigint; readonly atMs: number }[];
   streamCount: number;
 }
 
-/** Members 1, 2, … at the endpoints that were named, in this order. */
+/** Assigns the member IDs 1, 2, … to the given endpoints, in order. */
 export class FakeKeepAlive implements Transport {
   readonly endpoints = new Map<string, FakeEndpoint>();
   leader = 1n;
   term = 2n;
   ttlSeconds = 9n;
-  /** How long an answer to a renewal is under way. */
+  /** Delay of each renewal response. */
   delayMs = 0;
-  /** What becomes of revocations. */
+  /** If set, LeaseRevoke fails with this error. */
   revocation: TransportError | undefined;
 
   constructor(names: readonly string[]) {
     names.forEach((name, index) => {
-      this.endpoints.set(name, { memberId: BigInt(index + 1), mode: "answers", renewals: [], streamCount: 0 });
+      this.endpoints.set(name, { memberId: BigInt(index + 1), mode: "responds", renewals: [], streamCount: 0 });
     });
   }
 
   at(name: string): FakeEndpoint {
     const endpoint = this.endpoints.get(name);
-    if (endpoint === undefined) throw new Error(`there is no endpoint ${name}`);
+    if (endpoint === undefined) throw new Error(`unknown endpoint ${name}`);
     return endpoint;
   }
 
@@ -53,7 +53,7 @@ export class FakeKeepAlive implements Transport {
       },
       unary: async (method, request) => this.unary(endpoint, method, request),
       serverStream: () => {
-        throw new Error("these endpoints have no server streams");
+        throw new Error("FakeKeepAlive does not support server streams");
       },
       duplex: <Req, Res>(method: Method<Req, Res>, call: WireCall) => {
         endpoint.streamCount++;
@@ -117,7 +117,7 @@ class FakeStream<Req, Res> implements Duplex<Req, Res> {
   write(request: Req): void {
     const { ID: id } = LeaseKeepAliveRequest.decode(this.method.encode(request));
     this.endpoint.renewals.push({ id, atMs: performance.now() });
-    if (this.endpoint.mode !== "answers") return;
+    if (this.endpoint.mode !== "responds") return;
     const header = this.cluster.header(this.endpoint);
     const reply = LeaseKeepAliveResponse.fromPartial({ header, ID: id, TTL: this.cluster.ttlSeconds });
     const arrive = (): void => {

@@ -1,4 +1,4 @@
-/** Following over failures: with a source whose every answer is decided here. */
+/** Error handling of `follow`, tested with a scripted source. */
 import { describe, expect, it } from "vitest";
 import { CompactedError, EtcdError, type Kv, type Scan, type Watch } from "../../src/client/index.js";
 import { startFollow } from "../../src/client/watch/follow.js";
@@ -13,7 +13,10 @@ function failing(error: Error): AsyncIterator<never> {
   };
 }
 
-/** Each scan is empty, or fails with the next of `failures`, where undefined is no failure. Every watch is compacted. */
+/**
+ * Returns a source whose watches always fail as compacted. Each scan throws the next entry of `failures`, or is empty if that entry is
+ * undefined.
+ */
 function sourceWith(failures: (EtcdError | undefined)[]): Source {
   let revision = 10n;
   const scan = (): Scan<string> => ({
@@ -22,7 +25,7 @@ function sourceWith(failures: (EtcdError | undefined)[]): Source {
       if (failure !== undefined) throw failure;
       yield { revision: revision++, kvs: [] };
     },
-    [Symbol.asyncIterator]: () => failing(new Error("nobody reads keys one by one")),
+    [Symbol.asyncIterator]: () => failing(new Error("follow must read pages, not single keys")),
   });
   const watch = (): Watch<string> =>
     ({
@@ -38,21 +41,21 @@ function failed(facts: { code: "ConnectFailed" | "ClientClosed" | "PermissionDen
 
 const away = failed({ code: "ConnectFailed", retryable: true });
 
-describe("a follow that lost history to a compaction", () => {
-  it("waits for servers that are away, as its watch would have", async () => {
+describe("a follow that reloads after a compaction", () => {
+  it("retries while the servers are unreachable, as its watch does", async () => {
     const steps = startFollow(sourceWith([undefined, away, away, undefined]), "k", {})[Symbol.asyncIterator]();
     expect((await steps.next()).value).toMatchObject({ kind: "snapshot", resync: false });
     expect((await steps.next()).value).toMatchObject({ kind: "snapshot", resync: true, revision: 11n });
   });
 
-  it("ends with the failure when that has lasted too long", async () => {
+  it("throws the last error after maxDisconnectedMs", async () => {
     const source = sourceWith([undefined, away, away, undefined]);
     const steps = startFollow(source, "k", { maxDisconnectedMs: 0 })[Symbol.asyncIterator]();
     await steps.next();
     await expect(steps.next()).rejects.toBe(away);
   });
 
-  it("ends with a refusal, and without one when its client was closed", async () => {
+  it("throws a non-retryable error, but ends without an error if its client is closed", async () => {
     const refused = failed({ code: "PermissionDenied", retryable: false });
     const refusing = startFollow(sourceWith([undefined, refused]), "k", {})[Symbol.asyncIterator]();
     await refusing.next();
@@ -63,7 +66,7 @@ describe("a follow that lost history to a compaction", () => {
     expect(await closing.next()).toMatchObject({ done: true });
   });
 
-  it("fails at once when the first snapshot cannot be read", async () => {
+  it("fails immediately if the first snapshot cannot be read", async () => {
     const steps = startFollow(sourceWith([away]), "k", {})[Symbol.asyncIterator]();
     await expect(steps.next()).rejects.toBe(away);
   });

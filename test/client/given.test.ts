@@ -1,5 +1,5 @@
-/** Keys, values, ranges and leases as callers give them: bytes of every kind are taken, and anything invalid is refused. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** Validation of keys, values, ranges and leases: every kind of byte buffer is accepted, and invalid arguments are rejected. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -18,10 +18,10 @@ afterEach(async () => {
   await client.close();
 });
 
-/** The error's text for a put of the value. */
+/** Puts the value and returns the error as a string. */
 const failureText = async (value: unknown): Promise<string> => client.put("a", untyped(value)).then(() => "", String);
 
-/** For values that only a program without types can pass. */
+/** Bypasses the type checker, to pass values as plain JavaScript could. */
 const untyped = (given: unknown): never => given as never;
 const forgotten = (): Promise<string> => Promise.resolve("value");
 const codePoints = Uint16Array.of(0x4100, 0x4241, 0x4443, 0x4500);
@@ -32,8 +32,8 @@ const bytesOfKinds: readonly [string, unknown, string][] = [
   ["an ArrayBuffer", Uint8Array.of(65, 66).buffer, "AB"],
   ["a SharedArrayBuffer", new SharedArrayBuffer(2), "\0\0"],
   ["a DataView", new DataView(Uint8Array.of(65, 66, 67).buffer, 1, 1), "B"],
-  ["a part of a Uint16Array", inside, "ABCD"],
-  ["bytes of another realm", runInNewContext("Uint8Array.of(65, 66)"), "AB"],
+  ["a subarray of a Uint16Array", inside, "ABCD"],
+  ["a Uint8Array from another realm", runInNewContext("Uint8Array.of(65, 66)"), "AB"],
 ];
 
 const nonsense: readonly [string, unknown][] = [
@@ -47,7 +47,7 @@ const nonsense: readonly [string, unknown][] = [
 ];
 
 describe("a value", () => {
-  it.each(bytesOfKinds)("of %s is its bytes", async (_kind, value, text) => {
+  it.each(bytesOfKinds)("that is %s is stored as its bytes", async (_kind, value, text) => {
     await client.put("default", untyped(value));
     await client.as(bytes).put("bytes", untyped(value));
     await client.txn({ then: [op.put("txn", untyped(value))] });
@@ -65,15 +65,15 @@ describe("a value", () => {
     [1.5, "1.5"],
     [7n, "7"],
     [true, "true"],
-  ])("of %s is its text", async (value, text) => {
+  ])("%s is stored as a string", async (value, text) => {
     await client.put("a", untyped(value));
     await client.txn({ then: [op.put("b", untyped(value))] });
     expect((await client.list({ all: true })).kvs.map((kv) => kv.value)).toEqual([text, text]);
   });
 
-  it.each(nonsense)("of %s is a TypeError, and nothing is sent", async (kind, value) => {
+  it.each(nonsense)("that is %s throws a TypeError before anything is sent", async (kind, value) => {
     const given = untyped(value);
-    const refused = new RegExp(`^a value is text or bytes, and not ${kind}: `);
+    const refused = new RegExp(`^a value must be a string or bytes, not ${kind}: `);
     const puts = [
       () => client.put("a", given),
       () => client.put("a", given, { ifAbsent: true }),
@@ -95,32 +95,32 @@ describe("a value", () => {
       );
       expect(failure).toBeInstanceOf(TypeError);
       expect((failure as TypeError).message).toMatch(
-        value === undefined ? /^a value is text or bytes, and not / : refused,
+        value === undefined ? /^a value must be a string or bytes, not / : refused,
       );
     }
     expect(transport.requests).toEqual([]);
   });
 
-  it("says what to do about it, and not what it holds", async () => {
+  it("that is invalid gets an error that suggests a fix and omits its content", async () => {
     expect(await failureText(forgotten())).toContain("not a Promise: await it first");
     expect(await failureText({ secret: "s3cret" })).toContain(
-      "not an object: write it as text, or with a codec such as json()",
+      "not an object: convert it to a string, or use a codec such as json()",
     );
     expect(await failureText({ secret: "s3cret" })).not.toContain("s3cret");
-    expect(await failureText(undefined)).toContain('not undefined: an empty value is ""');
+    expect(await failureText(undefined)).toContain('not undefined: use "" for an empty value');
   });
 
-  it("for json is what JSON can say, which a Promise is not", async () => {
+  it("that is a Promise is rejected by the json codec", async () => {
     const documents = client.as(json());
     await documents.put("a", { a: [1] });
     expect((await documents.get("a"))?.value).toEqual({ a: [1] });
-    await expect(documents.put("a", forgotten())).rejects.toThrow("not a Promise: await it first");
+    await expect(documents.put("a", forgotten())).rejects.toThrow("cannot encode a Promise as JSON: await it first");
     expect((await documents.get("a"))?.value).toEqual({ a: [1] });
   });
 });
 
 describe("a key", () => {
-  it.each(bytesOfKinds)("of %s is its bytes", async (_kind, key, text) => {
+  it.each(bytesOfKinds)("that is %s is used as its bytes", async (_kind, key, text) => {
     const given = untyped(key);
     await client.put(given, "1");
     expect(await client.get(text)).toMatchObject({ value: "1" });
@@ -133,7 +133,7 @@ describe("a key", () => {
   });
 
   it.each([...nonsense, ["a number", 5], ["a boolean", false]])(
-    "that is %s is a TypeError, and nothing is sent",
+    "that is %s throws a TypeError before anything is sent",
     async (_kind, key) => {
       const given = untyped(key);
       const calls: (() => unknown)[] = [
@@ -166,7 +166,9 @@ describe("a key", () => {
             (error: unknown) => error,
           );
         expect(failure, String(call)).toBeInstanceOf(TypeError);
-        expect((failure as TypeError).message, String(call)).toMatch(/^a (key|range) is .* and not /);
+        expect((failure as TypeError).message, String(call)).toMatch(
+          /^a (key|range) must be .*, (not |but the object has none of these fields)/,
+        );
       }
       expect(transport.requests).toEqual([]);
     },
@@ -174,18 +176,20 @@ describe("a key", () => {
 });
 
 describe("a range", () => {
-  it("is everything only if it says so", async () => {
+  it("selects all keys only if all is true", async () => {
     await client.put("a", "1");
     for (const range of [{ all: false }, { all: undefined }, {}, { prefx: "a" }]) {
       await expect(client.delete(untyped(range))).rejects.toThrow(
-        /^a range is a key, \{ prefix \}, \{ from, to \} or /,
+        /^a range must be a key, \{ prefix \}, \{ from, to \} or /,
       );
     }
     expect(await client.count({ all: true })).toBe(1);
   });
 
-  it("is no key", async () => {
-    await expect(client.get(untyped({ prefix: "a" }))).rejects.toThrow("get reads one key; list reads a range");
+  it("is rejected where a single key is required", async () => {
+    await expect(client.get(untyped({ prefix: "a" }))).rejects.toThrow(
+      "get() takes a single key; use list() to read a range",
+    );
   });
 });
 
@@ -196,17 +200,17 @@ describe("a lease", () => {
     ["a string", "7"],
     ["null", null],
     ["an object", {}],
-  ])("that is %s binds nothing, and leaves no key that stays for ever", async (kind, lease) => {
+  ])("that is %s is rejected, so no key is written without an expiry", async (kind, lease) => {
     const given = untyped(lease);
-    const refused = new RegExp(`^a lease is what leases.grant\\(\\) resolves with, .* and not ${kind}$`);
+    const refused = new RegExp(`^lease must be the result of leases.grant\\(\\) .*, not ${kind}$`);
     await expect(client.put("a", "1", { lease: given })).rejects.toThrow(refused);
     await expect(client.txn({ then: [op.put("a", "1", { lease: given })] })).rejects.toThrow(refused);
     await expect(client.bind("a", given)).rejects.toThrow(refused);
     expect(transport.requests).toEqual([]);
   });
 
-  it("that was not awaited is no 0 for a guard", () => {
-    expect(() => cmp.lease("a").equal(untyped(forgotten()))).toThrow("not with a Promise");
-    expect(() => cmp.modRevision("a").equal(untyped({ modRevision: 7n }))).toThrow("not with an object");
+  it("that was not awaited is rejected in a comparison instead of being treated as 0", () => {
+    expect(() => cmp.lease("a").equal(untyped(forgotten()))).toThrow("not a Promise");
+    expect(() => cmp.modRevision("a").equal(untyped({ modRevision: 7n }))).toThrow("not an object");
   });
 });

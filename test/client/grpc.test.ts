@@ -1,4 +1,4 @@
-/** What the client's own gRPC makes of servers that refuse, leave, compress, or are none of gRPC, and of hosts with several addresses. */
+/** The SDK's built-in gRPC transport: GOAWAY, stream resets, compression, non-gRPC responses, and hosts with several addresses. */
 import { promises as dns } from "node:dns";
 import * as http2 from "node:http2";
 import { type AddressInfo, createServer } from "node:net";
@@ -18,7 +18,7 @@ const plain: WireCall = { metadata: {}, deadlineMs: 15_000, signal: undefined };
 const patient = { timeoutMs: 15_000, signal: undefined };
 const call = (connection: Connection): Promise<rpc.RangeResponse> => connection.unary(kvMethods.range, range, plain);
 
-/** A server that does with each call what it is told. */
+/** Starts an HTTP/2 server that handles each stream with `serve`. */
 async function serving(serve: Serve) {
   const sessions: http2.ServerHttp2Session[] = [];
   const server = http2.createServer();
@@ -64,8 +64,8 @@ function answer(stream: http2.ServerHttp2Stream, body: Uint8Array, { encoding = 
 
 const nothing = new Uint8Array();
 
-describe("a server that leaves", () => {
-  it("still answers what it has begun; what it has not looked at was never sent, and goes to a new connection", async () => {
+describe("a GOAWAY from the server", () => {
+  it("lets accepted calls finish, fails later ones as not sent, and causes a new connection", async () => {
     const begun: http2.ServerHttp2Stream[] = [];
     await using server = await serving((stream, session) => {
       begun.push(stream);
@@ -85,7 +85,7 @@ describe("a server that leaves", () => {
     expect(await first).toMatchObject({ kvs: [] });
   });
 
-  it("because it was pinged too often is pinged half as often", async () => {
+  it("with too_many_pings doubles the ping interval", async () => {
     const timeMs = 100;
     const pingedMs: number[] = [];
     await using server = await serving((_, session) => {
@@ -110,7 +110,7 @@ describe("a call", () => {
     ["CANCEL", 8, { grpcStatus: 1, sent: true }],
     ["ENHANCE_YOUR_CALM", 11, { grpcStatus: 8, sent: true }],
     ["INTERNAL_ERROR", 2, { grpcStatus: 13, sent: true }],
-  ])("that is reset with %s says whether the server may have acted on it", async (_name, code, failure) => {
+  ])("that is reset with %s reports whether the server may have processed it", async (_name, code, failure) => {
     await using server = await serving((stream) => stream.close(code));
     using connection = open("127.0.0.1", server.port);
     await connection.ready(patient);
@@ -118,7 +118,7 @@ describe("a call", () => {
     expect(connection.isReady()).toBe(true);
   });
 
-  it("that the server cancels at its deadline has exceeded the deadline", async () => {
+  it("that the server cancels at its deadline fails with DEADLINE_EXCEEDED", async () => {
     const deadlineMs = 60_000;
     const clock = vi.spyOn(performance, "now");
     onTestFinished(() => clock.mockRestore());
@@ -139,7 +139,7 @@ describe("a call", () => {
     [404, "text/plain", 12],
     [200, "text/html", 2],
   ])(
-    "that something else answers, with HTTP status %i and %s, has gRPC's code for that",
+    "that gets a non-gRPC response with HTTP status %i and %s fails with the corresponding gRPC code",
     async (status, type, code) => {
       await using server = await serving((stream) => {
         stream.respond({ ":status": status, "content-type": type });
@@ -147,12 +147,12 @@ describe("a call", () => {
       });
       using connection = open("127.0.0.1", server.port);
       await connection.ready(patient);
-      const message = `no gRPC but HTTP status ${status} and ${type}`;
+      const message = `received a non-gRPC response with HTTP status ${status} and content type ${type}`;
       await expect(call(connection)).rejects.toMatchObject({ grpcStatus: code, sent: true, message });
     },
   );
 
-  it("fails with the text of the server, whatever its letters", async () => {
+  it("fails with the server's percent-decoded status message", async () => {
     await using server = await serving((stream) => {
       const head = { ":status": 200, "content-type": "application/grpc", "grpc-status": "3" };
       stream.respond({ ...head, "grpc-message": "etcdserver: kein Schl%C3%BCssel" }, { endStream: true });
@@ -162,7 +162,7 @@ describe("a call", () => {
     await expect(call(connection)).rejects.toMatchObject({ grpcStatus: 3, message: "etcdserver: kein Schlüssel" });
   });
 
-  it("takes an answer that is compressed", async () => {
+  it("accepts a compressed response", async () => {
     const body = gzipSync(rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ count: 7n })).finish());
     await using server = await serving((stream) => answer(stream, body, { encoding: "gzip", flag: 1 }));
     using connection = open("127.0.0.1", server.port);
@@ -170,20 +170,17 @@ describe("a call", () => {
     expect(await call(connection)).toMatchObject({ count: 7n });
   });
 
-  it.each([{ ä: "1" }, { key: "a\nb" }, { ":path": "/" }])(
-    "refuses metadata that cannot be sent: %j",
-    async (metadata) => {
-      await using server = await serving((stream) => answer(stream, nothing));
-      using connection = open("127.0.0.1", server.port);
-      await connection.ready(patient);
-      const sent = connection.unary(kvMethods.range, range, { ...plain, metadata });
-      await expect(sent).rejects.toThrow(/^metadata: /);
-      expect(await call(connection)).toMatchObject({ kvs: [] });
-    },
-  );
+  it.each([{ ä: "1" }, { key: "a\nb" }, { ":path": "/" }])("rejects invalid metadata: %j", async (metadata) => {
+    await using server = await serving((stream) => answer(stream, nothing));
+    using connection = open("127.0.0.1", server.port);
+    await connection.ready(patient);
+    const sent = connection.unary(kvMethods.range, range, { ...plain, metadata });
+    await expect(sent).rejects.toThrow(/^metadata: /);
+    expect(await call(connection)).toMatchObject({ kvs: [] });
+  });
 });
 
-/** Answers every question for a host with these. */
+/** Mocks DNS so that every host resolves to `addresses`. */
 function named(...addresses: readonly string[]): void {
   const found = addresses.map((address) => ({ address, family: 4 }));
   vi.spyOn(dns, "lookup").mockImplementation((async () => found) as unknown as typeof dns.lookup);
@@ -192,7 +189,7 @@ function named(...addresses: readonly string[]): void {
 describe("a host with several addresses", () => {
   afterEach(() => void vi.restoreAllMocks());
 
-  it("is reached at the one that works, when others refuse", async () => {
+  it("connects to a working address if the others refuse", async () => {
     await using server = await serving((stream) => answer(stream, nothing));
     named("127.0.0.2", "127.0.0.3", "127.0.0.1");
     using connection = open("member.test", server.port);
@@ -200,7 +197,7 @@ describe("a host with several addresses", () => {
     expect(await call(connection)).toMatchObject({ kvs: [] });
   });
 
-  it("is reached soon, and over one connection, when the first address says nothing", async () => {
+  it("connects promptly to the second address if the first is unresponsive, and closes the first connection", async () => {
     await using server = await serving((stream) => answer(stream, nothing));
     const mute = createServer();
     await new Promise<void>((resolve) => mute.listen(server.port, "127.0.0.2", resolve));
@@ -213,7 +210,7 @@ describe("a host with several addresses", () => {
     mute.close();
   });
 
-  it("says why the first one refused when none works", async () => {
+  it("reports the first address's error if all addresses fail", async () => {
     named("127.0.0.2", "127.0.0.1");
     using connection = open("member.test", 1);
     await expect(connection.ready(patient)).rejects.toMatchObject({

@@ -1,4 +1,4 @@
-/** `history`: every change of one key that compaction has left, and then an end. */
+/** `history` yields every uncompacted change of one key, then ends. */
 import { expect, it } from "vitest";
 import { type Change, createClient, type EtcdClient, json } from "../../src/client/index.js";
 import type { RealEtcd } from "../support/real-etcd.js";
@@ -22,14 +22,14 @@ onTargets("history", (target) => {
   withServer(target, (started) => ({ server, client } = started));
   const put = async (key: string, value: string) => (await client.put(key, value)).header.revision;
 
-  it("tells every change of a key that is there, of no other, and ends", async () => {
+  it("yields every change of an existing key and of no other key, then ends", async () => {
     const first = await put("history/a", "1");
     await put("history/ab", "another");
     const second = await put("history/a", "2");
     expect(await historyOf(client, "history/a")).toEqual([`created at ${first}: 1`, `changed at ${second}: 2`]);
   });
 
-  it("ends for a key that is gone, and for one that never was", async () => {
+  it("ends for a deleted key and for a key that never existed", async () => {
     const created = await put("history/gone", "1");
     const deleted = (await client.delete("history/gone")).header.revision;
     const again = await put("history/gone", "2");
@@ -43,7 +43,7 @@ onTargets("history", (target) => {
     expect(await historyOf(client, "history/never")).toEqual([]);
   });
 
-  it("reads values with the codec, and keys of a namespace", async () => {
+  it("applies the client's codec and namespace", async () => {
     const records = client.namespace("history/in/").as(json<{ n: number }>());
     await records.put("x", { n: 1 });
     const values: unknown[] = [];
@@ -52,7 +52,7 @@ onTargets("history", (target) => {
     expect(values).toEqual([["x", { n: 1 }]]);
   });
 
-  it("can be left early, and by its signal", async () => {
+  it("can be stopped with break or with a signal", async () => {
     await put("history/left", "1");
     await put("history/left", "2");
     for await (const change of client.history("history/left")) {
@@ -64,7 +64,7 @@ onTargets("history", (target) => {
     await expect(stopped.next()).rejects.toMatchObject({ code: "Aborted" });
   });
 
-  it("does not end as if it were whole when the client is closed", async () => {
+  it("throws instead of ending early when the client is closed", async () => {
     const value = "x".repeat(1_000_000);
     for (let n = 0; n < 10; n++) await put("history/long", value);
     const other = createClient({ endpoints: server.endpoint, responseBytesMax: 3_000_000 });
@@ -77,7 +77,7 @@ onTargets("history", (target) => {
     await expect(rest()).rejects.toMatchObject({ code: "ClientClosed" });
   });
 
-  it("says where compaction cut, and begins with what the key was then", async () => {
+  it("reports the compaction revision, then starts with the key's state at that revision", async () => {
     await put("history/cut", "1");
     const second = await put("history/cut", "2");
     const cut = await put("history/other", "x");

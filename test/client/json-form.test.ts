@@ -1,5 +1,5 @@
-/** Results and errors as JSON and on the console. Otherwise results are plain objects. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** JSON serialization and `inspect` output of results and errors. In all other respects, results are plain objects. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { deepStrictEqual } from "node:assert/strict";
 import { inspect } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -23,26 +23,26 @@ import { mirror } from "../../src/client/mirror/index.js";
 import { StoreTransport } from "../support/store-transport.js";
 import { onTargets, withServer } from "./on-targets.js";
 
-/** The value as a program gets it that reads the JSON. */
+/** Serializes the value as JSON and parses it again. */
 function read(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value));
 }
 
 async function firstOf<T>(items: AsyncIterable<T>): Promise<T> {
   for await (const item of items) return item;
-  throw new Error("there was nothing");
+  throw new Error("the iterable is empty");
 }
 
 async function failureOf(call: Promise<unknown>): Promise<unknown> {
   return call.then(
     () => {
-      throw new Error("the call went well");
+      throw new Error("expected the call to fail");
     },
     (error: unknown) => error,
   );
 }
 
-describe("a key", () => {
+describe("a key-value pair", () => {
   const client = createClient({ endpoints: "store", transport: new StoreTransport() });
   const plain = { key: "a", keyBytes: Uint8Array.of(97), value: "1", createRevision: 2n, modRevision: 2n, version: 1 };
   beforeAll(async () => {
@@ -52,7 +52,7 @@ describe("a key", () => {
     await client.close();
   });
 
-  it("is JSON with revisions as text and without its bytes", async () => {
+  it("serializes with revisions as strings and without keyBytes", async () => {
     const kv = await client.get("a");
     expect(JSON.stringify(kv)).toBe('{"key":"a","value":"1","createRevision":"2","modRevision":"2","version":1}');
     const listed = await client.list({ all: true });
@@ -60,7 +60,7 @@ describe("a key", () => {
     expect(read(listed.header)).toEqual({ clusterId: "7", memberId: "1", revision: "2", raftTerm: "2" });
   });
 
-  it("is one line on the console, however long its value is", async () => {
+  it("is inspected on one line, however long its value is", async () => {
     expect(inspect(await client.get("a"))).toBe(
       "{ key: 'a', value: '1', createRevision: 2n, modRevision: 2n, version: 1 }",
     );
@@ -74,7 +74,7 @@ describe("a key", () => {
     await client.delete("long");
   });
 
-  it("is a plain object to whoever compares, spreads or clones it", async () => {
+  it("behaves as a plain object when compared, spread or cloned", async () => {
     const kv = await client.get("a");
     deepStrictEqual(kv, plain);
     deepStrictEqual({ ...kv }, plain);
@@ -83,7 +83,7 @@ describe("a key", () => {
     expect(Reflect.ownKeys({ ...kv })).toEqual(Object.keys(plain));
   });
 
-  it("has its bytes in JSON only if its text is another key", async () => {
+  it("serializes keyBytes only if the key is not valid UTF-8", async () => {
     const odd = Uint8Array.of(98, 0xff);
     await client.put(odd, "2");
     await client.put("b\uFFFD", "3");
@@ -94,7 +94,7 @@ describe("a key", () => {
     await client.delete({ prefix: "b" });
   });
 
-  it("has its value as it is: text, an object, or bytes as base64", async () => {
+  it("serializes its value as a string, as an object or, for bytes, as base64", async () => {
     await client.put("value", '{"a":[1,{"b":null}]}');
     expect(read(await client.as(json()).get("value"))).toMatchObject({ value: { a: [1, { b: null }] } });
     const large = json({ "~standard": { validate: () => ({ value: { id: 2n ** 60n, at: new Date(0) } }) } });
@@ -105,7 +105,7 @@ describe("a key", () => {
     await client.delete("value");
   });
 
-  it("whose value cannot be decoded says so in its place, and still throws when it is read", async () => {
+  it("serializes the DecodeError in place of an undecodable value, which still throws on access", async () => {
     await client.put("bad", "no JSON");
     const kv = await client.as(json()).get("bad");
     expect(() => kv?.value).toThrow(DecodeError);
@@ -114,14 +114,14 @@ describe("a key", () => {
     await client.delete("bad");
   });
 
-  it("has all its fields for jsonReplacer, as it always had", async () => {
+  it("exposes all its fields to jsonReplacer", async () => {
     const all = { ...plain, keyBytes: "YQ==", createRevision: "2", modRevision: "2" };
     expect(JSON.parse(JSON.stringify(await client.get("a"), jsonReplacer))).toEqual(all);
     const { kvs } = await client.list("a");
     expect(JSON.parse(JSON.stringify({ kvs }, jsonReplacer))).toEqual({ kvs: [all] });
   });
 
-  it("that was copied can be written again", async () => {
+  it("can be serialized with withJson after it was copied", async () => {
     const copy = { ...(await client.get("a")), seen: 3n };
     expect(() => JSON.stringify(copy)).toThrow(TypeError);
     expect(read(withJson(copy))).toMatchObject({ key: "a", seen: "3" });
@@ -129,11 +129,11 @@ describe("a key", () => {
 });
 
 describe("an error", () => {
-  it("is JSON with its text, and with its revisions and ids as text", () => {
+  it("serializes with its message, and with revisions and IDs as strings", () => {
     const compacted = new CompactedError({ compactRevision: 9n, resumeRevision: 3n }, { endpoint: "a:1", attempts: 1 });
     expect(read(compacted)).toEqual({
       name: "CompactedError",
-      message: "revision 3 is gone: the store is compacted at 9",
+      message: "revision 3 has been compacted: the compaction revision is 9",
       code: "Compacted",
       grpcStatus: 11,
       outcome: "not-applied",
@@ -148,13 +148,13 @@ describe("an error", () => {
     expect(read(new SlowConsumerError(5n))).toMatchObject({ resumeRevision: "5" });
   });
 
-  it("says nothing of what lay underneath, which may quote a value", () => {
+  it("omits its cause from JSON, because the cause may quote a value", () => {
     const error = new DecodeError({ key: "k", modRevision: 4n }, new Error("unexpected token in s3cret"));
     expect(read(error)).toMatchObject({ key: "k", modRevision: "4" });
     expect(JSON.stringify(error)).not.toContain("s3cret");
   });
 
-  it("has the key that was in the way", async () => {
+  it("includes the current key-value pair of a conflict", async () => {
     const client = createClient({ endpoints: "store", transport: new StoreTransport() });
     await client.put("a", "1");
     const conflict = await failureOf(client.put("a", "2", { ifAbsent: true }));
@@ -167,7 +167,7 @@ onTargets("results", (target) => {
   let client: EtcdClient;
   withServer(target, (started) => ({ client } = started));
 
-  it("of watches and of what is built on them are JSON", async () => {
+  it("serializes the results of watch, follow, cache and mirror as JSON", async () => {
     const { header } = await client.put("w/a", "1");
     await client.delete("w/a");
     await using watch = client.watch({ prefix: "w/" }, { from: header.revision, previous: true });
@@ -195,7 +195,7 @@ onTargets("results", (target) => {
     expect(read(await firstOf(copying))).toMatchObject({ phase: "base", puts: 1 });
   });
 
-  it("of transactions, leases, locks, members and statuses are JSON", async () => {
+  it("serializes the results of transactions, leases, locks, members and status calls as JSON", async () => {
     const lost: unknown[] = [];
     using _ = observe("litecd:lease:lost", (message) => lost.push(read(message)));
     const lease = await client.leases.grant(60);
@@ -230,7 +230,7 @@ onTargets("results", (target) => {
     });
   });
 
-  it("of the raw face are JSON, answer by answer", async () => {
+  it("serializes each response of the raw API as JSON", async () => {
     await client.put("r", "1");
     const answer = await client.raw.kv.range({ key: Buffer.from("r") });
     expect(read(answer)).toMatchObject({ count: "1", kvs: [{ key: "cg==", value: "MQ==", version: "1" }] });

@@ -1,4 +1,4 @@
-/** Keys that are there for as long as their process is: registered again when the lease is lost, and taken away in time. */
+/** `keepRegistered`: a key that exists while its process runs, and is registered again after its lease is lost. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, keepRegistered } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
@@ -17,7 +17,7 @@ onTargets("registration", (target) => {
     await server.stop();
   });
 
-  it("is there until it is disposed of, and changes its value", async () => {
+  it("keeps its key until it is disposed, and updates the value", async () => {
     const registration = await keepRegistered(direct, "kept/a", "1");
     expect(await direct.get("kept/a")).toMatchObject({ value: "1", lease: registration.lease?.id });
     await Promise.all([registration.update("2"), registration.update("3")]);
@@ -29,7 +29,7 @@ onTargets("registration", (target) => {
     await expect(registration.update("4")).rejects.toMatchObject({ code: "Aborted" });
   });
 
-  it("is put again under another lease when its lease is revoked, with the newest value", async () => {
+  it("puts the latest value under a new lease when its lease is revoked", async () => {
     await using registration = await keepRegistered(direct, "kept/b", "1", { ttl: 2 });
     const first = registration.lease?.id ?? 0n;
     await direct.leases.revoke(first);
@@ -40,7 +40,7 @@ onTargets("registration", (target) => {
     expect(registration.signal.aborted).toBe(false);
   });
 
-  it("comes back by itself after an outage that was longer than its TTL", async () => {
+  it("registers again after an outage longer than its TTL", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
     await using client = createClient({ endpoints: proxy.endpoint });
     await using registration = await keepRegistered(client, "kept/c", "here", { ttl: 2 });
@@ -53,7 +53,7 @@ onTargets("registration", (target) => {
     await expect.poll(() => registration.lease?.state, { timeout: 10_000 }).toBe("held");
   });
 
-  it("ends with its signal and with its client, and says why", async () => {
+  it("ends with a reason when its signal is aborted or its client closes", async () => {
     const stop = new AbortController();
     const registration = await keepRegistered(direct, "kept/d", "1", { signal: stop.signal });
     stop.abort(new Error("shutting down"));
@@ -70,7 +70,7 @@ onTargets("registration", (target) => {
     expect(orphan.signal.reason).toMatchObject({ code: "ClientClosed" });
   });
 
-  it("rejects when the first registration is refused, and leaves nothing behind", async () => {
+  it("rejects without leaking a lease if the first registration fails", async () => {
     const leases = (await direct.leases.list()).length;
     await expect(keepRegistered(direct, "", "1")).rejects.toMatchObject({ code: "EmptyKey" });
     expect((await direct.leases.list()).length).toBe(leases);

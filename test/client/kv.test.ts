@@ -1,5 +1,5 @@
 /** Reading, writing and transactions through the SDK. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { expect, it } from "vitest";
 import {
   bytes,
@@ -19,7 +19,7 @@ onTargets("kv", (target) => {
   let client: EtcdClient;
   withServer(target, (started) => ({ server, client } = started));
 
-  it("returns text, bytes and empty values exactly as they were put", async () => {
+  it("round-trips text, bytes and empty values", async () => {
     const binary = Uint8Array.from({ length: 256 }, (_, index) => index);
     await client.put("round/text", "grüße 🌍");
     await client.put("round/empty", "");
@@ -31,7 +31,7 @@ onTargets("kv", (target) => {
     expect(found?.keyBytes).toEqual(Uint8Array.of(0, 255, 128));
   });
 
-  it("raises the revision by one with every write", async () => {
+  it("increments the revision on every write", async () => {
     const first = await client.put("rise/a", "1");
     const second = await client.put("rise/b", "2");
     const third = await client.delete({ prefix: "rise/" });
@@ -40,11 +40,11 @@ onTargets("kv", (target) => {
     expect(third.deleted).toBe(2);
   });
 
-  it("returns undefined for a key that is not there", async () => {
+  it("returns undefined for a missing key", async () => {
     expect(await client.get("nobody")).toBeUndefined();
   });
 
-  it("describes a key with its revisions, version and lease", async () => {
+  it("returns a key's revisions and version, and no lease if it has none", async () => {
     const put = await client.put("facts", "1");
     await client.put("facts", "2");
     expect(await client.get("facts")).toMatchObject({
@@ -56,7 +56,7 @@ onTargets("kv", (target) => {
     expect(await client.get("facts")).not.toHaveProperty("lease");
   });
 
-  it("lists by prefix, range, from a key on and everything, sorted and limited", async () => {
+  it("lists by prefix, by range, from a key and all keys, with sorting and limits", async () => {
     for (const name of ["a", "b", "c", "d"]) await client.put(`list/${name}`, name);
     const keys = async (range: Parameters<EtcdClient["list"]>[0], options = {}) =>
       (await client.list(range, options)).kvs.map((kv) => kv.key);
@@ -74,13 +74,13 @@ onTargets("kv", (target) => {
     expect(await client.count({ all: true })).toBe((await client.list({ all: true })).kvs.length);
   });
 
-  it("returns what a put replaced and a delete removed when asked", async () => {
+  it("returns the previous values from put and delete if requested", async () => {
     expect(await client.put("old", "1", { previous: true })).not.toHaveProperty("previous");
     expect((await client.put("old", "2", { previous: true })).previous?.value).toBe("1");
     expect((await client.delete("old", { previous: true })).previous.map((kv) => kv.value)).toEqual(["2"]);
   });
 
-  it("tells compacted, present and future revisions apart", async () => {
+  it("distinguishes compacted, available and future revisions", async () => {
     const first = (await client.put("history", "1")).header.revision;
     await client.put("history", "2");
     await client.put("history", "3");
@@ -113,7 +113,7 @@ onTargets("kv", (target) => {
     expect((conflicts[0] as ConflictError).current?.value).toEqual(winner?.value);
   });
 
-  it("puts and deletes only at the revision named", async () => {
+  it("puts and deletes only if ifRevision matches", async () => {
     const { header } = await client.put("guarded", "1");
     await expect(client.put("guarded", "x", { ifRevision: header.revision - 1n })).rejects.toBeInstanceOf(
       ConflictError,
@@ -126,7 +126,7 @@ onTargets("kv", (target) => {
     expect((await client.delete("guarded", { ifRevision: second.header.revision })).deleted).toBe(1);
   });
 
-  it("runs the branch that its guards choose and types its results", async () => {
+  it("runs the branch that the compares select, with typed results", async () => {
     await client.put("txn/a", "1");
     await client.put("txn-other", "0");
     const yes = await client.txn({
@@ -138,14 +138,14 @@ onTargets("kv", (target) => {
       ],
       else: [op.put("txn/never", "!")],
     });
-    if (!yes.succeeded) throw new Error("the guards hold");
+    if (!yes.succeeded) throw new Error("expected the compares to succeed");
     const [put, list, nested] = yes.results;
     expect(put.previous).toBeUndefined();
     expect(list.kvs.map((kv) => [kv.key, kv.value])).toEqual([
       ["txn/a", "1"],
       ["txn/b", "2"],
     ]);
-    if (!nested.succeeded) throw new Error("the nested guard holds");
+    if (!nested.succeeded) throw new Error("expected the nested compare to succeed");
     expect(nested.results[0].kvs[0]?.value).toBe("");
     expect(nested.results[1].deleted).toBe(1);
 
@@ -154,7 +154,7 @@ onTargets("kv", (target) => {
       then: [op.put("txn/never", "!")],
       else: [op.get("txn/a"), op.delete("txn/a", { previous: true })],
     });
-    if (no.succeeded) throw new Error("the guard fails");
+    if (no.succeeded) throw new Error("expected the compare to fail");
     expect(no.results[0].kvs[0]?.value).toBe("1");
     expect(no.results[1].previous[0]?.value).toBe("1");
     expect(await client.get("txn/never")).toBeUndefined();
@@ -176,7 +176,7 @@ onTargets("kv", (target) => {
     });
   });
 
-  it("hands on the server's own words and codes", async () => {
+  it("passes on the server's error messages and codes", async () => {
     await expect(client.put("", "x")).rejects.toMatchObject({
       name: "EtcdError",
       code: "EmptyKey",

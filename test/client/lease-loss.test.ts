@@ -1,4 +1,4 @@
-/** What a lease claims, and what it tells when it is lost: with endpoints whose every answer is decided here. */
+/** The state of a lease and the reported cause of its loss, tested with a fake transport. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../proto/status.js";
 import { createClient, type EtcdClient, type Lease, observe, TransportError } from "../../src/client/index.js";
@@ -21,8 +21,8 @@ afterEach(async () => {
   await Promise.all(clients.splice(0).map((client) => client.close()));
 });
 
-describe("a lease that was lost", () => {
-  it("tells which endpoint failed, and how", async () => {
+describe("a lost lease", () => {
+  it("reports the endpoint that failed", async () => {
     vi.useFakeTimers();
     const transport = new FakeKeepAlive(["one:1"]);
     const lease = await connected(transport).leases.grant(9);
@@ -31,14 +31,14 @@ describe("a lease that was lost", () => {
     expect(lease.signal.reason).toMatchObject({ reason: "unreachable", cause: { endpoint: "one:1" } });
   });
 
-  it("tells that a server took renewals and said nothing", async () => {
+  it("reports a renewal timeout if the server stopped responding", async () => {
     vi.useFakeTimers();
     const transport = new FakeKeepAlive(["one:1"]);
     const lease = await connected(transport).leases.grant(9);
     transport.at("one:1").mode = "silent";
     await vi.advanceTimersByTimeAsync(9_500);
     const { cause } = lease.signal.reason as { cause?: unknown };
-    expect(String(cause)).toMatch(/one:1: no answer to a renewal/);
+    expect(String(cause)).toMatch(/one:1: lease renewal timed out/);
   });
 });
 
@@ -51,11 +51,11 @@ async function revoking(error: TransportError): Promise<{ lease: Lease; failure:
   } catch (failure) {
     return { lease, failure };
   }
-  throw new Error("the revocation was to fail");
+  throw new Error("expected the revocation to fail");
 }
 
-describe("a revocation that failed", () => {
-  it("because there is no such lease ends the claim", async () => {
+describe("a failed revocation", () => {
+  it("marks the lease as lost if the error is LeaseNotFound", async () => {
     const { code: grpcStatus, message } = status.LeaseNotFound;
     const { lease, failure } = await revoking(new TransportError(message, { grpcStatus, sent: true }));
     expect(failure).toMatchObject({ code: "LeaseNotFound" });
@@ -63,7 +63,7 @@ describe("a revocation that failed", () => {
     expect(lease.signal.reason).toMatchObject({ reason: "revoked" });
   });
 
-  it("without an answer leaves the lease suspect until a renewal tells", async () => {
+  it("marks the lease as suspect until the next renewal if the response was lost", async () => {
     const { lease, failure } = await revoking(
       new TransportError("Connection dropped", { grpcStatus: Code.UNAVAILABLE, sent: true }),
     );
@@ -72,7 +72,7 @@ describe("a revocation that failed", () => {
     await expect.poll(() => lease.state).toBe("held");
   });
 
-  it("and was never sent leaves the lease held", async () => {
+  it("leaves the lease held if the request was never sent", async () => {
     const { lease } = await revoking(
       new TransportError("trying to send message larger than max", {
         grpcStatus: Code.RESOURCE_EXHAUSTED,
@@ -83,11 +83,11 @@ describe("a revocation that failed", () => {
   });
 });
 
-describe("renewals of a lease of months", () => {
-  it("go on after the first answer", async () => {
+describe("renewals of a lease with a TTL of 40 days", () => {
+  it("continue after the first response", async () => {
     vi.useFakeTimers();
     const transport = new FakeKeepAlive(["one:1"]);
-    // More than a timer can count.
+    // Exceeds the maximum delay of `setTimeout`.
     transport.ttlSeconds = 40n * 24n * 3_600n;
     const answers = connected(transport).raw.lease.keepAlive(5n)[Symbol.asyncIterator]();
     expect(await answers.next()).toMatchObject({ done: false });
@@ -98,7 +98,7 @@ describe("renewals of a lease of months", () => {
   });
 });
 
-describe("a change of the leader", () => {
+describe("a leader change", () => {
   it("is published once", async () => {
     const told: unknown[] = [];
     using _ = observe("litecd:leader", (change) => told.push(change));

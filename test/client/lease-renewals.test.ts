@@ -1,13 +1,11 @@
-/**
- * When and where leases are renewed, and what becomes of them without answers: with fake timers, to the millisecond.
- */
+/** Timing and routing of lease renewals, and lease state when responses are missing. Uses fake timers for millisecond precision. */
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient, type Lease } from "../../src/client/index.js";
 import { FakeKeepAlive } from "./fake-keepalive.js";
 
 let cluster: FakeKeepAlive;
 let client: EtcdClient;
-/** What the client's clock shows more than the timers: the time this process was suspended. */
+/** Simulated time for which the process was suspended. The client's clock is ahead of the timers by this amount. */
 let suspendedMs: number;
 
 function begin(names: readonly string[]): void {
@@ -45,7 +43,7 @@ describe("renewals of a lease", () => {
     expect(lease).toMatchObject({ state: "held", ttl: 9 });
   });
 
-  it("count from when they were sent: without an answer the lease ends a whole TTL after the last one, once", async () => {
+  it("count from their send time, so without responses the lease is lost once, one TTL after the last confirmed renewal", async () => {
     begin(["a"]);
     const lease = await grant();
     let losses = 0;
@@ -53,20 +51,20 @@ describe("renewals of a lease", () => {
     await vi.advanceTimersByTimeAsync(3_000);
     expect(lease.remainingMs).toBe(9_000);
     cluster.at("a").mode = "silent";
-    // A whole millisecond is given away, because timers count no finer.
+    // The lease expires 1 ms early, because timers have millisecond resolution.
     await vi.advanceTimersByTimeAsync(8_998);
     expect(lease).toMatchObject({ state: "held" });
     await vi.advanceTimersByTimeAsync(2);
     expect(lease).toMatchObject({ state: "lost", remainingMs: 0 });
     expect(await lease.lost).toMatchObject({ reason: "unreachable", outcome: "not-applied" });
-    cluster.at("a").mode = "answers";
+    cluster.at("a").mode = "responds";
     const { length } = cluster.at("a").renewals;
     await vi.advanceTimersByTimeAsync(20_000);
     expect(cluster.at("a").renewals).toHaveLength(length);
     expect({ state: lease.state, losses }).toEqual({ state: "lost", losses: 1 });
   });
 
-  it("leave an endpoint that does not answer, ends the stream, refuses, or has no leader", async () => {
+  it("fail over from an endpoint that does not respond, ends the stream, refuses connections or has no leader", async () => {
     for (const mode of ["silent", "ending", "refuses", "no leader"] as const) {
       begin(["a", "b"]);
       const lease = await grant();
@@ -80,7 +78,7 @@ describe("renewals of a lease", () => {
     }
   });
 
-  it("wait longer when every endpoint is late: an answer behind other data still comes in time", async () => {
+  it("extend their timeout when every endpoint is slow, so that delayed responses keep the lease alive", async () => {
     begin(["a", "b"]);
     cluster.ttlSeconds = 60n;
     const lease = await grant();
@@ -89,24 +87,24 @@ describe("renewals of a lease", () => {
     expect(lease).toMatchObject({ state: "held", ttl: 60 });
   });
 
-  it("pause between streams that a server ends without a word", async () => {
+  it("back off when the server keeps ending the stream without an error", async () => {
     begin(["a"]);
     cluster.at("a").mode = "ending";
     const lease = await grant();
     await vi.advanceTimersByTimeAsync(2_000);
     expect(cluster.at("a").streamCount).toBeGreaterThan(2);
     expect(cluster.at("a").streamCount).toBeLessThan(100);
-    cluster.at("a").mode = "answers";
+    cluster.at("a").mode = "responds";
     await vi.advanceTimersByTimeAsync(3_000);
     expect(lease.remainingMs).toBeGreaterThan(6_500);
   });
 
-  it("do not wait for a leader that was lost", async () => {
+  it("do not wait for a new leader after the leader fails", async () => {
     begin(["a", "b", "c"]);
     const lease = await grant();
     await vi.advanceTimersByTimeAsync(3_000);
     cluster.at("a").mode = "refuses";
-    // Both others go on naming the old leader, so its successor would be waited for three seconds.
+    // The other two members still report the old leader, so waiting for a new leader would take three seconds.
     const before = performance.now();
     cluster.at("a").mode = "silent";
     await vi.advanceTimersByTimeAsync(6_100);
@@ -115,7 +113,7 @@ describe("renewals of a lease", () => {
     expect(lease.remainingMs).toBeGreaterThan(8_000);
   });
 
-  it("go to the leader, and move to it when another one leads", async () => {
+  it("go to the leader and follow a leader change", async () => {
     begin(["a", "b", "c"]);
     cluster.leader = 2n;
     await grant();
@@ -125,7 +123,7 @@ describe("renewals of a lease", () => {
     expect(elsewhere).toBeLessThanOrEqual(1);
     cluster.leader = 3n;
     cluster.term = 3n;
-    // The next renewal shows the new term, and another write asks for its leader.
+    // The next renewal response reveals the new term, and the next write looks up the new leader.
     await vi.advanceTimersByTimeAsync(3_000);
     await grant(6n);
     const { length } = cluster.at("c").renewals;
@@ -134,7 +132,7 @@ describe("renewals of a lease", () => {
     expect(cluster.at("c").streamCount).toBe(1);
   });
 
-  it("share one stream, and are told apart when two hold the same lease", async () => {
+  it("share one stream, even if two handles refer to the same lease", async () => {
     begin(["a"]);
     const leases = await Promise.all([grant(5n), grant(6n), grant(7n)]);
     const attaching = client.leases.attach(5n);
@@ -146,7 +144,7 @@ describe("renewals of a lease", () => {
     expect(cluster.at("a").renewals.filter(({ id }) => id === 6n)).toHaveLength(10);
   });
 
-  it("stop when the lease is released, and begin on a new stream for the next lease", async () => {
+  it("stop when the lease is released, and use a new stream for the next lease", async () => {
     begin(["a"]);
     const first = await grant(5n);
     await vi.advanceTimersByTimeAsync(3_000);
@@ -160,7 +158,7 @@ describe("renewals of a lease", () => {
     expect(cluster.at("a").streamCount).toBe(2);
   });
 
-  it("of a lease of centuries do not come in a rush", async () => {
+  it("are not sent early for a TTL of centuries", async () => {
     begin(["a"]);
     cluster.ttlSeconds = 9_000_000_000n;
     const lease = await grant();
@@ -170,8 +168,8 @@ describe("renewals of a lease", () => {
   });
 });
 
-describe("a process that was suspended", () => {
-  it("suspects its lease until it is renewed, if it was away for more than a third of the TTL", async () => {
+describe("a suspended process", () => {
+  it("treats its lease as suspect until the next renewal if it was suspended for more than a third of the TTL", async () => {
     begin(["a"]);
     cluster.ttlSeconds = 30n;
     const lease = await grant();
@@ -180,14 +178,14 @@ describe("a process that was suspended", () => {
     await vi.advanceTimersByTimeAsync(10_000);
     expect(lease).toMatchObject({ state: "suspect", remainingMs: 0 });
     expect(lease.signal.aborted).toBe(false);
-    cluster.at("a").mode = "answers";
-    // The silent stream is left, and after a pause another one is tried.
+    cluster.at("a").mode = "responds";
+    // The client abandons the unresponsive stream and opens a new one after a backoff.
     await vi.advanceTimersByTimeAsync(4_000);
     expect(lease.state).toBe("held");
     expect(lease.remainingMs).toBeGreaterThan(28_000);
   });
 
-  it("has lost it if it was away for longer than the TTL", async () => {
+  it("treats its lease as lost if it was suspended for longer than the TTL", async () => {
     begin(["a"]);
     const lease = await grant();
     suspendedMs = 9_000;

@@ -1,4 +1,4 @@
-/** Leases against servers: ids, scopes, attaching, closing. scenarios/lease.test.ts covers renewal and expiry. */
+/** Leases against real servers: IDs, disposal, attaching and closing. scenarios/lease.test.ts covers renewal and expiry. */
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient, formatId } from "../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
@@ -28,7 +28,7 @@ onTargets("lease", (target) => {
     };
   });
 
-  it("uses the id that was chosen, though it is above 2^53", async () => {
+  it("uses a caller-chosen ID above 2^53", async () => {
     const id = 7_587_822_556_486_125_056n;
     const lease = await client.leases.grant(60, { id });
     await client.put("id/key", "1", { lease });
@@ -45,14 +45,14 @@ onTargets("lease", (target) => {
     expect((await lease.lost).reason).toBe("revoked");
   });
 
-  it("refuses an id that is taken, and revoking or attaching what does not exist", async () => {
+  it("rejects a duplicate ID, and revoking or attaching a missing lease", async () => {
     const lease = await client.leases.grant(60);
     await expect(client.leases.grant(60, { id: lease.id })).rejects.toMatchObject({ code: "LeaseExist" });
     await expect(client.leases.revoke(1n)).rejects.toMatchObject({ code: "LeaseNotFound", outcome: "not-applied" });
     await expect(client.leases.attach(1n)).rejects.toMatchObject({ code: "LeaseNotFound" });
   });
 
-  it("revokes at the end of its scope", async () => {
+  it("revokes the lease when it is disposed", async () => {
     let seen: AbortSignal;
     {
       await using lease = await client.leases.grant(60);
@@ -63,7 +63,7 @@ onTargets("lease", (target) => {
     expect(await direct.get("scoped")).toBeUndefined();
   });
 
-  it("attaches to a lease that exists and keeps it alive", async () => {
+  it("attaches to an existing lease and keeps it alive", async () => {
     const granted = await direct.leases.grant(2, { keepAlive: false });
     const lease = await client.leases.attach(granted.id);
     expect(lease.ttl).toBe(2);
@@ -74,7 +74,7 @@ onTargets("lease", (target) => {
     expect(await direct.leases.timeToLive(lease.id)).toBeDefined();
   });
 
-  it("survives connections that are cut between renewals", async () => {
+  it("survives disconnects between renewals", async () => {
     const lease = await client.leases.grant(3);
     const untilMs = performance.now() + 3_500;
     await expect
@@ -89,7 +89,7 @@ onTargets("lease", (target) => {
     expect(lease.signal.aborted).toBe(false);
   });
 
-  it("gives every lease up as closed when the client closes", async () => {
+  it("marks its leases as lost with the reason closed when the client closes", async () => {
     const lease = await client.leases.grant(60);
     await client.close();
     expect((await lease.lost).reason).toBe("closed");

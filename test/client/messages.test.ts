@@ -1,4 +1,4 @@
-/** What errors say: the size and the option where a limit was passed, what the program called, and why a value was not read. */
+/** SDK error messages: they name the exceeded limit and its option, the method that was called, and the cause of a decode failure. */
 import { describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { observeLeader, stm } from "../../src/client/concurrency/index.js";
@@ -24,7 +24,7 @@ onTargets("messages", (target) => {
   });
 
   describe.each([{}, { transport: "grpc-js" } as const])("with %o", (over) => {
-    it("name the size, the limit and the option of a request that is too large, at any size", async () => {
+    it("name the size, the limit and the option for an oversized request, whichever limit it exceeds", async () => {
       await using careful = createClient({ endpoints, ...over });
       await using generous = createClient({ endpoints, requestBytesMax: 8_000_000, ...over });
       const overServer = await failureOf(careful.put("k", "x".repeat(1_600_000)));
@@ -37,21 +37,21 @@ onTargets("messages", (target) => {
       expect(overGrpc).toMatchObject({ message: expect.stringMatching(/ 5000008 bytes.*--max-request-bytes/) });
     });
 
-    it("name the size and the option of an answer that is too large", async () => {
+    it("name the size and the option for an oversized response", async () => {
       await client.put("long", "x".repeat(5_000));
       await using small = createClient({ endpoints, responseBytesMax: 1_000, ...over });
-      const message = expect.stringMatching(/answer has 50\d\d bytes.*responseBytesMax.*1000/);
+      const message = expect.stringMatching(/response is 50\d\d bytes.*responseBytesMax.*1000/);
       expect(await failureOf(small.get("long"))).toMatchObject({ message });
     });
   });
 
-  it("name the option that allows more operations", async () => {
+  it("name the flag that raises the limit on transaction operations", async () => {
     const then = Array.from({ length: 129 }, (_, index) => op.put(`many/${index}`, ""));
     const message = expect.stringContaining("--max-txn-ops");
     expect(await failureOf(client.txn({ then }))).toMatchObject({ code: "TooManyOps", message });
   });
 
-  it("speak of what the program called", async () => {
+  it("name the SDK method that was called", async () => {
     const signal = AbortSignal.abort();
     const calls: Readonly<Record<string, () => Promise<unknown>>> = {
       get: () => client.get("a", { signal }),
@@ -66,10 +66,10 @@ onTargets("messages", (target) => {
       "raw.kv.range": () => client.raw.kv.range({}, { signal }),
     };
     for (const [name, call] of Object.entries(calls))
-      expect(await failureOf(call())).toMatchObject({ code: "Aborted", message: `${name}: given up` });
+      expect(await failureOf(call())).toMatchObject({ code: "Aborted", message: `${name}: aborted by the caller` });
   });
 
-  it("are the same for every loop whose signal aborts", async () => {
+  it("report Aborted for every kind of iterator whose signal is aborted", async () => {
     await using cache = await createCache(client, { prefix: "loops/" });
     const loops: Readonly<Record<string, () => AsyncIterable<unknown>>> = {
       watch: () => client.watch("loops/a", briefly()),
@@ -88,7 +88,7 @@ onTargets("messages", (target) => {
     }
   });
 
-  it("say which key's value does not fit its schema, and why, without the value", async () => {
+  it("name the key and the reason for a schema mismatch, but not the value", async () => {
     const schema: StandardSchema<{ port: number }> = {
       "~standard": {
         validate: (value) => {

@@ -1,4 +1,4 @@
-/** Mirrors whose destination loses answers: with stores whose every answer is decided here. */
+/** Mirrors whose destination loses responses, tested with fake stores. */
 import { describe, expect, it } from "vitest";
 import { status } from "../../proto/status.js";
 import { createClient } from "../../src/client/index.js";
@@ -15,7 +15,7 @@ async function sides(destination: StoreTransport) {
 }
 
 describe("a mirror with a checkpoint", () => {
-  it("goes on when the answer to a transaction that deletes is lost", async () => {
+  it("continues if the response to a transaction with deletes is lost", async () => {
     const destination = new StoreTransport();
     await using both = await sides(destination);
     destination.loseNextWrite = () => Promise.resolve();
@@ -27,7 +27,7 @@ describe("a mirror with a checkpoint", () => {
     expect((await both.to.list({ prefix: "k/" })).kvs).toMatchObject([{ key: "k/kept", value: "1", version: 2 }]);
   });
 
-  it("ends when the destination has no space left, and the next one finds out what was written", async () => {
+  it("fails if the destination is out of space, and the next run detects what was written", async () => {
     const destination = new StoreTransport();
     await using both = await sides(destination);
     const { code: grpcStatus, message } = status.NoSpace;
@@ -42,7 +42,7 @@ describe("a mirror with a checkpoint", () => {
     expect(await both.to.get("k/kept")).toMatchObject({ value: "1", version: 2 });
   });
 
-  it("says nothing of what it finds in the place of the checkpoint", async () => {
+  it("does not include the value of an invalid checkpoint key in its error", async () => {
     await using both = await sides(new StoreTransport());
     await both.to.put("checkpoint", "a secret");
     const failure = await mirror(both.from, both.to, { prefix: "k/", checkpoint: "checkpoint" })
@@ -54,7 +54,7 @@ describe("a mirror with a checkpoint", () => {
 });
 
 describe("a mirror from a revision", () => {
-  it("refuses one before the first: watches would take it for now", async () => {
+  it("rejects revision 0, which a watch would treat as the current revision", async () => {
     await using both = await sides(new StoreTransport());
     await expect(mirror(both.from, both.to, { since: 0 }).next()).rejects.toThrow(RangeError);
   });

@@ -1,4 +1,4 @@
-/** Mirrors: the copy is the original, revision by revision, over cuts, restarts and compactions. */
+/** Mirrors: the destination matches the source revision by revision, across disconnects, restarts and compactions. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, type Kv, op } from "../../src/client/index.js";
 import { type MirrorOptions, type MirrorProgress, mirror } from "../../src/client/mirror/index.js";
@@ -13,16 +13,16 @@ async function contents(side: Side, prefix: string): Promise<Record<string, stri
   return Object.fromEntries(kvs.map(({ key, value }) => [key, value]));
 }
 
-/** Runs a mirror until a progress is as wanted; returns that. */
+/** Runs a mirror until a progress report satisfies `wanted`, and returns that report. */
 async function until(
   progress: AsyncIterable<MirrorProgress>,
   wanted: (progress: MirrorProgress) => boolean,
 ): Promise<MirrorProgress> {
   for await (const step of progress) if (wanted(step)) return step;
-  throw new Error("the mirror ended by itself");
+  throw new Error("the mirror ended early");
 }
 
-/** Copies and ends; returns the last progress. */
+/** Runs a mirror in copy mode and returns its last progress report. */
 async function copied(from: EtcdClient, to: EtcdClient, options: MirrorOptions): Promise<MirrorProgress | undefined> {
   let last: MirrorProgress | undefined;
   for await (const step of mirror(from, to, { ...options, mode: "copy" })) last = step;
@@ -48,7 +48,7 @@ onTargets("mirror", (target) => {
     await Promise.all(servers.map((server) => server.stop()));
   });
 
-  it("copies what is there, renames or strips the prefix, and writes nothing that is there already", async () => {
+  it("copies existing keys, replaces or strips the prefix, and skips unchanged keys", async () => {
     await Promise.all(Array.from({ length: 300 }, (_, index) => from.put(`base/${index}`, `v${index}`)));
     await to.put("base/surplus", "kept");
     const original = await contents(from, "base/");
@@ -66,7 +66,7 @@ onTargets("mirror", (target) => {
     expect((await to.get("7"))?.value).toBe("changed");
   });
 
-  it("follows every revision in a transaction of its own", async () => {
+  it("applies each source revision in its own transaction", async () => {
     await from.put("follow/0", "0");
     await using seen = to.watch({ prefix: "there/" });
     await seen.started;
@@ -103,14 +103,14 @@ onTargets("mirror", (target) => {
     ]);
   });
 
-  it("begins at a revision without what was there before", async () => {
+  it("starts at the given revision without copying earlier keys", async () => {
     await from.put("since/old", "1");
     const { header } = await from.put("since/new", "1");
     await until(mirror(from, to, { prefix: "since/", since: header.revision }), ({ puts }) => puts === 1);
     expect(await contents(to, "since/")).toEqual({ "since/new": "1" });
   });
 
-  it("goes on at its checkpoint, in the base and behind it", async () => {
+  it("resumes from its checkpoint, both during and after the initial copy", async () => {
     await Promise.all(Array.from({ length: 40 }, (_, index) => from.put(`resume/${index}`, "1")));
     const options = { prefix: "resume/", checkpoint: "at-resume", txnOpsMax: 10 };
     const first = await until(mirror(from, to, options), () => true);
@@ -126,21 +126,22 @@ onTargets("mirror", (target) => {
     expect(await contents(to, "resume/")).toEqual(await contents(from, "resume/"));
   });
 
-  it("refuses the checkpoint of another mirror, and one that is none", async () => {
+  it("rejects another mirror's checkpoint and an invalid checkpoint", async () => {
     await copied(from, to, { prefix: "base/", checkpoint: "at-base" });
     await expect(copied(from, to, { prefix: "resume/", checkpoint: "at-base" })).rejects.toThrow(TypeError);
     await to.put("at-nothing", "something else");
-    await expect(copied(from, to, { prefix: "base/", checkpoint: "at-nothing" })).rejects.toThrow("something else");
+    await expect(copied(from, to, { prefix: "base/", checkpoint: "at-nothing" })).rejects.toThrow(
+      "does not contain a valid checkpoint",
+    );
   });
 
-  it("ends when another mirror uses its checkpoint", async () => {
+  it("fails if another mirror uses its checkpoint", async () => {
     await from.put("rival/0", "1");
     const options = { prefix: "rival/", checkpoint: "at-rival" };
     const first = mirror(from, to, options)[Symbol.asyncIterator]();
     while ((await first.next()).value?.phase !== "follow");
     await from.put("rival/0", "2");
-    // A mirror stands still while its loop does not go on: the second takes the revision that the first has yet to
-    // copy.
+    // A mirror only advances while it is iterated, so the second mirror copies this revision before the first one does.
     const second = mirror(from, to, options)[Symbol.asyncIterator]();
     expect((await second.next()).value).toMatchObject({ phase: "follow", puts: 1 });
     await expect(first.next()).rejects.toMatchObject({ code: "Conflict" });
@@ -148,7 +149,7 @@ onTargets("mirror", (target) => {
     expect((await to.get("rival/0"))?.value).toBe("2");
   });
 
-  it("writes each revision once although answers get lost", async () => {
+  it("writes each revision once even if responses are lost", async () => {
     await using proxy = await startTcpProxy(servers[1]?.endpoint ?? "");
     const timeoutMs = 500;
     await using through = createClient({ endpoints: proxy.endpoint, timeoutMs });
@@ -166,7 +167,7 @@ onTargets("mirror", (target) => {
       await from.put("lost/0", String(index));
       if (!lost) continue;
       await expect.poll(async () => (await to.get("lost/0"))?.value).toBe(String(index));
-      // Once the connection breaks under the call, and once the call has given up.
+      // Drop the connection during the call the first time, and after the call has timed out the second time.
       const startMs = performance.now();
       const waitMs = index === 2 ? 0 : timeoutMs + 100;
       await expect.poll(() => performance.now() - startMs).toBeGreaterThan(waitMs);
@@ -177,7 +178,7 @@ onTargets("mirror", (target) => {
     expect(await to.get("lost/0")).toMatchObject({ value: "11", version: 13 });
   });
 
-  it("ends with the error of a write that may or may not have been applied, without a checkpoint", async () => {
+  it("fails on a write with an unknown outcome if it has no checkpoint", async () => {
     await using proxy = await startTcpProxy(servers[1]?.endpoint ?? "");
     await using through = createClient({ endpoints: proxy.endpoint });
     await from.put("doubt/0", "0");
@@ -196,7 +197,7 @@ onTargets("mirror", (target) => {
     expect(await failure).toMatchObject({ outcome: "unknown" });
   });
 
-  it("starts over after a compaction if it may delete, and says what is missing if not", async () => {
+  it("resyncs after a compaction if it may delete keys, and otherwise fails with Compacted", async () => {
     await from.put("torn/gone", "1");
     await from.put("torn/kept", "1");
     const options = { prefix: "torn/", checkpoint: "at-torn" };
@@ -215,7 +216,7 @@ onTargets("mirror", (target) => {
     expect(await contents(to, "torn/")).toEqual({ "torn/kept": "1", "torn/new": "1" });
   });
 
-  it("splits a revision only when the destination accepts no more, and then in order", async () => {
+  it("splits a revision that exceeds txnOpsMax into several transactions, in order", async () => {
     await from.put("split/0", "0");
     const options = { prefix: "split/", checkpoint: "at-split", txnOpsMax: 5 };
     const running = until(mirror(from, to, options), ({ puts }) => puts === 11);
@@ -230,7 +231,7 @@ onTargets("mirror", (target) => {
     for (const { modRevision } of kvs) sizes.set(modRevision, (sizes.get(modRevision) ?? 0) + 1);
     expect([...sizes.values()]).toEqual([4, 4, 2]);
     expect(kvs.map(({ key }) => key)).toEqual(keys);
-    // A mirror that resumes between the parts has to take the whole revision again.
+    // A mirror that resumes between these transactions must copy the whole revision again.
     const noted: string[] = [];
     for await (const event of seen.events()) {
       const { revision } = JSON.parse(event.type === "put" ? event.kv.value : "{}") as { revision: string };
@@ -240,7 +241,7 @@ onTargets("mirror", (target) => {
     expect(noted.slice(-3)).toEqual([header.revision - 1n, header.revision - 1n, header.revision].map(String));
   });
 
-  it("keeps binary keys and values, and leaves leases behind", async () => {
+  it("copies binary keys and values, but not leases", async () => {
     const lease = await from.leases.grant(60);
     const key = Uint8Array.of(0x62, 0x69, 0x6e, 0x2f, 0xff, 0x00);
     const value = Uint8Array.of(0, 0xff, 0x80);
@@ -256,7 +257,7 @@ onTargets("mirror", (target) => {
     await lease.revoke();
   });
 
-  it("is given up by its signal, and with its client", async () => {
+  it("stops when its signal is aborted or its client closes", async () => {
     const giveUp = new AbortController();
     const running = until(mirror(from, to, { prefix: "idle/", signal: giveUp.signal }), ({ phase }) => {
       if (phase === "follow") giveUp.abort(new Error("enough"));
@@ -269,7 +270,7 @@ onTargets("mirror", (target) => {
       if (phase === "follow") closing ??= doomed.close();
       return false;
     });
-    await expect(orphan).rejects.toThrow("the mirror ended by itself");
+    await expect(orphan).rejects.toThrow("the mirror ended early");
     await closing;
   });
 });

@@ -1,4 +1,4 @@
-/** Names in DNS: members that move to another address, and services under a short name. */
+/** DNS resolution: members that change their address, and SRV lookups through search domains. */
 import { promises as dns } from "node:dns";
 import { afterAll, afterEach, describe, expect, it, vi } from "vitest";
 import { candidates, configIn } from "../../src/base/srv-records.js";
@@ -11,13 +11,13 @@ vi.mock("node:fs/promises", async (original) => ({
   readFile: async () => "search nowhere.test house.test\n",
 }));
 afterEach(() => void vi.restoreAllMocks());
-// Test files share modules. One that is loaded already would not see the mock, and the next file must not see it.
+// Test files share the module cache. A module that is already loaded would not see the mock, and the next test file must not see it.
 vi.resetModules();
 const { createClient, discover } = await import("../../src/client/index.js");
 const { systemNames } = await import("../../src/base/name-service.js");
 afterAll(() => void vi.resetModules());
 
-it("a member that comes back under another address is found as soon as DNS knows it", async () => {
+it("reconnects to a member at a new address as soon as DNS returns that address", async () => {
   let address = "127.0.0.1";
   const lookup = vi.spyOn(dns, "lookup");
   lookup.mockImplementation((async () => [{ address, family: 4 }]) as unknown as typeof dns.lookup);
@@ -29,16 +29,16 @@ it("a member that comes back under another address is found as soon as DNS knows
   await using _ = await startGrpcStub({ at: { host: "127.0.0.2", port } });
   const asked = lookup.mock.calls.length;
   const waiting = client.get("x", { timeoutMs: 15_000 });
-  // The client has noticed that the old address does not answer.
+  // A new lookup shows that the client has detected the failure of the old address.
   await expect.poll(() => lookup.mock.calls.length).toBeGreaterThan(asked);
   address = "127.0.0.2";
   await waiting;
 });
 
-describe("a service under a short name", () => {
+describe("an SRV lookup of a short name", () => {
   const url = "https://127.0.0.1:1";
 
-  it("is looked for in the search domains, by clients and by members", async () => {
+  it("tries the search domains, in both the client and the server", async () => {
     const target = { target: "127.0.0.1", port: 1 };
     await using names = await startDnsStub(new Map([["_etcd-client-ssl._tcp.corp.house.test", [target]]]));
     expect(await discover("corp")).toEqual([url]);
@@ -52,13 +52,13 @@ describe("a service under a short name", () => {
     await expect.poll(() => client.endpoints).toEqual([url]);
   });
 
-  it("is told by that name when nobody has it", async () => {
+  it("reports the short name in the error if no record exists", async () => {
     await using _ = await startDnsStub(new Map());
     await expect(discover("corp")).rejects.toThrow("querySrv ENOTFOUND _etcd-client-ssl._tcp.corp;");
   });
 });
 
-describe("the resolver's file", () => {
+describe("resolv.conf", () => {
   it.each([
     ["search a.test b.test.\noptions ndots:5 timeout:1", ["a.test", "b.test"], 5],
     ["search a.test\ndomain b.test\n# search c.test", ["b.test"], 1],
@@ -67,7 +67,7 @@ describe("the resolver's file", () => {
     expect(configIn(text, "host.house.test")).toEqual({ searchDomains, dotsMin });
   });
 
-  it("says in which order names are tried", () => {
+  it("determines the order in which names are tried", () => {
     const searchDomains = ["a.test"];
     expect(candidates("x.y", { searchDomains, dotsMin: 1 })).toEqual(["x.y", "x.y.a.test"]);
     expect(candidates("x.y", { searchDomains, dotsMin: 5 })).toEqual(["x.y.a.test", "x.y"]);

@@ -64,7 +64,7 @@ onTargets("recipes in a namespace", (stage) => {
     expect(await recipes.tryLock(client, `${one}lock`, { lease })).toBeUndefined();
   });
 
-  it("refuse an object that is no client", async () => {
+  it("reject an object that is not a client", async () => {
     await expect(recipes.session({} as never)).rejects.toThrow("must be a client from createClient(), or a namespace");
   });
 });

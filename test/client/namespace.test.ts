@@ -1,5 +1,5 @@
-/** Namespaces: a part of the store that behaves like a whole one. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** Namespaces: a key prefix behaves like a separate store. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 
 import { describe, expect, it } from "vitest";
 import {
@@ -19,7 +19,7 @@ import { StoreTransport } from "../support/store-transport.js";
 
 type Store = Kv<Uint8Array>;
 
-/** Few different bytes, with the smallest and the largest, so that keys often begin with the prefixes. */
+/** Uses few distinct bytes, including 0 and 255, so that keys often start with the generated prefixes. */
 const someBytes = (minLength: number) =>
   fc.array(fc.constantFrom(0, 1, 97, 254, 255), { minLength, maxLength: 4 }).map((all) => Uint8Array.from(all));
 const anyKey = someBytes(0);
@@ -31,7 +31,7 @@ const anyRange: fc.Arbitrary<KeyRange> = fc.oneof(
   fc.constant({ all: true } as const),
 );
 
-/** Whether the key is in the range, by the documented meaning of ranges. */
+/** Whether the key is in the range, according to the documented semantics of ranges. */
 function has(range: KeyRange, key: Uint8Array): boolean {
   const least = (limit: Key): boolean => Buffer.compare(key, keyBytes(limit)) >= 0;
   if (typeof range === "string" || range instanceof Uint8Array) return Buffer.compare(key, keyBytes(range)) === 0;
@@ -50,7 +50,7 @@ function wireHas({ key, rangeEnd }: ReturnType<typeof wireRange>, candidate: Uin
 }
 
 describe("a range on the wire", () => {
-  it("has the keys that its words say", () => {
+  it("selects the same keys as the range that it encodes", () => {
     fc.assert(
       fc.property(anyRange, someBytes(1), (range, key) => {
         expect(wireHas(wireRange(range), key)).toBe(has(range, key));
@@ -59,7 +59,7 @@ describe("a range on the wire", () => {
     );
   });
 
-  it("has the same keys inside of a namespace, and none outside", () => {
+  it("selects the same keys inside a namespace, and none outside it", () => {
     fc.assert(
       fc.property(anyRange, someBytes(1), someBytes(1), (range, prefix, key) => {
         const inside = rangeInside(prefix, wireRange(range));
@@ -73,7 +73,7 @@ describe("a range on the wire", () => {
     );
   });
 
-  it("is empty if its upper end is below every key, though the wire would read that as all of them", () => {
+  it("is empty if its end is below every key, although etcd would treat that end as unbounded", () => {
     for (const to of ["", Uint8Array.of(0), "A", "a"]) {
       expect(wireRange({ from: "a", to })).toEqual({ key: keyBytes("a\0"), rangeEnd: keyBytes("a\0") });
       expect(wireRange({ from: Uint8Array.of(0), to: Uint8Array.of(0) })).not.toEqual(wireRange({ all: true }));
@@ -110,7 +110,7 @@ const txns = fc.tuple(anyRange, someBytes(1), anyRange).map<Step>(([range, key, 
 });
 const steps = fc.oneof(lists, scans, puts, creates, deletes, txns);
 
-/** The result or the error of a step, without headers, which differ between the stores. */
+/** Returns the result or the error of a step, without headers, which differ between the stores. */
 async function outcome(step: Step, store: Store): Promise<unknown> {
   try {
     return await step(store);
@@ -129,7 +129,7 @@ function withoutHeaders(results: unknown): unknown {
 }
 
 describe("a namespace", () => {
-  it("answers as a whole store of its own does, whatever lies around it", async () => {
+  it("behaves like a separate store, regardless of the keys outside it", async () => {
     const whole = fc.tuple(someBytes(1), someBytes(1), fc.array(steps, { maxLength: 12 }));
     await fc.assert(
       fc.asyncProperty(whole, async ([outer, inner, script]) => {
@@ -151,7 +151,7 @@ describe("a namespace", () => {
     );
   });
 
-  it("refuses the empty key before anything is sent, everywhere but in a watch", async () => {
+  it("rejects the empty key before sending a request, except in a watch", async () => {
     const transport = new StoreTransport();
     await using client = createClient({ endpoints: "store", transport, namespace: "ns/" });
     const calls = [
@@ -166,7 +166,7 @@ describe("a namespace", () => {
     expect(transport.requests).toEqual([]);
   });
 
-  it("of nothing is the whole store", async () => {
+  it("with an empty prefix covers the whole store", async () => {
     const transport = new StoreTransport();
     await using client = createClient({ endpoints: "store", transport, namespace: "" });
     await client.namespace("").put("k", "v");
@@ -175,7 +175,7 @@ describe("a namespace", () => {
   });
 });
 
-/** Six writes that leave keys around the prefix and none under it. With an empty prefix they leave no keys. */
+/** Performs six writes that leave keys around the prefix and none under it. With an empty prefix, they leave no keys. */
 async function surround(transport: StoreTransport, prefix: Buffer): Promise<void> {
   await using client = createClient({ endpoints: "store", transport });
   const store = client.as(bytes);

@@ -1,4 +1,6 @@
-/** etcd before 3.4.25 reports requested progress ahead of events. scripts/etcd.mjs installs such a version. */
+/**
+ * etcd before 3.4.25 can send a requested progress response ahead of the events that it covers. scripts/etcd.mjs installs such a version.
+ */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -10,10 +12,10 @@ import { type RealEtcd, startRealEtcd } from "../support/real-etcd.js";
 import { cacheDirectory } from "../support/settings.js";
 import { take, watcherCount } from "./watching.js";
 
-/** etcd sends 1 000 revisions at a time. */
+/** Several times the 1,000 revisions that etcd sends per batch. */
 const count = 4_500;
 
-it("distrusts the progress of etcd before 3.4.25 and 3.5.8", () => {
+it("does not trust progress responses from etcd before 3.4.25 and 3.5.8", () => {
   const versions = ["3.4.9", "3.4.24", "3.4.25", "3.5.0-rc.1", "3.5.7", "3.5.8", "3.5.30", "3.6.0", ""];
   expect(versions.filter(reportsProgressEarly)).toEqual(["3.4.9", "3.4.24", "3.5.0-rc.1", "3.5.7"]);
 });
@@ -67,7 +69,7 @@ describe("an old etcd", () => {
     });
   });
 
-  it("is left with no watchers", async () => {
+  it("has no watchers left afterwards", async () => {
     await expect.poll(() => watcherCount(server)).toBe(0);
   });
 });

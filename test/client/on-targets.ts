@@ -1,4 +1,4 @@
-/** Blocks of tests that run against each server the SDK is tested against, and the server and clients they begin with. */
+/** Runs blocks of SDK tests against each target server, and provides server, client and proxy fixtures. */
 import { afterAll, beforeAll, beforeEach, describe } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
@@ -7,17 +7,17 @@ import { type SdkTarget, type TargetOptions, targets } from "./targets.js";
 
 export interface Block {
   readonly name: string;
-  /** For each test, in milliseconds. */
+  /** Timeout for each test, in ms. */
   readonly timeout?: number;
 }
 
-/** A block of tests for each target. */
+/** Defines one `describe` block for each target. */
 export function onTargets(block: string | Block, tests: (target: SdkTarget) => void): void {
   const { name, ...limits }: Block = typeof block === "string" ? { name: block } : block;
   for (const target of targets) describe(`${name} against ${target.name}`, limits, () => tests(target));
 }
 
-/** One server for all tests of the block, and a client that reaches it without a fault. `take` gets both before the first test. */
+/** Starts one server and a directly connected client for the whole block, and passes both to `take` before the first test. */
 export function withServer(
   target: SdkTarget,
   take: (started: { readonly server: RealEtcd; readonly client: EtcdClient }) => unknown,
@@ -36,7 +36,7 @@ export function withServer(
   });
 }
 
-/** For each test a client of its own behind a proxy, which can break its connections. `take` gets both before the test. */
+/** Creates a fault-injecting TCP proxy and a client behind it for each test, and passes both to `take` before the test. */
 export function withProxy(
   server: () => RealEtcd,
   take: (started: { readonly proxy: TcpProxy; readonly client: EtcdClient }) => unknown,

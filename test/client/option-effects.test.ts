@@ -1,4 +1,4 @@
-/** The effects of options that no other test depends on: SRV records, the batches of a mirror, access to a test server. */
+/** Options that no other test covers: `resolveSrv`, a mirror's batch size and checkpoint interval, and a test server's `access`. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, discover, type SrvRecord } from "../../src/client/index.js";
 import { type MirrorProgress, mirror } from "../../src/client/mirror/index.js";
@@ -10,15 +10,15 @@ beforeAll(async () => {
 });
 afterAll(() => server.close());
 
-/** The SRV records of a domain with one service. */
+/** A fake SRV resolver for a domain with one service. */
 const records = (name: string): Promise<readonly SrvRecord[]> => {
-  if (name !== "_etcd-client-blue._tcp.example.test") return Promise.reject(new Error(`no records of ${name}`));
+  if (name !== "_etcd-client-blue._tcp.example.test") return Promise.reject(new Error(`no SRV records for ${name}`));
   const port = Number(new URL(`http://${server.endpoint}`).port);
   return Promise.resolve([{ name: "127.0.0.1", port, priority: 0, weight: 0 }]);
 };
 
 describe("resolveSrv", () => {
-  it("looks up the endpoints of a client, and of discover()", async () => {
+  it("resolves the endpoints for a client and for discover()", async () => {
     const endpoints = "etcd+srv://example.test?service=blue";
     await using client = createClient({ endpoints, resolveSrv: records });
     await client.put("srv", "found");
@@ -29,7 +29,7 @@ describe("resolveSrv", () => {
 });
 
 describe("a mirror", () => {
-  it("puts no more into a transaction than txnBytesMax", async () => {
+  it("limits each transaction to txnBytesMax", async () => {
     await using client = server.client();
     for (const name of ["1", "2", "3", "4"]) await client.put(`from/${name}`, "x".repeat(100));
     const options = { prefix: "from/", toPrefix: "to/", mode: "copy", txnBytesMax: 300 } as const;
@@ -39,7 +39,7 @@ describe("a mirror", () => {
     expect(revisions.map((revision) => revision - first)).toEqual([0n, 0n, 1n, 1n]);
   });
 
-  it("writes its checkpoint every checkpointIntervalMs although nothing changes", async () => {
+  it("writes its checkpoint every checkpointIntervalMs even if nothing changes", async () => {
     await using client = server.client();
     const options = { prefix: "quiet/", toPrefix: "copy/", checkpoint: "position", checkpointIntervalMs: 1 };
     const giveUp = new AbortController();
@@ -54,11 +54,11 @@ async function drained(progress: AsyncIterable<MirrorProgress>): Promise<void> {
   for await (const _ of progress) continue;
 }
 
-describe("a test server that runs already", () => {
-  it("is entered with what access says", async () => {
+describe("an already running test server", () => {
+  it("is accessed with the credentials in the access option", async () => {
     await using secured = await startTestServer({ auth: true });
     const { endpoint, auth } = secured;
-    if (auth === undefined) throw new Error("the server has no users");
+    if (auth === undefined) throw new Error("expected auth to be enabled");
     await using joined = await startTestServer({ endpoint, access: { auth } });
     await joined.client().put("k", "v");
     expect((await joined.client().get("k"))?.value).toBe("v");

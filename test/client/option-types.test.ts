@@ -1,4 +1,4 @@
-/** Every option may be undefined, so that a function can hand on its own optional ones. `tsc -p test` is most of the test. */
+/** Every option accepts undefined, so that callers can forward their own optional parameters. `tsc -p test` does most of the checking. */
 import { describe, expect, expectTypeOf, it } from "vitest";
 import type { CacheOptions, CacheReadOptions, CacheWatchOptions } from "../../src/client/cache/index.js";
 import type {
@@ -45,7 +45,7 @@ import type { InstrumentOptions } from "../../src/client/otel/index.js";
 import type { TestServerOptions } from "../../src/server/testing/index.js";
 import { StoreTransport } from "../support/store-transport.js";
 
-/** The names of options that may be left out but are not allowed to be undefined. */
+/** The names of the optional properties that do not accept undefined. */
 type Strict<Options> = {
   [Name in keyof Options]-?: Partial<Record<Name, never>> extends Pick<Options, Name>
     ? Record<Name, undefined> extends Pick<Options, Name>
@@ -53,12 +53,12 @@ type Strict<Options> = {
       : Name
     : never;
 }[keyof Options];
-/** What the last parameter of a function takes. */
+/** The type of a function's last parameter. */
 type Last<Call extends (...given: never[]) => unknown> =
   Required<Parameters<Call>> extends [...unknown[], infer Options] ? NonNullable<Options> : never;
 
 describe("an option", () => {
-  it("may be undefined wherever it may be left out", () => {
+  it("accepts undefined wherever it is optional", () => {
     expectTypeOf<
       Strict<{ readonly a?: string; readonly b?: string | undefined; readonly c: string }>
     >().toEqualTypeOf<"a">();
@@ -79,7 +79,7 @@ describe("an option", () => {
     expectTypeOf<Strict<RegistrationOptions & DiscoverOptions>>().toBeNever();
   });
 
-  it("may be so in the package's other parts, too", () => {
+  it("accepts undefined in the package's other entry points too", () => {
     expectTypeOf<Strict<LockOptions & Patience & SessionOptions & StmOptions>>().toBeNever();
     expectTypeOf<Strict<Last<StmTransaction["put"]>>>().toBeNever();
     expectTypeOf<Strict<CacheOptions & CacheReadOptions & CacheWatchOptions>>().toBeNever();
@@ -89,7 +89,7 @@ describe("an option", () => {
     expectTypeOf<Strict<TestServerOptions>>().toBeNever();
   });
 
-  it("that is undefined is as good as none", async () => {
+  it("set to undefined is treated as omitted", async () => {
     const transport = new StoreTransport();
     const retry = { maxAttempts: undefined, baseMs: undefined, maxMs: undefined };
     await using client = createClient({ endpoints: "store", transport, retry, timeoutMs: undefined });

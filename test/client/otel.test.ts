@@ -1,4 +1,4 @@
-/** OpenTelemetry: one client span a call, its context on the wire, and the measurements. */
+/** OpenTelemetry: one client span per call, context propagation, and metrics. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import {
@@ -24,7 +24,7 @@ import { instrument } from "../../src/client/otel/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
 
-/** A span that remembers. */
+/** A span that records everything set on it. */
 class RecordedSpan implements Span {
   readonly name: string;
   readonly options: SpanOptions;
@@ -95,7 +95,7 @@ interface Measurement {
   readonly attributes: Attributes | undefined;
 }
 
-/** A meter that remembers what its counters and histograms were given. */
+/** Returns a meter that records the values passed to its counters and histograms. */
 function recordingMeter(): { readonly meter: Meter; readonly measured: Measurement[] } {
   const measured: Measurement[] = [];
   const note = (name: string) => (value: number, attributes?: Attributes) =>
@@ -106,7 +106,7 @@ function recordingMeter(): { readonly meter: Meter; readonly measured: Measureme
   return { meter, measured };
 }
 
-/** As @opentelemetry/context-async-hooks does it. */
+/** A context manager equivalent to that of @opentelemetry/context-async-hooks. */
 class AsyncContexts implements ContextManager {
   private readonly storage = new AsyncLocalStorage<Context>();
   active(): Context {
@@ -133,7 +133,7 @@ class AsyncContexts implements ContextManager {
 
 const rangePath = "/etcdserverpb.KV/Range";
 
-/** A tracer and a meter that listen until disposed. */
+/** Instruments the SDK with a recording tracer and meter until disposed. */
 function recording() {
   const tracer = new RecordingTracer();
   const { meter, measured } = recordingMeter();
@@ -146,7 +146,7 @@ function recording() {
 describe("instrument", () => {
   afterEach(() => context.disable());
 
-  it("makes a client span of a call, with the words of the conventions, and sends its context along", async () => {
+  it("creates a client span per call with semantic convention attributes, and propagates its context", async () => {
     context.setGlobalContextManager(new AsyncContexts());
     await using stub = await startGrpcStub();
     await using client = createClient({ endpoints: stub.endpoint });
@@ -194,7 +194,7 @@ describe("instrument", () => {
     expect(record.named("litecd.client.connections")).toMatchObject([{ attributes: { "litecd.event": "connected" } }]);
   });
 
-  it("says what a call failed with, and at which attempts", async () => {
+  it("records the error of a call and its failed attempts", async () => {
     await using stub = await startGrpcStub();
     await using proxy = await startTcpProxy(stub.endpoint);
     await using client = createClient({ endpoints: proxy.endpoint });
@@ -208,7 +208,7 @@ describe("instrument", () => {
     expect(record.named("litecd.client.attempts")[0]?.attributes).toMatchObject({ "litecd.result": "failed" });
   });
 
-  it("is over when it is disposed", async () => {
+  it("stops recording when it is disposed", async () => {
     await using stub = await startGrpcStub();
     await using client = createClient({ endpoints: stub.endpoint });
     const record = recording();
@@ -219,7 +219,7 @@ describe("instrument", () => {
     expect(stub.headers.filter((headers) => "traceparent" in headers)).toEqual([]);
   });
 
-  it("needs no provider: without one, calls go on as they were", async () => {
+  it("does not affect calls if no provider is registered", async () => {
     await using stub = await startGrpcStub();
     await using client = createClient({ endpoints: stub.endpoint });
     using _ = instrument();

@@ -1,4 +1,4 @@
-/** Processes that use the SDK: they end when they have nothing to do, and trust no lease after they were suspended. */
+/** Processes that use the SDK exit when they are idle, and do not trust their leases after a suspension. */
 import { execFile, spawn } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -19,7 +19,7 @@ function sourceOf(path: string): string {
   return JSON.stringify(fileURLToPath(new URL(`../../src/client/${path}`, import.meta.url)));
 }
 
-/** The functions that the programs of these tests use, bundled into a file that Node can run. */
+/** Bundle the SDK into a file that the test programs can load with plain Node. */
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "litecd-process-"));
   const contents = `export * from ${sourceOf("index.ts")}; export * from ${sourceOf("concurrency/index.ts")};`;
@@ -31,7 +31,7 @@ afterAll(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-/** The body of an async function that has `createClient`, `lock` and `endpoint`; returns the path of a script. */
+/** Writes a script and returns its path. `body` runs in an async function with `createClient`, `lock` and `endpoint` in scope. */
 async function program(name: string, body: string): Promise<string> {
   const path = join(directory, `${name}.cjs`);
   const head = `const { createClient, lock } = require("./sdk.cjs");\nconst endpoint = process.argv[2];\n`;
@@ -55,13 +55,13 @@ onTargets("a process", (target) => {
          await lock(client, "used");
          await client.close();`,
     ],
-  ])("ends by itself if its client %s", async (_what, body) => {
+  ])("exits if its client %s", async (_what, body) => {
     const path = await program("ends", `${body} console.log("done");`);
-    // If a handle is left open, the process has to be killed, and this rejects.
+    // If a handle stays open, the timeout kills the process and this rejects.
     expect((await run(process.execPath, [path, server.endpoint], { timeout: 10_000 })).stdout).toBe("done\n");
   });
 
-  it("that was stopped for longer than a TTL sees what it has lost before it acts", async () => {
+  it("detects its lost lease and lock before acting after it was stopped for longer than the TTL", async () => {
     const path = await program("stopped", suspended);
     const child = spawn(process.execPath, [path, server.endpoint], { stdio: ["ignore", "pipe", "inherit"] });
     const ended = new Promise((resolve) => child.once("exit", resolve));
@@ -86,10 +86,10 @@ onTargets("a process", (target) => {
   });
 });
 
-/** What the suspended process reports: what it claimed to hold at which time. */
+/** Output of the suspended process. `ticks` lists what it considered held at each point in time. */
 interface Report {
   readonly ticks: readonly { readonly atMs: number; readonly claims: readonly string[] }[];
-  /** The failure of a put under the lease right after the suspension. */
+  /** The error from a put with the lease right after the suspension. */
   readonly put: { readonly code: string; readonly outcome: string };
   /** Whether a write under the lock's guard was applied. */
   readonly fenced: boolean;

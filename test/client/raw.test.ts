@@ -1,4 +1,4 @@
-/** The raw client: every RPC, on etcd's own messages. */
+/** The raw API: every RPC, with etcd's own protobuf messages. */
 import { createHash } from "node:crypto";
 import { describe, expect, it } from "vitest";
 import { ElectionDefinition } from "../../proto/gen/etcd/election.js";
@@ -27,7 +27,7 @@ function unaries(service: Service, streamed: string): string[] {
   return wants(service).filter((name) => name !== streamed);
 }
 
-describe("the raw face", () => {
+describe("the raw API", () => {
   it("has every RPC of every service", async () => {
     await using client = createClient({ endpoints: "127.0.0.1:1" });
     const { raw } = client;
@@ -51,7 +51,7 @@ onTargets("raw", (target) => {
   let client: EtcdClient;
   withServer(target, (started) => ({ server, client } = started));
 
-  it("takes partial requests and returns whole responses", async () => {
+  it("accepts partial requests and returns complete responses", async () => {
     const put = await client.raw.kv.put({ key: encode("raw"), value: encode("1") });
     expect(put.header?.revision).toBeGreaterThan(1n);
     const range = await client.raw.kv.range({ key: encode("raw") });
@@ -69,7 +69,7 @@ onTargets("raw", (target) => {
     expect((await client.raw.health.check({})).status).toBe(1);
   });
 
-  it("fails with the server's exact words", async () => {
+  it("fails with the server's exact error message", async () => {
     await expect(client.raw.kv.compact({ revision: 1_000_000n })).rejects.toMatchObject({
       code: "FutureRev",
       grpcStatus: 11,
@@ -79,7 +79,7 @@ onTargets("raw", (target) => {
     await expect(client.raw.lease.leaseRevoke({ ID: 1n })).rejects.toMatchObject({ code: "LeaseNotFound" });
   });
 
-  it("yields the messages of a watch as the server sent them, once over a cut", async () => {
+  it("yields watch responses unchanged, without duplicates after a disconnect", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
     await using through = createClient({ endpoints: proxy.endpoint });
     await using watch = through.raw.watch({ key: encode("raw-watch"), prevKv: true });
@@ -102,7 +102,7 @@ onTargets("raw", (target) => {
     });
   });
 
-  it("ends a watch after the message that cancels it", async () => {
+  it("ends a watch after a cancel response", async () => {
     const { header } = await client.put("compacted", "1");
     await client.put("compacted", "2");
     await client.compact(header.revision + 1n);
@@ -116,7 +116,7 @@ onTargets("raw", (target) => {
     ]);
   });
 
-  it("yields every renewal of a lease and ends when the lease is gone", async () => {
+  it("yields every keepalive response and ends when the lease is revoked", async () => {
     const { ID, TTL } = await client.raw.lease.leaseGrant({ TTL: 3n });
     expect(await client.raw.lease.keepAliveOnce(ID)).toMatchObject({ ID, TTL });
     const answers: bigint[] = [];
@@ -128,7 +128,7 @@ onTargets("raw", (target) => {
     expect((await client.raw.lease.keepAliveOnce(4711n)).TTL).toBe(0n);
   });
 
-  it("rejects when renewals stay unanswered for as long as the lease lives", async () => {
+  it("rejects if renewals get no response for a full TTL", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
     await using through = createClient({ endpoints: proxy.endpoint });
     const { ID } = await client.raw.lease.leaseGrant({ TTL: 2n });
@@ -148,7 +148,7 @@ onTargets("raw", (target) => {
     expect(error).toMatchObject({ reason: "unreachable", leaseId: ID });
   });
 
-  it("streams a snapshot whose digest fits, raw and typed", async () => {
+  it("streams a snapshot with a valid digest through the raw and typed APIs", async () => {
     const chunks: Uint8Array[] = [];
     for await (const { blob } of client.raw.maintenance.snapshot()) chunks.push(blob);
     const file = Buffer.concat(chunks);
@@ -184,7 +184,7 @@ onTargets("raw", (target) => {
     }
   });
 
-  it("gives up waiting for a lock when its signal aborts", async () => {
+  it("stops waiting for a lock when its signal is aborted", async () => {
     const [holder, waiter] = [await client.leases.grant(60), await client.leases.grant(60)];
     const name = encode("held");
     await client.raw.lock.lock({ name, lease: holder.id });
@@ -196,7 +196,7 @@ onTargets("raw", (target) => {
     await Promise.all([holder.revoke(), waiter.revoke()]);
   });
 
-  it("says of a method the server does not know that it is unsupported", async () => {
+  it("fails with Unsupported if the server does not implement the method", async () => {
     const known = (await client.maintenance.status()).version.startsWith("3.5.");
     const read = async (): Promise<void> => {
       for await (const response of client.raw.kv.rangeStream({ key: encode("raw") })) {
@@ -207,7 +207,7 @@ onTargets("raw", (target) => {
     else await read();
   });
 
-  it("reads the cluster and each member through the typed calls", async () => {
+  it("reads cluster and member information through the typed API", async () => {
     const [member] = await client.cluster.members();
     expect(member).toMatchObject({ name: "m1", learner: false });
     const status = await client.maintenance.status();

@@ -1,4 +1,4 @@
-/** Certificates that are refused for a while: what a client has under way goes on once they are renewed. */
+/** Temporary certificate failures: long-running operations resume once the certificates are fixed. */
 import type { SecureContextOptions } from "node:tls";
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -29,24 +29,24 @@ afterAll(() => {
 });
 
 interface Refusal {
-  /** What is wrong with the server's certificate or settings. */
+  /** The problem with the server's certificate or TLS settings. */
   readonly fault: string;
   readonly present: () => Promise<SecureContextOptions>;
-  /** What the client says of it. */
+  /** The client's error message. */
   readonly text: RegExp;
-  /** Whether it is sure that somebody has to mend it: a server that only hangs up may be going down. */
+  /** Whether the client logs the failure as permanent. A server that only closes the connection may just be shutting down. */
   readonly isLogged: boolean;
 }
 
 const refusals: readonly Refusal[] = [
   {
-    fault: "a certificate that has run out",
+    fault: "an expired certificate",
     present: () => withCertificate(authority.issue({ validHours: { from: -48, until: -24 } })),
     text: /has expired/,
     isLogged: true,
   },
   {
-    fault: "a certificate of an unknown authority",
+    fault: "a certificate from an unknown CA",
     present: () => withCertificate(stranger.issue()),
     text: /was not issued by anyone in tls\.ca/,
     isLogged: true,
@@ -58,9 +58,9 @@ const refusals: readonly Refusal[] = [
     isLogged: true,
   },
   {
-    fault: "distrust in the client's certificate",
+    fault: "a server that does not trust the client certificate",
     present: async () => ({ ...good, ca: stranger.ca }),
-    text: /may not accept the client certificate/,
+    text: /may reject the client certificate/,
     isLogged: false,
   },
 ];
@@ -70,7 +70,7 @@ async function withCertificate(issued: Promise<Issued>): Promise<SecureContextOp
   return { ...good, cert, key };
 }
 
-/** Everything that a program may have under way for hours. `seen` has the names of those that have got what they wait for. */
+/** Starts every kind of long-running operation. `seen` collects the names of the operations that have received their expected result. */
 class LongWork implements AsyncDisposable {
   readonly seen = new Set<string>();
   private readonly ending = new AbortController();
@@ -113,13 +113,13 @@ class LongWork implements AsyncDisposable {
   }
 }
 
-onTargets("requests in flight", (target) => {
+onTargets("long-running operations", (target) => {
   let server: RealEtcd;
   let plain: EtcdClient;
   withServer(target, (started) => ({ server, client: plain } = started));
   beforeEach(() => wipe(plain));
 
-  it.each(refusals)("outlasts $fault", async ({ present, text, isLogged }) => {
+  it.each(refusals)("survive $fault", async ({ present, text, isLogged }) => {
     await using front = await startTlsFront(server.endpoint, good);
     const logged: LogEntry[] = [];
     await using client = createClient({
@@ -150,7 +150,7 @@ onTargets("requests in flight", (target) => {
   });
 });
 
-it("a first connection that is refused is told at once", async () => {
+it("fails immediately if the certificate is rejected on the first connection", async () => {
   await using front = await startTlsFront("http://127.0.0.1:1", await withCertificate(stranger.issue()));
   await using client = createClient({ endpoints: front.endpoint, tls: { ca: authority.ca }, timeoutMs: 60_000 });
   await expect(client.get("x")).rejects.toMatchObject({ code: "ConnectFailed", retryable: false });

@@ -1,4 +1,4 @@
-/** A server that comes back with another history than before, as from an older backup or without its files. */
+/** Detecting a server that returns with a different history, as after a restore from an older backup or a loss of its data. */
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
@@ -12,7 +12,7 @@ import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets } from "./on-targets.js";
 import { follow, keyOf, take } from "./watching.js";
 
-/** The server begins anew, under the same addresses and ids, while clients are away. */
+/** Restarts the server with an empty data directory and the same addresses and IDs, while the proxy keeps clients disconnected. */
 async function lose(server: RealEtcd, proxy: TcpProxy): Promise<void> {
   proxy.admit("refuse");
   await server.kill();
@@ -20,7 +20,7 @@ async function lose(server: RealEtcd, proxy: TcpProxy): Promise<void> {
   await server.restart();
 }
 
-/** The first item that is as wanted; rejects with the failure of the loop. */
+/** Returns the first item that satisfies `wanted`. Rejects if the iteration fails. */
 async function until<T>(items: AsyncIterable<T>, wanted: (item: T) => boolean): Promise<T> {
   for await (const item of items) if (wanted(item)) return item;
   throw new Error("the loop has ended");
@@ -28,7 +28,7 @@ async function until<T>(items: AsyncIterable<T>, wanted: (item: T) => boolean): 
 
 const texts = (kvs: Iterable<KeyValue<string>>): string[] => Array.from(kvs, ({ key, value }) => `${key}: ${value}`);
 
-onTargets("another history", (target) => {
+onTargets("a replaced history", (target) => {
   let server: RealEtcd;
   let proxy: TcpProxy;
   let direct: EtcdClient;
@@ -55,7 +55,7 @@ onTargets("another history", (target) => {
   it.each([
     ["is at a lower revision", 2],
     ["has passed the old revision", 60],
-  ])("is noticed where the store %s: watches end, and copies are read anew", async (_, count) => {
+  ])("is detected if the new store %s: watches fail, and caches and followers reload", async (_, count) => {
     await direct.delete({ all: true });
     await fill("old", 20);
     const [first, last] = [client.watch({ prefix: "keys/" }, { from: 1 }), client.watch({ prefix: "keys/" })];
@@ -87,7 +87,7 @@ onTargets("another history", (target) => {
     await Promise.all([found, leading, cache.close(), following.return()]);
   });
 
-  it.each([10, 100_000])("is noticed by values of %i bytes alone, where all else is the same", async (size) => {
+  it.each([10, 100_000])("is detected if only the %i-byte values differ", async (size) => {
     const fillWith = async (letter: string): Promise<void> => {
       for (let index = 0; index < 6; index++) await direct.put("same", letter.repeat(size));
     };
@@ -102,7 +102,7 @@ onTargets("another history", (target) => {
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced", revision: 7n, resumeRevision: 8n });
   });
 
-  it.each(["before", "after"])("is noticed by a delete that it lacks, made %s the range was read", async (when) => {
+  it.each(["before", "after"])("is detected by a missing delete that was made %s the range was read", async (when) => {
     const backup = async (): Promise<void> => {
       await lose(server, proxy);
       for (const key of ["undone/a", "undone/b"]) await direct.put(key, "v");
@@ -125,7 +125,7 @@ onTargets("another history", (target) => {
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced" });
   });
 
-  it("is noticed by a watch that has seen nothing but what its client wrote before", async () => {
+  it("is detected by a watch without events, based on an earlier write by its client", async () => {
     await client.put("idle/1", "old");
     const watch = client.watch({ prefix: "idle/" });
     const next = await watch.started;
@@ -135,33 +135,30 @@ onTargets("another history", (target) => {
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced", resumeRevision: next });
   });
 
-  it.each([1, 80])(
-    "is noticed by mirrors, also by those that go on where an earlier one ended: %i changes",
-    async (count) => {
-      await using other = await target.start();
-      await using to = createClient({ endpoints: other.endpoint });
-      const options = { prefix: "keys/", checkpoint: "checkpoint" };
-      const untilCopied = async (value: string, more: object = {}) => {
-        for await (const { phase } of mirror(client, to, { ...options, ...more }))
-          if (phase === "follow" && (await to.get("keys/0"))?.value === value) return;
-      };
-      await fill("old", 20);
-      const copied = untilCopied("last");
-      await expect.poll(async () => (await to.get("keys/0"))?.value).toBe("old 18");
-      await direct.put("keys/0", "last");
-      await copied;
-      await lose(server, proxy);
-      await fill("new", count);
-      proxy.admit("all");
-      await expect(untilCopied("new")).rejects.toMatchObject({ code: "HistoryReplaced" });
-      await untilCopied((await direct.get("keys/0"))?.value ?? "", { extraKeys: "delete" });
-      expect(texts((await to.list({ prefix: "keys/" })).kvs)).toEqual(
-        texts((await direct.list({ prefix: "keys/" })).kvs),
-      );
-    },
-  );
+  it.each([1, 80])("is detected by a mirror that resumes from a checkpoint (%i changes)", async (count) => {
+    await using other = await target.start();
+    await using to = createClient({ endpoints: other.endpoint });
+    const options = { prefix: "keys/", checkpoint: "checkpoint" };
+    const untilCopied = async (value: string, more: object = {}) => {
+      for await (const { phase } of mirror(client, to, { ...options, ...more }))
+        if (phase === "follow" && (await to.get("keys/0"))?.value === value) return;
+    };
+    await fill("old", 20);
+    const copied = untilCopied("last");
+    await expect.poll(async () => (await to.get("keys/0"))?.value).toBe("old 18");
+    await direct.put("keys/0", "last");
+    await copied;
+    await lose(server, proxy);
+    await fill("new", count);
+    proxy.admit("all");
+    await expect(untilCopied("new")).rejects.toMatchObject({ code: "HistoryReplaced" });
+    await untilCopied((await direct.get("keys/0"))?.value ?? "", { extraKeys: "delete" });
+    expect(texts((await to.list({ prefix: "keys/" })).kvs)).toEqual(
+      texts((await direct.list({ prefix: "keys/" })).kvs),
+    );
+  });
 
-  it("is not seen in a restart, a compaction or the end of all keys", async () => {
+  it("is not reported after a restart, a compaction or the deletion of all watched keys", async () => {
     const watches = ["a", "b"].map((name) => client.watch({ prefix: `same/${name}` }));
     await Promise.all(watches.map(({ started }) => started));
     await direct.put("same/a", "1");

@@ -1,4 +1,4 @@
-/** What is repeated after which failure, seen on a client whose transport answers as the test says. */
+/** Retry rules: which calls are retried after which failures, tested with a scripted transport. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { Code, type StatusName, status } from "../../proto/status.js";
 import { backoffMs } from "../../src/client/calls/retry.js";
@@ -13,7 +13,7 @@ import {
 import type { Connection, Duplex, Method, Transport, WireCall } from "../../src/client/transport/transport.js";
 import { TransportError } from "../../src/client/transport/transport.js";
 
-/** What happens to one attempt. */
+/** The scripted result of one attempt. */
 type Answer = "ok" | { readonly grpcStatus: number; readonly message: string; readonly sent?: boolean } | "hang";
 
 interface Attempt {
@@ -23,15 +23,15 @@ interface Attempt {
   readonly deadlineMs: number | undefined;
 }
 
-/** Gives each attempt the next answer, and "ok" when there is none left. */
+/** Gives each attempt the next scripted result, or "ok" once the script is exhausted. */
 class ScriptedTransport implements Transport {
   readonly attempts: Attempt[] = [];
-  /** How long each connection was given to become ready. */
+  /** The timeout passed to each `ready()` call. */
   readonly connectMs: number[] = [];
   connected = true;
-  /** Called with each attempt, before its answer. */
+  /** Called on each attempt, before it gets its result. */
   meanwhile: () => void = () => {};
-  /** Called when a connection is waited for. */
+  /** Called whenever the client waits for a connection. */
   connecting: () => void = () => {};
   private readonly answers: Answer[];
 
@@ -54,7 +54,7 @@ class ScriptedTransport implements Transport {
   }
 
   private async answer<Req, Res>(endpoint: string, method: Method<Req, Res>, call: WireCall): Promise<Res> {
-    // Only calls of the test count as attempts.
+    // The client's own topology probes do not count as attempts.
     if (/\/(Status|MemberList)$/.test(method.path)) return method.decode(Buffer.alloc(0));
     this.attempts.push({ endpoint, path: method.path, metadata: call.metadata, deadlineMs: call.deadlineMs });
     this.meanwhile();
@@ -69,7 +69,7 @@ class ScriptedTransport implements Transport {
 }
 
 function never(): never {
-  throw new Error("this test opens no stream");
+  throw new Error("ScriptedTransport does not support streams");
 }
 
 const refusal = (name: StatusName): Answer => ({ grpcStatus: status[name].code, message: status[name].message });
@@ -84,7 +84,7 @@ function scripted(answers: readonly Answer[], options: Partial<ClientOptions> = 
 async function failureOf(promise: Promise<unknown>): Promise<EtcdError> {
   return promise.then(
     () => {
-      throw new Error("the call went well");
+      throw new Error("expected the call to fail");
     },
     (error: unknown) => error as EtcdError,
   );
@@ -97,12 +97,15 @@ afterEach(() => {
 
 describe("a write", () => {
   it.each<[string, Answer]>([
-    ["it never left", { grpcStatus: Code.UNAVAILABLE, message: "No connection established", sent: false }],
-    ["the member knew no leader", refusal("NoLeader")],
+    ["it was never sent", { grpcStatus: Code.UNAVAILABLE, message: "No connection established", sent: false }],
+    ["the member had no leader", refusal("NoLeader")],
     ["the server had too many requests", refusal("TooManyRequests")],
     ["the member is a learner", refusal("NotSupportedForLearner")],
-    ["3.5 says so with another code", { grpcStatus: Code.UNAVAILABLE, message: status.NotSupportedForLearner.message }],
-  ])("is repeated when %s", async (_why, answer) => {
+    [
+      "the member is an etcd 3.5 learner, which uses another status code",
+      { grpcStatus: Code.UNAVAILABLE, message: status.NotSupportedForLearner.message },
+    ],
+  ])("is retried if %s", async (_why, answer) => {
     const { transport, client } = scripted([answer]);
     await client.put("k", "v");
     expect(transport.attempts).toHaveLength(2);
@@ -119,7 +122,7 @@ describe("a write", () => {
     ["ContextDeadlineExceeded"],
     ["Corrupt"],
     ["NoSpace"],
-  ])("is not repeated after %s, and its outcome is unknown", async (name) => {
+  ])("is not retried after %s, and its outcome is unknown", async (name) => {
     const { transport, client } = scripted([refusal(name)]);
     expect(await failureOf(client.put("k", "v"))).toMatchObject({
       code: name,
@@ -133,12 +136,15 @@ describe("a write", () => {
 
   it.each<[string, Answer]>([
     ["a dropped connection", dropped],
-    ["a CANCELLED nobody asked for", { grpcStatus: Code.CANCELLED, message: "Call cancelled" }],
-    ["a DEADLINE_EXCEEDED ahead of time", { grpcStatus: Code.DEADLINE_EXCEEDED, message: "too slow" }],
+    ["an unexpected CANCELLED", { grpcStatus: Code.CANCELLED, message: "Call cancelled" }],
+    ["a premature DEADLINE_EXCEEDED", { grpcStatus: Code.DEADLINE_EXCEEDED, message: "too slow" }],
     ["a broken stream", { grpcStatus: Code.INTERNAL, message: "Received RST_STREAM with code 2" }],
-    ["a transport out of breath", { grpcStatus: Code.RESOURCE_EXHAUSTED, message: "Bandwidth exhausted" }],
-    ["words nobody knows", { grpcStatus: Code.UNKNOWN, message: "something else" }],
-  ])("is not repeated after %s, and its outcome is unknown", async (_what, answer) => {
+    [
+      "a RESOURCE_EXHAUSTED from the transport",
+      { grpcStatus: Code.RESOURCE_EXHAUSTED, message: "Bandwidth exhausted" },
+    ],
+    ["an unrecognized error message", { grpcStatus: Code.UNKNOWN, message: "something else" }],
+  ])("is not retried after %s, and its outcome is unknown", async (_what, answer) => {
     const { transport, client } = scripted([answer]);
     expect(await failureOf(client.put("k", "v"))).toMatchObject({ outcome: "unknown", attempts: 1 });
     expect(transport.attempts).toHaveLength(1);
@@ -152,7 +158,7 @@ describe("a write", () => {
     ["RequestTooLarge"],
     ["Unhealthy"],
     ["InvalidAuthToken"],
-  ])("is refused for good by %s", async (name) => {
+  ])("fails permanently with %s", async (name) => {
     const { transport, client } = scripted([refusal(name)]);
     expect(await failureOf(client.put("k", "v"))).toMatchObject({
       code: name,
@@ -162,13 +168,13 @@ describe("a write", () => {
     expect(transport.attempts).toHaveLength(1);
   });
 
-  it("is repeated after anything that may pass if the caller vouches for it", async () => {
+  it("is retried after any transient error if the caller marks it as idempotent", async () => {
     const { transport, client } = scripted([dropped, refusal("LeaderChanged"), refusal("Timeout")]);
     await client.put("k", "v", { retry: "idempotent" });
     expect(transport.attempts).toHaveLength(4);
   });
 
-  it("is not repeated after NoSpace, whoever vouches for it: there will be no more space", async () => {
+  it("is not retried after NoSpace, even if it is idempotent", async () => {
     const { transport, client } = scripted([refusal("NoSpace")]);
     const failure = await failureOf(client.put("k", "v", { retry: "idempotent" }));
     expect(failure).toMatchObject({ code: "NoSpace", outcome: "unknown", retryable: false });
@@ -181,7 +187,7 @@ describe("a write", () => {
     ["PermissionDenied", "unknown"],
     ["MutexSessionExpired", "unknown"],
     ["Compacted", "unknown"],
-  ])("that stands in line first, and fails with %s, is %s", async (name, outcome) => {
+  ])("that waits in a lock or election queue and fails with %s has the outcome %s", async (name, outcome) => {
     const { client } = scripted(Array.from({ length: 200 }, () => refusal(name)));
     const line = new TextEncoder().encode("lock");
     expect(await failureOf(client.raw.lock.lock({ name: line, lease: 1n }))).toMatchObject({ code: name, outcome });
@@ -189,7 +195,7 @@ describe("a write", () => {
     expect(await failureOf(campaign)).toMatchObject({ code: name, outcome });
   });
 
-  it("stays unknown when a later attempt is refused", async () => {
+  it("keeps its unknown outcome if a later attempt is rejected", async () => {
     const { client } = scripted([dropped, refusal("LeaseNotFound")]);
     expect(await failureOf(client.put("k", "v", { retry: "idempotent" }))).toMatchObject({
       code: "LeaseNotFound",
@@ -198,7 +204,7 @@ describe("a write", () => {
     });
   });
 
-  it("goes from member to member for 600 ms at most while there is no leader, however long a pause would be", async () => {
+  it("tries the members for at most 600 ms while there is no leader, however long the backoff is", async () => {
     vi.useFakeTimers();
     const { transport, client } = scripted(Array.from({ length: 200 }, () => refusal("NoLeader")));
     const random = vi.spyOn(Math, "random").mockReturnValue(0.99);
@@ -207,12 +213,12 @@ describe("a write", () => {
     await vi.advanceTimersByTimeAsync(599);
     const { length } = transport.attempts;
     await vi.advanceTimersByTimeAsync(3);
-    // The last one comes when the time is over, since an election may have ended by then.
+    // A final attempt is made at the end of that period, since an election may have finished by then.
     expect(transport.attempts.length).toBeGreaterThan(length);
     expect(await failing).toMatchObject({ code: "NoLeader", outcome: "not-applied" });
   });
 
-  it("asks for a leader, as a linearizable read does", async () => {
+  it("requires a leader, as does a linearizable read", async () => {
     const { transport, client } = scripted([]);
     await client.put("k", "v");
     await client.get("k");
@@ -224,8 +230,8 @@ describe("a write", () => {
   });
 });
 
-describe("a refusal whose code has a class of its own", () => {
-  it("is of that class, whatever was asked", async () => {
+describe("a server error that has its own error class", () => {
+  it("is an instance of that class for every method", async () => {
     const { client } = scripted([refusal("Compacted"), refusal("Compacted")]);
     const unknown = { message: status.Compacted.message, compactRevision: 0n, resumeRevision: 0n };
     for (const call of [client.compact(1n), client.txn({ then: [op.put("k", "v")] })]) {
@@ -235,7 +241,7 @@ describe("a refusal whose code has a class of its own", () => {
     }
   });
 
-  it("is of that class also when an earlier attempt left the outcome open", async () => {
+  it("is an instance of that class even if an earlier attempt had an unknown outcome", async () => {
     const lacking = { grpcStatus: Code.UNIMPLEMENTED, message: "unknown method Put" };
     const { client } = scripted([dropped, lacking]);
     const error = await failureOf(client.put("k", "v", { retry: "idempotent" }));
@@ -245,7 +251,7 @@ describe("a refusal whose code has a class of its own", () => {
 });
 
 describe("a read", () => {
-  it("is repeated elsewhere after whatever may pass", async () => {
+  it("is retried on another endpoint after any transient error", async () => {
     const passing: Answer[] = [dropped, refusal("LeaderChanged"), refusal("Timeout"), refusal("Stopped")];
     const { transport, client } = scripted(passing);
     await client.get("k");
@@ -258,13 +264,13 @@ describe("a read", () => {
     expect(transport.attempts).toHaveLength(5);
   });
 
-  it("is not repeated if the caller does not want it", async () => {
+  it("is not retried if retry is none", async () => {
     const { transport, client } = scripted([dropped]);
     expect(await failureOf(client.get("k", { retry: "none" }))).toMatchObject({ outcome: "not-applied", attempts: 1 });
     expect(transport.attempts).toHaveLength(1);
   });
 
-  it("gives up at its deadline with what it knows", async () => {
+  it("fails at its deadline with the error of each endpoint", async () => {
     vi.useFakeTimers();
     const { client } = scripted(Array.from({ length: 200 }, () => dropped));
     const failing = failureOf(client.get("k", { timeoutMs: 150 }));
@@ -275,7 +281,7 @@ describe("a read", () => {
     expect(error.message).toContain("b: Connection dropped");
   });
 
-  it("stops after as many attempts as the policy allows", async () => {
+  it("stops after maxAttempts", async () => {
     const { transport, client } = scripted(
       Array.from({ length: 200 }, () => dropped),
       { retry: { maxAttempts: 3 } },
@@ -284,8 +290,8 @@ describe("a read", () => {
     expect(transport.attempts).toHaveLength(3);
   });
 
-  // With the default pauses, so many attempts would take minutes.
-  it.each([{ baseMs: 0 }, { maxMs: 0 }])("pauses between attempts as the policy %j says", async (pauses) => {
+  // With the default backoff, 300 attempts would take minutes.
+  it.each([{ baseMs: 0 }, { maxMs: 0 }])("backs off according to the retry policy %j", async (pauses) => {
     const { client } = scripted(
       Array.from({ length: 300 }, () => dropped),
       { retry: { ...pauses, maxAttempts: 300 }, timeoutMs: 15_000 },
@@ -294,8 +300,8 @@ describe("a read", () => {
   });
 });
 
-describe("the time of a call", () => {
-  it("is divided among its attempts: each has what the ones before have left", async () => {
+describe("the timeout of a call", () => {
+  it("is shared by its attempts, each of which gets the remaining time", async () => {
     let nowMs = 0;
     const { transport, client } = scripted([dropped, dropped, dropped], { clock: { now: () => nowMs } });
     transport.meanwhile = () => {
@@ -308,7 +314,7 @@ describe("the time of a call", () => {
     await expect(late.client.get("k", { timeoutMs: 400 })).rejects.toMatchObject({ code: "TimedOut", attempts: 2 });
   });
 
-  it("is the time for its connections, too", async () => {
+  it("also limits the time to connect", async () => {
     const { transport, client } = scripted([], { connectTimeoutMs: 700, clock: { now: () => 0 } });
     transport.connected = false;
     await client.get("k", { timeoutMs: 300 });
@@ -316,7 +322,7 @@ describe("the time of a call", () => {
     expect(transport.connectMs).toEqual([300, 700]);
   });
 
-  it("ends while the next connection is waited for with what the last one failed of", async () => {
+  it("reports the last attempt's error if it expires while reconnecting", async () => {
     let nowMs = 0;
     const refused: Answer = { grpcStatus: Code.UNAVAILABLE, message: "connect ECONNREFUSED", sent: false };
     const { transport, client } = scripted([refused], { endpoints: "a", clock: { now: () => nowMs } });
@@ -330,8 +336,8 @@ describe("the time of a call", () => {
   });
 });
 
-describe("pauses between attempts", () => {
-  it("are random up to a limit that doubles, and has an end", () => {
+describe("the backoff between attempts", () => {
+  it("is random, with an upper bound that doubles up to maxMs", () => {
     const policy = { maxAttempts: 9, baseMs: 25, maxMs: 1_000 };
     const limits = (): number[] => [0, 1, 2, 3, 5, 6, 99].map((pauses) => backoffMs(policy, pauses));
     vi.spyOn(Math, "random").mockReturnValue(1);
@@ -341,7 +347,7 @@ describe("pauses between attempts", () => {
   });
 });
 
-it("a write of a user with a certificate is sent again when users were changed before it was applied", async () => {
+it("retries a write of a certificate-authenticated user after AuthOldRevision", async () => {
   const refused = Array.from({ length: 3 }, () => refusal("AuthOldRevision"));
   const { transport, client } = scripted(refused);
   await client.put("k", "v");
@@ -349,7 +355,7 @@ it("a write of a user with a certificate is sent again when users were changed b
 });
 
 describe("a token", () => {
-  it("is asked for once more when it is refused, and then never again", async () => {
+  it("is refreshed only once per call if it is rejected", async () => {
     let asked = 0;
     const token = (): string => `t${++asked}`;
     const refused = [refusal("InvalidAuthToken"), refusal("AuthOldRevision")];
@@ -359,7 +365,7 @@ describe("a token", () => {
     expect(transport.attempts.map(({ metadata }) => metadata["token"])).toEqual(["t1", "t2", "t2"]);
   });
 
-  it("is fetched again when a login fails for the moment", async () => {
+  it("is fetched again after a transient login failure", async () => {
     const login = { username: "u", password: "p" };
     const { transport, client } = scripted([refusal("Timeout"), "ok", "ok"], { auth: login });
     await client.put("k", "v");
@@ -370,7 +376,7 @@ describe("a token", () => {
     ]);
   });
 
-  it("that cannot be had leaves the outcome of an earlier attempt unknown", async () => {
+  it("that cannot be refreshed leaves the outcome of an earlier attempt unknown", async () => {
     const login = { username: "u", password: "p" };
     const answers: Answer[] = ["ok", dropped, refusal("InvalidAuthToken"), refusal("AuthFailed")];
     const { client } = scripted(answers, { auth: login });
@@ -380,7 +386,7 @@ describe("a token", () => {
     });
   });
 
-  it("is not waited for longer than the call may take", async () => {
+  it("is awaited only until the call's deadline", async () => {
     const { client } = scripted([], { auth: { token: () => new Promise<string>(() => {}) } });
     expect(await failureOf(client.put("k", "v", { timeoutMs: 50 }))).toMatchObject({
       code: "ConnectFailed",

@@ -1,4 +1,4 @@
-/** Where calls go, seen on a client whose transport is a simulated cluster. */
+/** Routing of calls to endpoints, tested with a simulated cluster. */
 import { afterEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../proto/status.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
@@ -22,7 +22,7 @@ const readsAt = (cluster: FakeCluster, name: string): number =>
   cluster.member(name).asked.filter((method) => method === "Range").length;
 
 describe("leader-writes", () => {
-  it("sends every write to the leader from the first one on, and spreads reads", async () => {
+  it("sends every write to the leader, including the first, and balances reads", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.leader = 2n;
     const client = clientOf(cluster);
@@ -37,12 +37,12 @@ describe("leader-writes", () => {
   it.each([
     ["a lease is granted", "LeaseGrant", (client: EtcdClient) => client.raw.lease.leaseGrant({ TTL: 5n, ID: 1n })],
     ["a lease is revoked", "LeaseRevoke", (client: EtcdClient) => client.raw.lease.leaseRevoke({ ID: 1n })],
-    ["a lease is looked at", "LeaseTimeToLive", (client: EtcdClient) => client.raw.lease.leaseTimeToLive({ ID: 1n })],
+    ["a lease's TTL is read", "LeaseTimeToLive", (client: EtcdClient) => client.raw.lease.leaseTimeToLive({ ID: 1n })],
     ["history is compacted", "Compact", (client: EtcdClient) => client.compact(3n)],
-    ["the leader is moved", "MoveLeader", (client: EtcdClient) => client.maintenance.moveLeader(1n)],
+    ["leadership is transferred", "MoveLeader", (client: EtcdClient) => client.maintenance.moveLeader(1n)],
     ["a user is added", "UserAdd", (client: EtcdClient) => client.raw.auth.userAdd({ name: "u" })],
     ["a member is added", "MemberAdd", (client: EtcdClient) => client.raw.cluster.memberAdd({ peerURLs: ["x"] })],
-  ])("goes to the leader when %s", async (_what, method, call) => {
+  ])("sends the call to the leader when %s", async (_what, method, call) => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.leader = 3n;
     const client = clientOf(cluster);
@@ -50,7 +50,7 @@ describe("leader-writes", () => {
     expect(cluster.member("c").asked).toEqual(Array.from({ length: 4 }, () => method));
   });
 
-  it("takes a transaction that changes nothing for the read it is", async () => {
+  it("treats a read-only transaction as a read", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster);
     const range = { request: { $case: "requestRange" as const, value: { key: Uint8Array.of(1) } } };
@@ -62,7 +62,7 @@ describe("leader-writes", () => {
     await client.raw.kv.txn({ success: [range] });
   });
 
-  it("learns the leader from headers that name it, without asking", async () => {
+  it("learns the leader from response headers without a Status call", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     for (const member of cluster.members.values()) member.hints = true;
     const client = clientOf(cluster);
@@ -76,7 +76,7 @@ describe("leader-writes", () => {
     expect(cluster.member("a").statusCount).toBe(statuses);
   });
 
-  it("believes a hint no longer once a header shows a higher term, and asks", async () => {
+  it("looks up the leader again when a header shows a higher term", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster);
     await client.put("k", "v");
@@ -92,7 +92,7 @@ describe("leader-writes", () => {
       .toBe(1);
   });
 
-  it("does not ask the member again in the same call that has just refused, leader or first in the list", async () => {
+  it("retries on another member than the one that just rejected the call, even if that one is the leader or pinned", async () => {
     const refused = new TransportError(status.NoLeader.message, { grpcStatus: status.NoLeader.code, sent: true });
     for (const routing of ["leader-writes", "pinned"] as const) {
       const cluster = new FakeCluster(["a", "b"]);
@@ -104,7 +104,7 @@ describe("leader-writes", () => {
     }
   });
 
-  it("waits for the successor of a leader that was lost, however long others believe in that one", async () => {
+  it("waits for a new leader while the other members still report the failed one", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster);
     await client.put("k", "v");
@@ -119,7 +119,7 @@ describe("leader-writes", () => {
     expect(["b", "c"].map((name) => writesAt(cluster, name))).toEqual([0, 1]);
   });
 
-  it("asks twice a second, however many writes there are, while nobody leads", async () => {
+  it("looks for a leader twice per second while there is none, regardless of the number of writes", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     cluster.leader = 0n;
     let nowMs = 0;
@@ -133,7 +133,7 @@ describe("leader-writes", () => {
     }
   });
 
-  it("tells of a member that knows no leader", async () => {
+  it("reports a member without a leader as unhealthy", async () => {
     const cluster = new FakeCluster(["a"]);
     const client = clientOf(cluster);
     const { code, message } = status.NoLeader;
@@ -144,7 +144,7 @@ describe("leader-writes", () => {
     expect([(await events.next()).value, (await events.next()).value]).toMatchObject([{ type: "connected" }, told]);
   });
 
-  it("tries an endpoint again that failed a while ago", async () => {
+  it("uses a failed endpoint again after 5 s", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     let nowMs = 0;
     const client = clientOf(cluster, { routing: "spread", clock: { now: () => nowMs } });
@@ -159,7 +159,7 @@ describe("leader-writes", () => {
     expect(["a", "b"].map((name) => readsAt(cluster, name))).toEqual([2, 10]);
   });
 
-  it("never fails for a wrong hint", async () => {
+  it("does not fail if the leader hint is wrong", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.leader = 99n;
     for (const member of cluster.members.values()) member.hints = true;
@@ -170,7 +170,7 @@ describe("leader-writes", () => {
     expect(asked).toBeLessThanOrEqual(6);
   });
 
-  it("uses the others while the leader cannot be reached, and comes back when it can", async () => {
+  it("uses the other members while the leader is unreachable, and returns to the leader when it recovers", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster);
     await client.put("k", "v");
@@ -187,7 +187,7 @@ describe("leader-writes", () => {
       .toBeGreaterThan(0);
   });
 
-  it("is off for an endpoint that several members share", async () => {
+  it("does not treat an endpoint that several members share as the leader", async () => {
     const cluster = new FakeCluster(["proxy", "b"]);
     const client = clientOf(cluster);
     for (let index = 0; index < 12; index++) {
@@ -203,7 +203,7 @@ describe("leader-writes", () => {
     expect(writesAt(cluster, "proxy") - before).toBe(5);
   });
 
-  it("keeps to a member that was replaced behind its endpoint", async () => {
+  it("follows the leader when a new member replaces it at the same endpoint", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     const client = clientOf(cluster);
     await client.put("k", "v");
@@ -221,15 +221,15 @@ describe("leader-writes", () => {
   });
 });
 
-describe("other routings", () => {
-  it("spread: writes and reads in turn", async () => {
+describe("other routing modes", () => {
+  it("spread: uses the endpoints round-robin", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster, { routing: "spread" });
     for (let index = 0; index < 6; index++) await client.put("k", "v");
     expect(["a", "b", "c"].map((name) => writesAt(cluster, name))).toEqual([2, 2, 2]);
   });
 
-  it("pinned: all on the first that works, and nothing is asked of the others", async () => {
+  it("pinned: sends everything to the first working endpoint and does not probe the others", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster, { routing: "pinned" });
     for (let index = 0; index < 6; index++) await client.put("k", "v");
@@ -241,7 +241,7 @@ describe("other routings", () => {
     expect(writesAt(cluster, "b")).toBe(1);
   });
 
-  it("nearest: reads by the shortest round trip, writes to the leader", async () => {
+  it("nearest: sends reads to the endpoint with the lowest latency, and writes to the leader", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.member("a").delayMs = 60;
     cluster.member("b").delayMs = 30;
@@ -255,24 +255,24 @@ describe("other routings", () => {
 });
 
 describe("a target", () => {
-  it("names a member, whose endpoint is found by asking", async () => {
+  it("member ID is resolved to an endpoint by probing", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster, { routing: "spread" });
     await client.get("k", { target: { memberId: 3n } });
     expect(readsAt(cluster, "c")).toBe(1);
   });
 
-  it("that is no endpoint's member is a clear error", async () => {
+  it("member ID that no endpoint has fails with UnknownMember", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster);
     await expect(client.get("k", { target: { memberId: 0xabcn } })).rejects.toMatchObject({
       code: "UnknownMember",
       outcome: "not-applied",
-      message: "no endpoint is member abc",
+      message: "no endpoint belongs to member abc",
     });
   });
 
-  it("that may be behind an endpoint which is down is waited for", async () => {
+  it("member is waited for while an unidentified endpoint is down", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     cluster.member("b").up = false;
     const client = clientOf(cluster);
@@ -287,19 +287,19 @@ describe("a target", () => {
 });
 
 describe("learners", () => {
-  it("are known by their refusal where no user was asked for", async () => {
+  it("are detected from their error response on a client without credentials", async () => {
     const cluster = new FakeCluster(["voter", "learner"]);
     const client = clientOf(cluster, { routing: "spread" });
     const { code, message } = status.NotSupportedForLearner;
     cluster.member("learner").learner = true;
-    // The first read is accompanied by a request for the member list, which a learner refuses too.
+    // The first read also triggers a MemberList request, which a learner rejects too.
     for (let call = 0; call < 2; call++)
       cluster.member("learner").failures.push(new TransportError(message, { grpcStatus: code, sent: true }));
     for (let index = 0; index < 8; index++) await client.get("k");
     expect(["voter", "learner"].map((name) => readsAt(cluster, name))).toEqual([8, 1]);
   });
 
-  it("are not used while a voter works", async () => {
+  it("are not used while a voter is available", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.member("c").learner = true;
     const client = clientOf(cluster);
@@ -307,7 +307,7 @@ describe("learners", () => {
     expect(readsAt(cluster, "c")).toBe(0);
   });
 
-  it("are left at once when they say what they are", async () => {
+  it("are avoided immediately after they reject a call as a learner", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     const client = clientOf(cluster, { routing: "pinned" });
     const { code, message } = status.NotSupportedForLearner;
@@ -320,7 +320,7 @@ describe("learners", () => {
 });
 
 describe("serializable reads", () => {
-  it("stay with one member, and leave it when it falls behind what was read", async () => {
+  it("stick to one member, and switch if its revision is older than a previous read", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster);
     const read = (): Promise<unknown> => client.get("k", { consistency: "serializable" });
@@ -333,7 +333,7 @@ describe("serializable reads", () => {
     expect(header.revision).toBe(10n);
   });
 
-  it("go on from an older revision once all members have it, as after a restore", async () => {
+  it("accept an older revision once all members report it, as after a restore", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster);
     const read = (): Promise<unknown> => client.get("k", { consistency: "serializable" });
@@ -343,14 +343,14 @@ describe("serializable reads", () => {
     await read();
     const before = counted();
     for (let index = 0; index < 9; index++) {
-      // What answers a write is not avoided any more.
+      // A successful write marks an endpoint as usable again.
       await client.put("k", "v");
       await read();
     }
     expect(counted() - before).toBe(9);
   });
 
-  it("are spread if the client is to spread", async () => {
+  it("are balanced with spread routing", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     const client = clientOf(cluster, { routing: "spread" });
     for (let index = 0; index < 9; index++) await client.get("k", { consistency: "serializable" });
@@ -358,8 +358,8 @@ describe("serializable reads", () => {
   });
 });
 
-describe("another cluster", () => {
-  it("in the list is outvoted, and is sent nothing but the question who it is", async () => {
+describe("an endpoint of another cluster", () => {
+  it("is outvoted by the majority and receives only Status calls", async () => {
     const cluster = new FakeCluster(["foreign", "b", "c"]);
     cluster.member("foreign").clusterId = 8n;
     const client = clientOf(cluster);
@@ -377,7 +377,7 @@ describe("another cluster", () => {
     expect(seen.at(-1)).toMatchObject({ endpoint: "foreign", cause: { code: "WrongCluster" } });
   });
 
-  it("that comes later is written nothing, and its answers reach nobody", async () => {
+  it("that is added later receives no writes, and its responses are discarded", async () => {
     const cluster = new FakeCluster(["a"]);
     const client = clientOf(cluster);
     await client.put("k", "v");
@@ -396,7 +396,7 @@ describe("another cluster", () => {
     expect(writesAt(cluster, "foreign")).toBe(0);
   });
 
-  it("behind an endpoint that was reconnected is found before anything is written", async () => {
+  it("is detected after a reconnect, before anything is written", async () => {
     const cluster = new FakeCluster(["a"]);
     const client = clientOf(cluster);
     await client.put("k", "v");
@@ -409,7 +409,7 @@ describe("another cluster", () => {
     expect(writesAt(cluster, "a")).toBe(1);
   });
 
-  it("behind a connection that the transport has made anew is found before anything is written", async () => {
+  it("is detected after the transport reconnects by itself, before anything is written", async () => {
     const cluster = new FakeCluster(["a"]);
     const client = clientOf(cluster);
     await client.put("k", "v");
@@ -419,7 +419,7 @@ describe("another cluster", () => {
     expect(writesAt(cluster, "a")).toBe(1);
   });
 
-  it("that a spread read finds first gives its caller nothing", async () => {
+  it("that a spread read reaches first does not supply that read's result", async () => {
     const cluster = new FakeCluster(["a"]);
     const client = clientOf(cluster, { routing: "spread" });
     await client.put("k", "v");
@@ -429,7 +429,7 @@ describe("another cluster", () => {
     expect(readsAt(cluster, "foreign")).toBe(1);
   });
 
-  it("can be looked at by name", async () => {
+  it("can be targeted explicitly for a status call, but not for a write", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     const client = clientOf(cluster);
     await client.put("k", "v");

@@ -1,4 +1,4 @@
-/** Scans: every key once, at one revision, whatever happens to their streams and pages. */
+/** Scans return every key exactly once and at one revision, even if their streams fail. */
 
 import { describe, expect, it } from "vitest";
 import {
@@ -30,7 +30,7 @@ async function keysOf(client: EtcdClient, options: ScanOptions = {}): Promise<st
 const names = (count: number): string[] => Array.from({ length: count }, (_, index) => name(index));
 const requestNames = (transport: StoreTransport): string[] => transport.requests.map((request) => request.name);
 
-/** How many keys the store counts in a scan by pages, when it reports each as so many. */
+/** Returns the number of keys that the store counts during a paginated scan, if it reports each key as `countedAs` keys. */
 async function keysCounted(countedAs: bigint): Promise<number> {
   const transport = new StoreTransport({ always: "unimplemented" });
   await using client = await filled(600, transport);
@@ -40,7 +40,7 @@ async function keysCounted(countedAs: bigint): Promise<number> {
 }
 
 describe("a scan", () => {
-  it("is the list, whatever becomes of its streams", async () => {
+  it("returns the same keys as list, however its streams fail", async () => {
     const fate = fc.oneof<fc.Arbitrary<StreamFate>[]>(
       fc.constantFrom("whole", "unimplemented"),
       fc.nat(4).map((breakAfter) => ({ breakAfter })),
@@ -68,7 +68,7 @@ describe("a scan", () => {
     );
   });
 
-  it("is the list where keys are too many to be counted for every page", async () => {
+  it("returns the same keys as list if the range is too large to count for every page", async () => {
     const key = fc
       .uint8Array({ minLength: 1, maxLength: 6 })
       .map((some) => some.map((byte) => [0, 1, 0x61, 0xfe, 0xff][byte % 5] ?? 0));
@@ -92,12 +92,12 @@ describe("a scan", () => {
     );
   });
 
-  it("has few keys counted for each page where there are many", async () => {
+  it("narrows its page ranges in a large range, so that the server counts fewer keys", async () => {
     expect(await keysCounted(1n)).toBeGreaterThan(50_000);
     expect(await keysCounted(1_000n)).toBeLessThan(10_000);
   });
 
-  it("stays at the revision it began at while others write", async () => {
+  it("stays at its initial revision during concurrent writes", async () => {
     for (const always of ["whole", "unimplemented"] as const) {
       await using client = await filled(30, new StoreTransport({ always }));
       const revision = (await client.last({ prefix: "k/" }))?.modRevision;
@@ -113,7 +113,7 @@ describe("a scan", () => {
     }
   });
 
-  it("asks for a stream once per cluster that has none, and pages from then on", async () => {
+  it("tries RangeStream once on a cluster that does not support it, then paginates", async () => {
     const transport = new StoreTransport({ always: "unimplemented" });
     await using client = await filled(40, transport);
     expect(await keysOf(client)).toEqual(names(40));
@@ -124,7 +124,7 @@ describe("a scan", () => {
     expect(requestNames(transport)).not.toContain("RangeStream");
   });
 
-  it("asks again on behalf of another client", async () => {
+  it("tries RangeStream again for another client", async () => {
     const transport = new StoreTransport({ always: "unimplemented" });
     await using client = await filled(20, transport);
     await using other = createClient({ endpoints: "store", transport });
@@ -136,21 +136,21 @@ describe("a scan", () => {
     expect([await streamsAsked(client), await streamsAsked(client), await streamsAsked(other)]).toEqual([1, 0, 1]);
   });
 
-  it("of a range that fits into a page is one request", async () => {
+  it("takes one request if the range fits in a page", async () => {
     const transport = new StoreTransport();
     await using client = await filled(16, transport);
     expect(await keysOf(client)).toHaveLength(16);
     expect(requestNames(transport)).toEqual(["Range"]);
   });
 
-  it("reads by stream behind its first page where the server streams", async () => {
+  it("uses RangeStream after the first page if the server supports it", async () => {
     const transport = new StoreTransport();
     await using client = await filled(40, transport);
     await keysOf(client);
     expect(requestNames(transport)).toEqual(["Range", "RangeStream"]);
   });
 
-  it("gives no more keys at a time than a page has, however many a server streams in one part", async () => {
+  it("yields at most pageSize keys at a time, even if the server streams larger chunks", async () => {
     const transport = new StoreTransport();
     transport.partKeys = 30;
     await using client = await filled(60, transport);
@@ -160,7 +160,7 @@ describe("a scan", () => {
     expect(sizes).toEqual([8, 8, 8, 8, 6, 8, 8, 6]);
   });
 
-  it("goes on behind the last key when a stream breaks, ends early or falls silent", async () => {
+  it("resumes after the last key if a stream breaks, ends early or stalls", async () => {
     for (const fate of [{ breakAfter: 2 }, { endAfter: 2 }, { hangAfter: 2 }]) {
       const transport = new StoreTransport({ first: [fate] });
       await using client = await filled(40, transport);
@@ -172,7 +172,7 @@ describe("a scan", () => {
     }
   });
 
-  it("goes on by pages alone when a stream was too slow, as it would be again", async () => {
+  it("falls back to pagination after a stream times out", async () => {
     const transport = new StoreTransport({ always: { hangAfter: 1 } });
     transport.partKeys = 5;
     await using client = await filled(40, transport);
@@ -180,7 +180,7 @@ describe("a scan", () => {
     expect(requestNames(transport).filter((request) => request === "RangeStream")).toHaveLength(1);
   });
 
-  it("asks for fewer keys where values are large, and for more where they are small", async () => {
+  it("requests smaller pages for large values and larger pages for small values", async () => {
     const small = new StoreTransport({ always: "unimplemented" });
     await using tiny = await filled(700, small);
     await keysOf(tiny);
@@ -196,7 +196,7 @@ describe("a scan", () => {
     expect(large.requests.filter((each) => each.name === "Range").map((each) => each.limit)).toEqual([16, 2, 2, 2, 2]);
   });
 
-  it("ends in Aborted when its signal does, in the middle of a stream that is silent", async () => {
+  it("fails with Aborted if its signal is aborted while the stream is stalled", async () => {
     const transport = new StoreTransport({ always: { hangAfter: 1 } });
     await using client = await filled(40, transport);
     const controller = new AbortController();
@@ -211,7 +211,7 @@ describe("a scan", () => {
     expect(seen).toEqual(names(19));
   });
 
-  it("closes its stream when the reader leaves", async () => {
+  it("closes its stream when the consumer stops early", async () => {
     const transport = new StoreTransport();
     await using client = await filled(60, transport);
     let count = 0;
@@ -220,14 +220,14 @@ describe("a scan", () => {
     expect(requestNames(transport)).toEqual(["Range", "RangeStream"]);
   });
 
-  it("tells the revision of a range without keys", async () => {
+  it("reports the revision of an empty range", async () => {
     await using client = await filled(1, new StoreTransport());
     const pages: unknown[] = [];
     for await (const page of client.scan({ prefix: "none/" }).pages()) pages.push(page);
     expect(pages).toEqual([{ revision: 2n, kvs: [] }]);
   });
 
-  it("may be read again, and is a new one then", async () => {
+  it("starts a new scan each time it is iterated", async () => {
     await using client = await filled(3, new StoreTransport());
     const scan = client.scan({ prefix: "k/" }, { keysOnly: true });
     const read = async (): Promise<number> => {

@@ -1,4 +1,4 @@
-/** Passwords, tokens and private keys are in nothing that a client gives, however deep it is printed. */
+/** No object that the SDK returns exposes a password, token or private key, however deeply it is inspected. */
 import { inspect } from "node:util";
 import { expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -6,7 +6,7 @@ import { lock } from "../../src/client/concurrency/index.js";
 import { type ClientOptions, createClient, isEtcdError } from "../../src/client/index.js";
 import { onTargets, withServer } from "./on-targets.js";
 
-/** Every text and all bytes in the properties of an object and of what it holds: more than test runners and `console.dir` look at. */
+/** Yields every string and byte array reachable through an object's properties, which is more than test runners and `console.dir` print. */
 function* textsIn(value: unknown, seen = new Set<unknown>()): Generator<string> {
   if (typeof value === "string") yield value;
   if (Object(value) !== value || seen.has(value)) return;
@@ -27,7 +27,7 @@ function expectNowhere(secret: string, things: Readonly<Record<string, unknown>>
   }
 }
 
-it("has no password and no private key in a client", async () => {
+it("does not expose a password, token or private key through a client", async () => {
   const logins: Readonly<Record<string, Partial<ClientOptions>>> = {
     password: { auth: { username: "root", password: "s3cret" } },
     token: { auth: { token: "s3cret" } },
@@ -45,19 +45,22 @@ onTargets("secrets", (target) => {
     endpoints = server.endpoint;
   });
 
-  it.each(["grpc", "grpc-js"] as const)("are in nothing that has a stream or a call, over %s", async (transport) => {
-    const over = transport === "grpc" ? {} : { transport };
-    await using client = createClient({ endpoints, auth: { token: "s3cret-token" }, ...over });
-    await client.put("a", "1");
-    const watch = client.watch("a");
-    await watch.started;
-    await using lease = await client.leases.grant(60);
-    await lease.refresh();
-    await using held = await lock(client, "secrets");
-    await using cache = await createCache(client, { prefix: "a" });
-    await cache.get("a");
-    const error: unknown = await client.put("", "").catch((failure: unknown) => failure);
-    expect(isEtcdError(error)).toBe(true);
-    expectNowhere("s3cret-token", { client, watch, lease, held, cache, error, raw: client.raw });
-  });
+  it.each(["grpc", "grpc-js"] as const)(
+    "are not exposed by objects that hold a stream or a call, with transport %s",
+    async (transport) => {
+      const over = transport === "grpc" ? {} : { transport };
+      await using client = createClient({ endpoints, auth: { token: "s3cret-token" }, ...over });
+      await client.put("a", "1");
+      const watch = client.watch("a");
+      await watch.started;
+      await using lease = await client.leases.grant(60);
+      await lease.refresh();
+      await using held = await lock(client, "secrets");
+      await using cache = await createCache(client, { prefix: "a" });
+      await cache.get("a");
+      const error: unknown = await client.put("", "").catch((failure: unknown) => failure);
+      expect(isEtcdError(error)).toBe(true);
+      expectNowhere("s3cret-token", { client, watch, lease, held, cache, error, raw: client.raw });
+    },
+  );
 });

@@ -1,4 +1,4 @@
-/** Passwords, tokens that run out, and TLS. */
+/** Password login, token refresh and TLS against real servers. */
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, type LogEntry } from "../../src/client/index.js";
@@ -10,7 +10,7 @@ const root = { username: "root", password: "secret" };
 
 const guest = { username: "guest", password: (): Promise<string> => Promise.resolve("guest") };
 
-/** How many Authenticate calls the server has received. */
+/** Returns the number of Authenticate calls that the server has received. */
 async function loginCount(server: RealEtcd): Promise<number> {
   const text = await (await fetch(`${server.endpoint}/metrics`)).text();
   const pattern = /^grpc_server_started_total\{.*grpc_method="Authenticate".*\} (\d+)/m;
@@ -32,14 +32,14 @@ onTargets("authentication", (target) => {
   });
   afterAll(() => admin.close());
 
-  it("logs in once for all calls that wait", async () => {
+  it("logs in once for concurrent calls", async () => {
     await using client = createClient({ endpoints: server.endpoint, auth: root });
     const before = await loginCount(server);
     await Promise.all(Array.from({ length: 50 }, (_, index) => client.put(`login/${index}`, "1")));
     expect(await loginCount(server)).toBe(before + 1);
   });
 
-  it("says that a password is wrong without trying again", async () => {
+  it("reports a wrong password without retrying", async () => {
     await using client = createClient({ endpoints: server.endpoint, auth: { username: "root", password: "wrong" } });
     const before = await loginCount(server);
     await expect(client.get("x")).rejects.toMatchObject({
@@ -50,7 +50,7 @@ onTargets("authentication", (target) => {
     expect(await loginCount(server)).toBe(before + 1);
   });
 
-  it("says that a permission is missing, for calls and for watches", async () => {
+  it("reports a missing permission for calls and watches", async () => {
     await using client = createClient({ endpoints: server.endpoint, auth: guest });
     await expect(client.put("x", "1")).rejects.toMatchObject({
       code: "PermissionDenied",
@@ -72,7 +72,7 @@ onTargets("authentication", (target) => {
     }
   });
 
-  it("says that a server wants a user", async () => {
+  it("reports that the server requires a user", async () => {
     await using client = createClient({ endpoints: server.endpoint });
     await expect(client.get("x")).rejects.toMatchObject({
       code: "UserEmpty",
@@ -80,7 +80,7 @@ onTargets("authentication", (target) => {
     });
   });
 
-  it("asks for a token again when the one it was given is refused", async () => {
+  it("calls the token provider again if its token is rejected", async () => {
     const tokens = ["nonsense.1"];
     const token = async (): Promise<string> =>
       tokens.shift() ?? (await admin.raw.auth.authenticate({ name: "root", password: "secret" })).token;
@@ -94,7 +94,7 @@ onTargets("TLS", (target) => {
   let server: RealEtcd;
   withServer(target, (started) => ({ server } = started), { tls: "self-signed" });
 
-  it("trusts the roots it is given, as a file, as text or as bytes", async () => {
+  it("accepts CA certificates as a file, a string or bytes", async () => {
     const file = server.certificateFile;
     const text = readFileSync(file, "utf8");
     for (const ca of [{ file }, text, new TextEncoder().encode(text)]) {
@@ -103,7 +103,7 @@ onTargets("TLS", (target) => {
     }
   });
 
-  it("refuses a certificate that nobody vouches for, or that is for another name", async () => {
+  it("rejects a certificate that is untrusted or issued for another name", async () => {
     await using strict = createClient({ endpoints: server.endpoint });
     await expect(strict.get("x", { timeoutMs: hourMs })).rejects.toMatchObject({ code: "ConnectFailed" });
     const tls = { ca: { file: server.certificateFile }, serverName: "other.example" };
@@ -111,7 +111,7 @@ onTargets("TLS", (target) => {
     await expect(named.get("x", { timeoutMs: hourMs })).rejects.toThrow("ERR_TLS_CERT_ALTNAME_INVALID");
   });
 
-  it("connects without verification if told to, and says so", async () => {
+  it("skips verification with insecureSkipVerify and logs a warning", async () => {
     const entries: LogEntry[] = [];
     const log = (entry: LogEntry): void => void entries.push(entry);
     await using client = createClient({ endpoints: server.endpoint, tls: { insecureSkipVerify: true }, log });

@@ -11,7 +11,7 @@ class Store implements Connection {
   puts = 0;
   /** etcd 3.4 checks tokens for KV calls only. */
   checks = /./;
-  /** Reads with a foreign token, which etcd may never respond to. */
+  /** Number of reads with another store's token. etcd may never respond to such a read. */
   foreignReads = 0;
   private readonly tokens = new Set<string>();
 
@@ -57,7 +57,7 @@ describe("a call to separate stores with authentication", () => {
   afterEach(() => void vi.restoreAllMocks());
 
   // The client's own logins make the indexes equal for some of these offsets.
-  it.for([-2n, -1n, 0n, 1n, 2n])("is refused when their Raft indexes differ by %d at first", async (offset) => {
+  it.for([-2n, -1n, 0n, 1n, 2n])("is rejected if their Raft indexes initially differ by %d", async (offset) => {
     for (const firstEndpoint of [0, 1]) {
       vi.spyOn(Math, "random").mockReturnValue(firstEndpoint / 1000);
       for (const checks of [/./, /Put|Range/]) {
@@ -74,7 +74,7 @@ describe("a call to separate stores with authentication", () => {
     }
   });
 
-  it("is refused when the client has logged in before", async () => {
+  it("is rejected if the client has already logged in", async () => {
     for (const endpoint of ["http://a:1", "http://b:1"]) {
       const stores = { a: new Store(), b: new Store() };
       await using client = clientOf(stores);
@@ -83,7 +83,7 @@ describe("a call to separate stores with authentication", () => {
     }
   });
 
-  it("is sent when both endpoints are one store", async () => {
+  it("is sent if both endpoints lead to the same store", async () => {
     const store = new Store();
     await using client = clientOf({ a: store, b: store });
     await client.put("key", "value");

@@ -1,4 +1,4 @@
-/** Snapshots: saved as a whole, or not at all. */
+/** Snapshot downloads: a snapshot is saved completely or not at all. */
 import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -48,7 +48,7 @@ onTargets("snapshot", (target) => {
     expect(steps[0]?.remainingBytes).toBeGreaterThan(0);
   });
 
-  it("is whole as a web stream and in a loop, too", async () => {
+  it("is also available in full as a web stream and as an async iterable", async () => {
     const streamed: Uint8Array[] = [];
     for await (const part of client.maintenance.snapshot().stream()) streamed.push(part);
     const looped: Uint8Array[] = [];
@@ -59,7 +59,7 @@ onTargets("snapshot", (target) => {
     }
   });
 
-  it("ends the call when the reader of a stream or of a loop has had enough", async () => {
+  it("cancels the call when the consumer of a stream or an iterator stops early", async () => {
     const reader = client.maintenance.snapshot().stream().getReader();
     expect((await reader.read()).done).toBe(false);
     await reader.cancel();
@@ -70,7 +70,7 @@ onTargets("snapshot", (target) => {
     expect(await client.get("snapshot/none")).toBeUndefined();
   });
 
-  it("leaves the old file and nothing else when the connection breaks, and says how far it came", async () => {
+  it("leaves only the old file if the connection breaks, and reports the bytes received", async () => {
     await using proxy = await startTcpProxy(server.endpoint);
     await using through = createClient({ endpoints: proxy.endpoint });
     const path = join(folder, "db");
@@ -95,7 +95,7 @@ onTargets("snapshot", (target) => {
     expect(statSync(path).size).toBe(saved.sizeBytes);
   });
 
-  it("is given up by its signal, and leaves no file", async () => {
+  it("is aborted by its signal and leaves no file", async () => {
     const giveUp = new AbortController();
     const download = client.maintenance.snapshot({
       signal: giveUp.signal,
@@ -105,7 +105,7 @@ onTargets("snapshot", (target) => {
     expect(readdirSync(folder)).toEqual([]);
   });
 
-  it("fails like any call when it cannot begin", async () => {
+  it("fails like any other call if it cannot start", async () => {
     await using nobody = createClient({ endpoints: "127.0.0.1:1", connectTimeoutMs: 200 });
     const attempt = nobody.maintenance.snapshot({ timeoutMs: 300 }).save(join(folder, "db"));
     await expect(attempt).rejects.toMatchObject({ name: "EtcdError", outcome: "not-applied" });

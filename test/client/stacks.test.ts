@@ -1,4 +1,4 @@
-/** The stack of an error names the line of the program that made the call, whatever failed, and wherever the error was made. */
+/** An error's stack trace includes the application code that made the call, wherever the error was created. */
 import { beforeEach, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { campaign, lock, semaphore, stm, tryLock, withLock } from "../../src/client/concurrency/index.js";
@@ -8,7 +8,7 @@ import { onTargets, withServer } from "./on-targets.js";
 
 type Call = (client: EtcdClient, options?: CallOptions) => Promise<unknown>;
 
-/** Each way into the client. The stack has the functions' names. */
+/** One caller for each entry point of the SDK. Each function's name must appear in the stack trace. */
 const calls: Readonly<Record<string, Call>> = {
   callerOfGet: async (client, options) => await client.get("a", options),
   callerOfList: async (client, options) => await client.list({ prefix: "a" }, options),
@@ -39,7 +39,7 @@ const calls: Readonly<Record<string, Call>> = {
   },
 };
 
-/** What the server itself refuses. */
+/** Calls that the server rejects. */
 const refusals: Readonly<Record<string, Call>> = {
   callerOfPut: async (client) => await client.put("", "1"),
   callerOfList: async (client) => await client.list({ prefix: "a" }, { revision: 1n << 40n }),
@@ -50,7 +50,7 @@ const refusals: Readonly<Record<string, Call>> = {
   callerOfStm: async (client) => await stm(client, async (store) => store.put("", "1")),
 };
 
-/** The names of those whose error does not lead to them. */
+/** Returns the names of the callers that are missing from the stack trace of their error. */
 async function lost(tried: typeof calls, client: EtcdClient, options?: () => CallOptions): Promise<string[]> {
   const missing: string[] = [];
   for (const [name, call] of Object.entries(tried)) {
@@ -68,7 +68,7 @@ onTargets("stacks", (target) => {
   let client: EtcdClient;
   withServer(target, (started) => ({ client } = started));
   beforeEach(() => {
-    // Vitest keeps more lines than a program does.
+    // Vitest raises the stack trace limit above Node's default.
     const { stackTraceLimit } = Error;
     Error.stackTraceLimit = 10;
     return () => {
@@ -76,19 +76,19 @@ onTargets("stacks", (target) => {
     };
   });
 
-  it("lead to the caller when the server refuses", async () => {
+  it("include the caller when the server rejects the call", async () => {
     expect(await lost(refusals, client)).toEqual([]);
     expect(Error.stackTraceLimit).toBe(10);
   });
 
-  it("lead to the caller of a wait that ran out of time", async () => {
+  it("include the caller of a wait that timed out", async () => {
     await using _ = await lock(client, "taken");
     const { callerOfLock, callerOfSemaphore, callerOfCampaign, callerOfWithLock } = calls;
     const waits = { callerOfLock, callerOfSemaphore, callerOfCampaign, callerOfWithLock } as typeof calls;
     expect(await lost(waits, client, () => ({ timeoutMs: 50 }))).toEqual([]);
   });
 
-  it("lead to the caller of a write under a lease that is lost", async () => {
+  it("include the caller of a write with a lost lease", async () => {
     const lease = await client.leases.grant(10);
     await lease.revoke();
     const puts = { callerOfPut: async () => await client.put("a", "1", { lease }) };
@@ -96,7 +96,7 @@ onTargets("stacks", (target) => {
   });
 });
 
-it("lead to the caller when no server can be reached, and when the caller gives up", async () => {
+it("includes the caller in the stack if no server is reachable or the call is aborted", async () => {
   const client = createClient({ endpoints: `127.0.0.1:${await freePort()}` });
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 10;

@@ -4,13 +4,13 @@ import { type RealEtcd, type RealEtcdOptions, realEtcdDirectory, startRealEtcd }
 import { underTest } from "../support/settings.js";
 
 export interface TargetOptions extends RealEtcdOptions {
-  /** For tests that kill or restart the server: it gets a process of its own. */
+  /** Runs the server in its own process, for tests that kill or restart it. */
   readonly mortal?: true;
 }
 
 export interface SdkTarget {
   readonly name: "litecd" | "etcd";
-  /** For clusters whose members are killed and cut off. */
+  /** The server program, for tests that build a cluster and kill or partition its members. */
   readonly program: Program;
   start(options?: TargetOptions): Promise<RealEtcd>;
 }

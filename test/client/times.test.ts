@@ -1,10 +1,10 @@
-/** Times of revisions: reads as of a time, and when and by whom keys were changed. etcd keeps none, and says so. */
+/** Revision timestamps: point-in-time reads, and when and by whom keys were changed. Against etcd, these calls fail with Unsupported. */
 import { beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, op } from "../../src/client/index.js";
 import { timeBetweenWrites } from "../support/instants.js";
 import { onTargets, withServer } from "./on-targets.js";
 
-onTargets("times of revisions", (target) => {
+onTargets("revision timestamps", (target) => {
   const areKept = target.name !== "etcd";
   let client: EtcdClient;
   let endpoint: string;
@@ -19,7 +19,7 @@ onTargets("times of revisions", (target) => {
     await client.put("shop/size", "9");
   });
 
-  it.runIf(areKept)("lead back to what the keys were then", async () => {
+  it.runIf(areKept)("allow reading keys as of a point in time", async () => {
     const shop = client.namespace("shop/");
     expect((await client.get("shop/colour", { at: between }))?.value).toBe("blue");
     expect((await shop.list({ all: true }, { at: between })).kvs.map(({ key, value }) => [key, value])).toEqual([
@@ -33,7 +33,7 @@ onTargets("times of revisions", (target) => {
     expect(revision).toBe((await client.get("shop/colour", { at: between }))?.modRevision);
   });
 
-  it.runIf(areKept)("are told with the history of a key, and the user with them", async () => {
+  it.runIf(areKept)("are returned by history() and moments()", async () => {
     const times: (Date | undefined)[] = [];
     for await (const change of client.namespace("shop/").history("colour")) {
       if (change.type !== "compacted") times.push(change.time);
@@ -61,18 +61,18 @@ onTargets("times of revisions", (target) => {
     expect(warnings).toEqual([expect.stringMatching(`^revision ${revision} is included, but may be later than`)]);
   });
 
-  it.runIf(areKept)("before the first one are unknown, and the error says which is the first", async () => {
+  it.runIf(areKept)("fail for a time before the first timestamp, and report the earliest available one", async () => {
     const asked = client.get("shop/colour", { at: new Date(0) });
     await expect(asked).rejects.toMatchObject({ code: "TimeUnknown", outcome: "not-applied" });
     await expect(asked).rejects.toThrow(
-      /^the store as of 1970-01-01T00:00:00.000Z is not known: the first time that is/,
+      /^cannot determine the revision at 1970-01-01T00:00:00.000Z: the earliest available timestamp is/,
     );
     const earliest = await asked.catch((error: { earliest: Date }) => error.earliest);
     expect(earliest).toBeInstanceOf(Date);
     expect((earliest as Date).getTime()).toBeLessThanOrEqual(between.getTime());
   });
 
-  it.runIf(areKept)("name the lease that has deleted a key", async () => {
+  it.runIf(areKept)("identify the expired lease that deleted a key", async () => {
     const lease = await client.leases.grant(1, { keepAlive: false });
     await client.put("shop/offer", "half", { lease });
     await expect.poll(() => client.get("shop/offer"), { timeout: 20_000 }).toBeUndefined();
@@ -81,10 +81,10 @@ onTargets("times of revisions", (target) => {
     expect(last.at(-1)).toMatchObject({ type: "delete", expired: lease.id });
   });
 
-  it.skipIf(areKept)("are made up by nobody where the server keeps none", async () => {
+  it.skipIf(areKept)("are unsupported, and absent from history, if the server does not record them", async () => {
     const refused = {
       code: "Unsupported",
-      message: expect.stringMatching(/does not keep the times of its revisions/) as string,
+      message: expect.stringMatching(/does not record revision timestamps/) as string,
     };
     await expect(client.get("shop/colour", { at: between })).rejects.toMatchObject(refused);
     await expect(client.revisionAt(between)).rejects.toMatchObject(refused);
@@ -95,10 +95,10 @@ onTargets("times of revisions", (target) => {
     for (const change of changes) expect(change).not.toHaveProperty("time");
   });
 
-  it("are valid dates, and stand for a revision", async () => {
+  it("must be valid dates, and cannot be combined with a revision or used in a transaction", async () => {
     await using own = createClient({ endpoints: endpoint });
-    await expect(own.get("k", { at: new Date("never") })).rejects.toThrow("a time is a valid Date");
-    await expect(own.get("k", { at: between, revision: 3n })).rejects.toThrow("at and revision exclude each other");
+    await expect(own.get("k", { at: new Date("never") })).rejects.toThrow("time must be a valid Date");
+    await expect(own.get("k", { at: between, revision: 3n })).rejects.toThrow("at and revision are mutually exclusive");
     expect(() => op.get("k", { at: between } as object)).toThrow("pass revision: await client.revisionAt(time)");
   });
 });

@@ -1,4 +1,4 @@
-/** TLS of the client: the text for each failure, and certificates that change while it runs. */
+/** Client TLS: the error message for each kind of failure, and certificate reloading. */
 import { rename, writeFile } from "node:fs/promises";
 import { createServer, Socket } from "node:net";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ afterAll(() => {
   stranger.remove();
 });
 
-/** The error of a get, which must not wait for its deadline: a retry cannot fix these failures. */
+/** Returns the error of a get. The get must fail before its deadline, since a retry cannot fix these failures. */
 async function failure(endpoint: string, tls: TlsOptions | undefined): Promise<Error> {
   await using client = createClient({
     endpoints: endpoint,
@@ -43,7 +43,7 @@ async function failure(endpoint: string, tls: TlsOptions | undefined): Promise<E
 describe("a failed handshake names the certificate, the reason and the option", () => {
   it.each([
     [
-      "has run out",
+      "has expired",
       { from: -48, until: -24 },
       /server's certificate \(CN=the server, issued by CN=house CA, .*has expired/,
     ],
@@ -54,7 +54,7 @@ describe("a failed handshake names the certificate, the reason and the option", 
     expect((await failure(stub.endpoint, { ca: authority.ca })).message).toMatch(text);
   });
 
-  it("when nobody we trust issued it", async () => {
+  it("when its issuer is not trusted", async () => {
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
     const { message } = await failure(stub.endpoint, { ca: { file: stranger.caFile } });
     expect(message).toContain("(CN=the server, issued by CN=house CA");
@@ -69,7 +69,7 @@ describe("a failed handshake names the certificate, the reason and the option", 
     expect(message).toContain("tls.serverName");
   });
 
-  it("when the server looks at the client's certificate after the handshake, and hangs up", async () => {
+  it("when the server checks the client certificate after the handshake and closes the connection", async () => {
     const { cert, key } = await stranger.issue();
     const demands = {
       cert: server.cert,
@@ -82,13 +82,13 @@ describe("a failed handshake names the certificate, the reason and the option", 
     await using client = createClient({ endpoints: stub.endpoint, tls: { ca: authority.ca, cert, key } });
     await expect(client.get("x", { timeoutMs: waitedOutMs })).rejects.toMatchObject({
       code: "ConnectFailed",
-      message: expect.stringContaining("it may not accept the client certificate tls.cert"),
+      message: expect.stringContaining("it may reject the client certificate tls.cert"),
     });
     await using bare = createClient({ endpoints: stub.endpoint, tls: { ca: authority.ca } });
     await expect(bare.get("x")).rejects.toThrow("the server wants a client certificate: set tls.cert and tls.key");
   });
 
-  it("when the server speaks plain text", async () => {
+  it("when the server uses plaintext", async () => {
     await using stub = await startGrpcStub();
     const { message } = await failure(stub.endpoint.replace("http:", "https:"), { ca: authority.ca });
     expect(message).toContain("does not speak TLS: use http://");
@@ -103,21 +103,21 @@ describe("a failed handshake names the certificate, the reason and the option", 
       .open(socket);
     // The connection breaks while the files are read.
     socket.destroy(Object.assign(new Error("read ECONNRESET"), { code: "ECONNRESET" }));
-    await expect(opening).rejects.toThrow("the server hung up during the handshake");
+    await expect(opening).rejects.toThrow("the server closed the connection during the handshake");
   });
 
-  it("when the server speaks TLS and the client does not", async () => {
+  it("when the server uses TLS and the client does not", async () => {
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
     const { message } = await failure(stub.endpoint.replace("https:", "http:"), undefined);
     expect(message).toContain("the server speaks TLS: use https://");
   });
 });
 
-describe("options that cannot work are told before anything is sent", () => {
+describe("invalid TLS options are reported before connecting", () => {
   /** No connection is made, so no server is needed. */
   const nowhere = "https://127.0.0.1:1";
 
-  it("a key of another certificate", async () => {
+  it("a key that does not match the certificate", async () => {
     const other = await authority.issue();
     const tls = { ca: authority.ca, cert: { file: server.certFile }, key: { file: other.keyFile } };
     const { message } = await failure(nowhere, tls);
@@ -126,7 +126,7 @@ describe("options that cannot work are told before anything is sent", () => {
     );
   });
 
-  it("a file that is not there", async () => {
+  it("a missing file", async () => {
     const { message } = await failure(nowhere, { ca: { file: join(authority.directory, "gone.pem") } });
     expect(message).toMatch(/tls\.ca \(.*gone\.pem\) cannot be read: ENOENT/);
   });
@@ -137,14 +137,14 @@ describe("options that cannot work are told before anything is sent", () => {
 
   it.each([
     ["empty", "", /holds no certificate/],
-    ["no PEM", "certificate", /holds no certificate/],
-    ["cut off", "-----BEGIN CERTIFICATE-----\nMIIB", /holds no certificate/],
+    ["not PEM", "certificate", /holds no certificate/],
+    ["truncated", "-----BEGIN CERTIFICATE-----\nMIIB", /holds no certificate/],
     ["broken", "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n", /certificate 1 cannot be read/],
-  ])("roots that are %s do not mean the system's", async (_, ca, text) => {
+  ])("a CA bundle that is %s does not fall back to the system roots", async (_, ca, text) => {
     expect((await failure(nowhere, { ca })).message).toMatch(text);
   });
 
-  it("a key is never shown", async () => {
+  it("a private key never appears in the error", async () => {
     const key = server.key.replace("MIG", "!!!");
     const error = await failure(nowhere, { cert: server.cert, key });
     expect(error.message).toContain("tls.key holds no private key");
@@ -156,7 +156,7 @@ describe("options that cannot work are told before anything is sent", () => {
   });
 });
 
-/** A connection that the test breaks again and again, to see which certificate the next one shows. */
+/** Creates a connection that the test can break repeatedly, to check which client certificate the next handshake presents. */
 async function rotating(reloadIntervalMs: number) {
   const [certFile, keyFile] = ["rotating.crt", "rotating.key"].map((name) => join(authority.directory, name)) as [
     string,
@@ -172,7 +172,7 @@ async function rotating(reloadIntervalMs: number) {
   const tls = { ca: authority.ca, cert: { file: certFile }, key: { file: keyFile }, reloadIntervalMs };
   const settings = settingsOf({ endpoints: stub.endpoint, tls, log: (entry) => void entries.push(entry) });
   const connection = grpcTransport.connect(stub.endpoint, settings);
-  /** Breaks the connection; resolves with the serial number of the certificate that the next one shows. */
+  /** Breaks the connection and returns the serial number of the certificate that the next one presents. */
   const reconnect = async (): Promise<string | undefined> => {
     stub.cut();
     await expect.poll(() => stub.connectionCount + Number(connection.isReady())).toBe(0);
@@ -200,14 +200,14 @@ async function rotating(reloadIntervalMs: number) {
   };
 }
 
-/** Replaces the file in one step, as cert-manager and certbot do. */
+/** Replaces the file atomically, as cert-manager and certbot do. */
 async function put(file: string, text: string): Promise<void> {
   await writeFile(`${file}.new`, text);
   await rename(`${file}.new`, file);
 }
 
-describe("certificates that change", () => {
-  it("are used by the next connection, and not before certificate and key fit", async () => {
+describe("rotated certificates", () => {
+  it("are used by the next connection, but only once the certificate and key match", async () => {
     await using world = await rotating(0);
     const { first, second, entries } = world;
     expect(await world.reconnect()).toBe(first.serial);
@@ -225,7 +225,7 @@ describe("certificates that change", () => {
     expect(await world.reconnect()).toBe(second.serial);
   });
 
-  it("are not looked for within reloadIntervalMs", async () => {
+  it("are not reloaded before reloadIntervalMs has passed", async () => {
     await using world = await rotating(3_600_000);
     expect(await world.reconnect()).toBe(world.first.serial);
     await put(world.certFile, world.second.cert);
@@ -238,27 +238,27 @@ describe("certificates that change", () => {
 describe("insecureSkipVerify", () => {
   afterEach(() => void vi.restoreAllMocks());
 
-  it("warns once, of the process if there is no log", async () => {
+  it("emits one process warning if no logger is configured", async () => {
     const warning = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     const { cert, key } = await stranger.issue({ names: [] });
     await using stub = await startGrpcStub({ tls: { cert, key } });
     await using client = createClient({ endpoints: stub.endpoint, tls: { insecureSkipVerify: true } });
     await client.raw.kv.range({ key: new Uint8Array([1]) });
-    // Streams have a connection of their own.
+    // Streams use a separate connection.
     await using _ = client.watch("x", { from: 1 });
     await expect.poll(() => stub.connectionCount).toBe(2);
     expect(warning.mock.calls.map(([message]) => message)).toEqual([expect.stringContaining("is not verified")]);
   });
 });
 
-it("a server that hangs up in the middle of the handshake may come back", async () => {
+it("treats a connection that the server closes during the handshake as retryable", async () => {
   const hangUp = createServer((socket) => void socket.once("data", () => socket.destroy()));
   await new Promise<void>((resolve) => hangUp.listen(0, "127.0.0.1", resolve));
   const address = hangUp.address();
-  if (address === null || typeof address === "string") throw new Error("no port was given");
+  if (address === null || typeof address === "string") throw new Error("the server is not bound to a TCP port");
   await using client = createClient({ endpoints: `https://127.0.0.1:${address.port}`, tls: { ca: authority.ca } });
   const error = await client.get("x", { timeoutMs: waitedOutMs }).catch((cause: unknown) => cause);
   expect(error).toMatchObject({ code: "ConnectFailed", retryable: true });
-  expect(String(error)).toContain("hung up during the handshake");
+  expect(String(error)).toContain("closed the connection during the handshake");
   await new Promise((resolve) => hangUp.close(resolve));
 });

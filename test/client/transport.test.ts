@@ -1,4 +1,4 @@
-/** Connections over gRPC: when they are made, when they are given up, and what they cost while they are idle. */
+/** Both gRPC transports: connecting, timeouts, flow control, keepalive pings and lazy loading. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -33,7 +33,7 @@ const late = { name: "TransportError", grpcStatus: 4 };
 
 type Open = (endpoint: string, options?: Partial<ClientOptions>, events?: ConnectionEvent[]) => Connection;
 
-/** The caller closes the connections. */
+/** Returns a function that opens connections with `transport`. The caller must close them. */
 function opener(transport: Transport): Open {
   return (endpoint, options = {}, events = []) => {
     const settings = settingsOf({ ...options, endpoints: endpoint });
@@ -46,21 +46,22 @@ describe.each([
   ["grpc-js", opener(grpcJsTransport)],
 ])("%s", (_name, open) => {
   describe("connecting", () => {
-    it("fails after connectTimeoutMs when a peer accepts and then says nothing, and works when it speaks", async () => {
+    it("fails after connectTimeoutMs if the peer accepts but never responds, and succeeds once it responds", async () => {
       await using stub = await startGrpcStub();
       await using proxy = await startTcpProxy(stub.endpoint);
       const events: ConnectionEvent[] = [];
       const connectTimeoutMs = 400;
       const connection = open(proxy.endpoint, { connectTimeoutMs }, events);
       proxy.admit("silent");
-      // Loads gRPC, so that the time below is the connection's. On a busy machine an attempt may fail in that time, too.
+      // Load gRPC first, so that the measurement below covers only connecting. On a busy machine, an attempt may already fail during this
+      // call.
       await expect(connection.ready({ timeoutMs: 1, signal: undefined })).rejects.toMatchObject({ sent: false });
       events.length = 0;
       const startedMs = performance.now();
       await expect(connection.ready({ timeoutMs: connectTimeoutMs, signal: undefined })).rejects.toMatchObject({
         name: "TransportError",
         sent: false,
-        message: `no connection within ${connectTimeoutMs} ms`,
+        message: `connection timed out after ${connectTimeoutMs} ms`,
       });
       expect(performance.now() - startedMs).toBeGreaterThanOrEqual(connectTimeoutMs * 0.8);
       expect(events).toMatchObject([{ type: "failed", endpoint: proxy.endpoint }]);
@@ -71,7 +72,7 @@ describe.each([
       expect(events.map(({ type }) => type)).toEqual(["failed", "connected", "disconnected"]);
     });
 
-    it("says why when nobody listens, in the words of the system", async () => {
+    it("reports the system error if the port is closed", async () => {
       const connection = open("http://127.0.0.1:1");
       const called = connection.ready(patient).then(() => connection.unary(kvMethods.range, range, plainCall));
       const failure: TransportError = await called.then(
@@ -82,21 +83,21 @@ describe.each([
       connection.close();
     });
 
-    it("stops waiting when its caller does", async () => {
+    it("stops waiting when its signal is aborted", async () => {
       const mute = createServer();
       await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
       const address = mute.address();
-      if (address === null || typeof address === "string") throw new Error("no port was given");
+      if (address === null || typeof address === "string") throw new Error("the server is not bound to a TCP port");
       const connection = open(`http://127.0.0.1:${address.port}`);
       const controller = new AbortController();
       const waiting = connection.ready({ timeoutMs: 15_000, signal: controller.signal });
       controller.abort();
-      await expect(waiting).rejects.toMatchObject({ sent: false, message: "given up while connecting" });
+      await expect(waiting).rejects.toMatchObject({ sent: false, message: "aborted while connecting" });
       connection.close();
       mute.close();
     });
 
-    it("goes through a unix socket, whose server is called by the name of its file", async () => {
+    it("works over a unix socket, with the file name as the authority", async () => {
       const directory = mkdtempSync(join(tmpdir(), "litecd-unix-"));
       await using stub = await startGrpcStub({ path: join(directory, "etcd:2379") });
       const connection = open(stub.endpoint);
@@ -107,7 +108,7 @@ describe.each([
       rmSync(directory, { recursive: true });
     });
 
-    it("is over for calls when it is closed", async () => {
+    it("rejects calls after the connection is closed", async () => {
       await using stub = await startGrpcStub();
       const connection = open(stub.endpoint);
       await connection.ready(patient);
@@ -118,7 +119,7 @@ describe.each([
   });
 
   describe("a call", () => {
-    it("carries its metadata and deadline, and may be given up", async () => {
+    it("sends its metadata and deadline, and can be aborted", async () => {
       await using stub = await startGrpcStub({ answer: null });
       const connection = open(stub.endpoint);
       await connection.ready(patient);
@@ -135,7 +136,7 @@ describe.each([
       connection.close();
     });
 
-    it("takes answers above gRPC's limit of 4 MiB, and sends none above requestBytesMax", async () => {
+    it("accepts a response above gRPC's default limit of 4 MiB, and rejects a request above requestBytesMax", async () => {
       const value = Buffer.alloc(5 * 1024 * 1024, "v");
       const kv = { key: new Uint8Array([1]), value };
       const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [kv] })).finish();
@@ -150,21 +151,21 @@ describe.each([
       connection.close();
     });
 
-    it("whose answer is no message fails, and harms nobody else", async () => {
+    it("fails if its response cannot be decoded, without breaking the connection", async () => {
       await using stub = await startGrpcStub({ answer: new Uint8Array([0xff, 0xff, 0xff]) });
       const connection = open(stub.endpoint);
       await connection.ready(patient);
       await expect(connection.unary(kvMethods.range, range, plainCall)).rejects.toMatchObject({
         grpcStatus: 13,
         sent: true,
-        message: "the answer cannot be read",
+        message: "failed to decode the response",
       });
       expect(connection.isReady()).toBe(true);
       connection.close();
     });
   });
 
-  it("decodes few messages of a stream ahead of their reader", async () => {
+  it("decodes at most three messages of a stream ahead of the consumer", async () => {
     await using stub = await startGrpcStub({ streamLength: 50 });
     const connection = open(stub.endpoint);
     await connection.ready(patient);
@@ -178,7 +179,7 @@ describe.each([
     for await (const message of connection.serverStream({ ...streamMethods.rangeStream, decode }, request, plainCall)) {
       expect(message).toBeDefined();
       read += 1;
-      // The answer to this call comes after everything that the stream has sent.
+      // The response to this call arrives after everything that the stream has sent so far.
       await connection.unary(kvMethods.range, range, plainCall);
       expect(decoded - read).toBeLessThanOrEqual(3);
     }
@@ -186,10 +187,10 @@ describe.each([
     connection.close();
   });
 
-  describe("pings", () => {
+  describe("keepalive pings", () => {
     const keepAlive = { timeMs: 150, timeoutMs: 150 };
 
-    it("find out that the network swallows everything, while a call waits", async () => {
+    it("detect a black-holed connection while a call is pending", async () => {
       await using stub = await startGrpcStub({ answer: null });
       await using proxy = await startTcpProxy(stub.endpoint);
       const connection = open(proxy.endpoint, { keepAlive });
@@ -202,7 +203,7 @@ describe.each([
       connection.close();
     });
 
-    it("wait for their answers as long as data comes or goes on a slow line, and no longer", async () => {
+    it("do not time out while data flows over a slow link, but do once it stops", async () => {
       using _ = useStallFreeClock();
       const value = Buffer.alloc(120_000, "v");
       const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
@@ -221,7 +222,7 @@ describe.each([
       connection.close();
     });
 
-    it("are not sent while nothing is under way", async () => {
+    it("are not sent while no call is in flight", async () => {
       await using stub = await startGrpcStub();
       await using proxy = await startTcpProxy(stub.endpoint);
       const connection = open(proxy.endpoint, { keepAlive });
@@ -232,14 +233,14 @@ describe.each([
       await expect
         .poll(() => performance.now() - sinceMs)
         .toBeGreaterThan(4 * (keepAlive.timeMs + keepAlive.timeoutMs) - 500);
-      // A ping without an answer would have broken the connection.
+      // A ping would have timed out and closed the connection.
       expect(connection.isReady()).toBe(true);
       connection.close();
     });
   });
 });
 
-it("gives a patient call time as long as something moves, and no longer", async () => {
+it("extends the default deadline of a call while data is flowing, but not once it stops", async () => {
   using _ = useStallFreeClock();
   const value = Buffer.alloc(120_000, "v");
   const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
@@ -247,12 +248,12 @@ it("gives a patient call time as long as something moves, and no longer", async 
   await using line = await startSlowLine(stub.endpoint, 250_000);
   const connection = opener(grpcTransport)(line.endpoint);
   await connection.ready(patient);
-  // Half a second is too little for either way.
+  // Each transfer takes about half a second, which exceeds this deadline.
   const call: WireCall = { ...plainCall, deadlineMs: 250, isPatient: true };
   const { kvs } = await connection.unary(kvMethods.range, range, call);
   expect(kvs[0]?.value).toHaveLength(value.length);
   await connection.unary(kvMethods.range, kvMethods.range.fromPartial({ key: value }), call);
-  // The server must not end it either.
+  // No deadline is sent, so the server cannot end the call either.
   expect(stub.headers.map((headers) => headers["grpc-timeout"])).toEqual([undefined, undefined]);
   await expect(connection.unary(kvMethods.range, range, { ...call, isPatient: false })).rejects.toMatchObject(late);
   line.die();
@@ -260,7 +261,7 @@ it("gives a patient call time as long as something moves, and no longer", async 
   connection.close();
 });
 
-it("over grpc-js fails after connectTimeoutMs also when it took long to begin", async () => {
+it("fails after connectTimeoutMs with grpc-js even if the attempt was slow to start", async () => {
   await using stub = await startGrpcStub();
   await using proxy = await startTcpProxy(stub.endpoint);
   proxy.admit("silent");
@@ -276,13 +277,13 @@ it("over grpc-js fails after connectTimeoutMs also when it took long to begin", 
     return begin(connects);
   };
   await expect(connection.ready({ timeoutMs: connectTimeoutMs, signal: undefined })).rejects.toMatchObject({
-    message: `no connection within ${connectTimeoutMs} ms`,
+    message: `connection timed out after ${connectTimeoutMs} ms`,
   });
   expect(events).toMatchObject([{ type: "failed" }]);
   connection.close();
 });
 
-it("passes interceptors of grpc-js through, for unary calls and streams", async () => {
+it("applies grpc-js interceptors to unary calls and streams", async () => {
   await using stub = await startGrpcStub();
   const seen: string[] = [];
   const spy: Interceptor = (options, nextCall) => {
@@ -305,7 +306,7 @@ it("passes interceptors of grpc-js through, for unary calls and streams", async 
   connection.close();
 });
 
-it("does not load gRPC with the package, only with the first connection", async () => {
+it("does not load grpc-js when the package is imported", async () => {
   const root = fileURLToPath(new URL("../../src/client/index.ts", import.meta.url));
   const { metafile, outputFiles } = await build({
     entryPoints: [root],
@@ -320,7 +321,7 @@ it("does not load gRPC with the package, only with the first connection", async 
   });
   expect(outputFiles.length).toBeGreaterThan(1);
   const outputs = Object.entries(metafile.outputs);
-  /** All modules that are loaded at once with a file. */
+  /** Returns the file and all modules that it imports statically. */
   const loadedWith = (path: string, seen = new Set<string>()): Set<string> => {
     seen.add(path);
     for (const { path: next, kind } of metafile.outputs[path]?.imports ?? []) {

@@ -1,5 +1,5 @@
-/** Puts with a `ttl`: the key goes by itself, and no lease is left for a key that was not written. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** Puts with a `ttl`: the key expires, and no lease is leaked for a key that was not written. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, op, TransportError, utf8 } from "../../src/client/index.js";
 import { hourMs } from "../support/timing.js";
@@ -13,19 +13,19 @@ onTargets("a ttl", (target) => {
     client = started.client;
   });
 
-  it("ends the key although the client lives on", async () => {
+  it("expires the key even though the client is still running", async () => {
     await client.put("short", "1", { ttl: 1 });
     expect((await client.get("short"))?.value).toBe("1");
     await expect.poll(() => client.get("short"), { timeout: 20_000 }).toBeUndefined();
   });
 
-  it("names the whole time limit of a put that runs out of time", async () => {
+  it("reports the full timeout if the put times out", async () => {
     let nowMs = 0;
     await using own = createClient({ endpoints: [...client.endpoints], clock: { now: () => (nowMs += hourMs) } });
     await expect(own.put("late", "1", { ttl: 60, timeoutMs: 60_000 })).rejects.toThrow("within 60000 ms");
   });
 
-  it("is that of the key's own lease, also if the put is guarded or in a namespace", async () => {
+  it("gives the key its own lease, including for a conditional put in a namespace", async () => {
     const view = client.namespace("in/");
     await view.put("a", "1", { ttl: 60, ifAbsent: true, timeoutMs: 10_000 });
     const lease = (await client.get("in/a"))?.lease ?? 0n;
@@ -35,7 +35,7 @@ onTargets("a ttl", (target) => {
     expect((await client.get("in/a"))?.lease).toBeUndefined();
   });
 
-  it("leaves no lease where a guard keeps the key from being written", async () => {
+  it("leaks no lease if the condition of the put fails", async () => {
     await client.put("taken", "1");
     const before = await client.leases.list();
     await expect(client.put("taken", "2", { ttl: 60, ifAbsent: true })).rejects.toMatchObject({ code: "Conflict" });
@@ -46,7 +46,7 @@ onTargets("a ttl", (target) => {
     return (await client.get(key))?.lease ?? 0n;
   }
 
-  it("alternates between two leases when a key is refreshed by puts, guarded puts or transactions", async () => {
+  it("alternates between two leases when a key is refreshed by puts, conditional puts or transactions", async () => {
     const before = (await client.leases.list()).length;
     for (let round = 0; round < 4; round++) {
       const { header } = await client.put("again/a", "1", { ttl: 600 });
@@ -90,7 +90,7 @@ onTargets("a ttl", (target) => {
     expect(await leaseOf("foreign")).toBe(shared);
   });
 
-  it("keeps a key that another client binds to a lease just after it was found empty", async () => {
+  it("keeps a key that another client attaches to a spare lease just after that lease was found empty", async () => {
     await client.put("raced/a", "1", { ttl: 600 });
     const spare = await leaseOf("raced/a");
     await client.put("raced/a", "2", { ttl: 600 });
@@ -99,7 +99,7 @@ onTargets("a ttl", (target) => {
     expect(await leaseOf("raced/other")).toBe(spare);
   });
 
-  it("works in a transaction, where the branch that does not run leaves no lease", async () => {
+  it("works in a transaction, and leaks no lease for the branch that does not run", async () => {
     const before = new Set(await client.leases.list());
     await client.txn({
       then: [
@@ -118,7 +118,7 @@ onTargets("a ttl", (target) => {
   });
 });
 
-/** An answer that never comes: nobody knows what became of the request. */
+/** A lost response: the outcome of the request is unknown. */
 const lost = () => new TransportError("Connection dropped", { grpcStatus: 14, sent: true });
 
 describe("a put with a ttl", () => {
@@ -130,24 +130,26 @@ describe("a put with a ttl", () => {
   });
   afterEach(() => client.close());
 
-  it("was surely not applied if its lease could not be granted", async () => {
+  it("is reported as not applied if its lease could not be granted", async () => {
     cluster.member("one:1").failures.push(lost());
     const put = client.put("a", "1", { ttl: 60, retry: "none" });
     await expect(put).rejects.toMatchObject({ code: "ConnectionLost", outcome: "not-applied" });
     expect(cluster.member("one:1").asked).toEqual(["LeaseGrant"]);
   });
 
-  it("keeps its lease if the outcome is unknown, and knows it again after a lost answer", async () => {
+  it("recognizes its lease after a lost grant response, and keeps it if the put's outcome is unknown", async () => {
     const exists = new TransportError("etcdserver: lease already exists", { grpcStatus: 9, sent: true });
     cluster.member("one:1").failures.push(lost(), exists, lost());
     await expect(client.put("a", "1", { ttl: 60 })).rejects.toMatchObject({ outcome: "unknown" });
     expect(cluster.member("one:1").asked).toEqual(["LeaseGrant", "LeaseGrant", "Put"]);
   });
 
-  it("is refused before anything is granted if it has a lease too, or no whole number of seconds", async () => {
-    await expect(client.put("a", "1", { ttl: 60, lease: 7n })).rejects.toThrow("ttl and lease exclude each other");
+  it("is rejected before any grant if it also has a lease or the ttl is not a positive integer", async () => {
+    await expect(client.put("a", "1", { ttl: 60, lease: 7n })).rejects.toThrow("ttl and lease are mutually exclusive");
     for (const ttl of [0, -1, 1.5, Number.NaN, "60" as never, null as never]) {
-      await expect(client.put("a", "1", { ttl })).rejects.toThrow(/^ttl is a whole number of seconds, at least 1, /);
+      await expect(client.put("a", "1", { ttl })).rejects.toThrow(
+        /^ttl must be a positive integer number of seconds, not /,
+      );
       await expect(client.txn({ then: [op.put("a", "1", { ttl })] })).rejects.toThrow(TypeError);
     }
     expect(cluster.member("one:1").asked).toEqual([]);

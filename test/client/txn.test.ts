@@ -1,5 +1,5 @@
-/** Transactions and guarded writes: their parts, their limits, and what is known after a lost answer. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** Transactions and conditional writes: compares, operations, limits, and the outcome after a lost response. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { describe, expect, it } from "vitest";
 import { ConflictError, cmp, createClient, type EtcdClient, json, op } from "../../src/client/index.js";
 import type { RealEtcd } from "../support/real-etcd.js";
@@ -34,7 +34,7 @@ onTargets("transactions", (target) => {
     expect(await holds(cmp.absent("c/a"))).toBe(false);
   });
 
-  it("bind a key to another lease, or to none, and leave its value", async () => {
+  it("bind a key to another lease or to none without changing its value", async () => {
     const lease = await client.leases.grant(60, { keepAlive: false });
     await client.put("bind", "kept");
     const bound = await client.bind("bind", lease, { previous: true });
@@ -50,18 +50,19 @@ onTargets("transactions", (target) => {
     await expect(client.bind("bind", "none")).rejects.toMatchObject({ code: "KeyNotFound", outcome: "not-applied" });
   });
 
-  it("show their results through the codec of their view", async () => {
+  it("decode their results with the codec of their view", async () => {
     const view = client.as(json<{ readonly n: number }>());
     await view.put("j", { n: 1 });
     const done = await view.txn({
       then: [op.put("j", JSON.stringify({ n: 2 }), { previous: true }), op.txn({ then: [op.get("j")] })],
     });
-    if (!done.succeeded || !done.results[1].succeeded) throw new Error("there are no guards");
+    if (!done.succeeded || !done.results[1].succeeded)
+      throw new Error("expected transactions without compares to succeed");
     expect(done.results[0].previous?.value.n).toBe(1);
     expect(done.results[1].results[0].kvs[0]?.value.n).toBe(2);
   });
 
-  it("with too many operations are refused whole, with a code", async () => {
+  it("with too many operations or a duplicate key are rejected as a whole", async () => {
     const puts = Array.from({ length: 129 }, (_, index) => op.put(`many/${index}`, ""));
     await expect(client.txn({ then: puts })).rejects.toMatchObject({
       code: "TooManyOps",
@@ -75,7 +76,7 @@ onTargets("transactions", (target) => {
     await expect(twice).rejects.toMatchObject({ code: "DuplicateKey", outcome: "not-applied" });
   });
 
-  it("and puts beyond the client's limit are refused before they are sent", async () => {
+  it("and puts above requestBytesMax are rejected before they are sent", async () => {
     await using small = createClient({ endpoints: server.endpoint, requestBytesMax: 1_000 });
     await small.put("size/fits", "x".repeat(900));
     const before = (await client.get("size/fits"))?.modRevision;
@@ -84,13 +85,13 @@ onTargets("transactions", (target) => {
     const txn = small.txn({ then: [op.put("size/b", "x".repeat(500)), op.put("size/c", "x".repeat(500))] });
     await expect(txn).rejects.toMatchObject(tooLarge);
     expect((await client.put("size/fits", "")).header.revision).toBe((before ?? 0n) + 1n);
-    // The server's own limit has the same code and another text.
+    // Exceeding the server's limit gives the same code with a different message.
     const refused = client.put("size/d", "x".repeat(1_700_000));
     await expect(refused).rejects.toMatchObject({ code: "RequestTooLarge", serverMessage: /too large/ });
   });
 });
 
-/** A client that has lost an answer, and another client of the same store. */
+/** Returns two clients of one fake store, and the transport that can lose a write's response. */
 function doubtful(namespace = "") {
   const transport = new StoreTransport();
   const client = createClient({ endpoints: "store", transport, namespace });
@@ -99,8 +100,8 @@ function doubtful(namespace = "") {
 }
 const idempotent = { retry: "idempotent" } as const;
 
-describe("a guarded write whose answer is lost", () => {
-  it("is unknown, and sent no second time, unless its caller vouches for it", async () => {
+describe("a conditional write whose response is lost", () => {
+  it("has an unknown outcome and is not retried unless it is marked as idempotent", async () => {
     const { transport, client } = doubtful();
     transport.loseNextWrite = () => Promise.resolve();
     await expect(client.put("k", "v", { ifAbsent: true })).rejects.toMatchObject({
@@ -110,7 +111,7 @@ describe("a guarded write whose answer is lost", () => {
     expect(transport.requests.map((request) => request.name)).toEqual(["Txn"]);
   });
 
-  it("has succeeded if the key shows it", async () => {
+  it("succeeds if the key's history shows that it was applied", async () => {
     const { transport, client } = doubtful();
     transport.loseNextWrite = () => Promise.resolve();
     const created = await client.put("k", "mine", { ifAbsent: true, ...idempotent });
@@ -121,7 +122,7 @@ describe("a guarded write whose answer is lost", () => {
     expect(await client.get("k")).toMatchObject({ value: "later", version: 3 });
   });
 
-  it("shows nothing of a namespace when it is settled", async () => {
+  it("does not expose the namespace prefix in the recovered result", async () => {
     const { transport, client } = doubtful("ns/");
     const { header } = await client.put("k", "old");
     transport.loseNextWrite = () => Promise.resolve();
@@ -129,7 +130,7 @@ describe("a guarded write whose answer is lost", () => {
     expect(put.previous).toMatchObject({ key: "k", value: "old" });
   });
 
-  it("has failed if somebody else was faster", async () => {
+  it("fails with Conflict if another client wrote first", async () => {
     const { transport, client, other } = doubtful();
     const { header } = await client.put("k", "old");
     await other.put("k", "theirs");
@@ -138,7 +139,7 @@ describe("a guarded write whose answer is lost", () => {
     await expect(late).rejects.toMatchObject({ code: "Conflict", current: { key: "k", version: 2 } });
   });
 
-  it("is never claimed if it is a delete, which two may want: whoever was faster, the key is gone", async () => {
+  it("has an unknown outcome if it is a delete and the key is gone, since another client may have deleted it", async () => {
     const { transport, client, other } = doubtful();
     const first = await client.put("job", "1");
     transport.loseNextWrite = () => Promise.resolve();
@@ -151,7 +152,7 @@ describe("a guarded write whose answer is lost", () => {
     await expect(late).rejects.toMatchObject({ code: "ConnectionLost", outcome: "unknown" });
   });
 
-  it("is known not to be applied if it is a delete and the key has lived on", async () => {
+  it("is reported as not applied if it is a delete and the key still exists", async () => {
     const { transport, client, other } = doubtful();
     const { header } = await client.put("job", "1");
     await other.put("job", "2");
@@ -160,7 +161,7 @@ describe("a guarded write whose answer is lost", () => {
     await expect(late).rejects.toMatchObject({ code: "Conflict", outcome: "not-applied", current: { key: "job" } });
   });
 
-  it("that keeps the value or the lease is not taken for a put that changed what it keeps", async () => {
+  it("that keeps the value or the lease is not confused with another put that changed it", async () => {
     const { transport, client, other } = doubtful();
     const { header } = await client.put("k", "old", { lease: 5n });
     await other.put("k", "theirs", { lease: 6n });
@@ -177,7 +178,7 @@ describe("a guarded write whose answer is lost", () => {
     });
   });
 
-  it("remains unknown where the key does not tell", async () => {
+  it("has an unknown outcome if the key's history is inconclusive", async () => {
     const { transport, client, other } = doubtful();
     transport.loseNextWrite = async () => {
       await other.delete("k");
@@ -187,7 +188,7 @@ describe("a guarded write whose answer is lost", () => {
     await expect(put).rejects.toMatchObject({ code: "ConnectionLost", outcome: "unknown" });
   });
 
-  it("remains unknown where a guard inside of a transaction fails that may have held before", async () => {
+  it("has an unknown outcome if a nested compare fails that may have succeeded in the first attempt", async () => {
     const { transport, client } = doubtful();
     transport.loseNextWrite = () => Promise.resolve();
     const inner = op.txn({ if: [cmp.absent("k")], then: [op.put("k", "v")], else: [op.get("k")] });

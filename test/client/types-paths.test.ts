@@ -1,7 +1,5 @@
-/**
- * The types of the package's sub-paths. `tsc -p test` is the test; the run only shows that the file can be loaded.
- */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** Type tests for the package's subpath exports. `tsc -p test` does the checking, and running the file only shows that it loads. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import type { Meter, Tracer } from "@opentelemetry/api";
 import { describe, expect, expectTypeOf, it } from "vitest";
 import { type Cache, type CacheBatch, type CacheList, createCache } from "../../src/client/cache/index.js";
@@ -47,13 +45,13 @@ import { type MirrorProgress, mirror } from "../../src/client/mirror/index.js";
 import { instrument } from "../../src/client/otel/index.js";
 import { type Faults, startTestServer, type TestServer } from "../../src/server/testing/index.js";
 
-/** Never called: what is in it is for the compiler. */
+/** Type-checks `check` without calling it. */
 function onlyTypes(check: (client: EtcdClient, lease: Lease) => unknown): void {
   expect(check).toBeTypeOf("function");
 }
 
 describe("concurrency", () => {
-  it("gives what is held a token, a signal and a guard that a transaction takes", () => {
+  it("types a held lock with a fencing token, a signal and a guard for transactions", () => {
     onlyTypes(async (client, lease) => {
       const held = await lock(client, "name", { lease, timeoutMs: 1 });
       expectTypeOf(held).toEqualTypeOf<Held>();
@@ -69,18 +67,18 @@ describe("concurrency", () => {
       expectTypeOf(session(client, { ttl: 5 })).resolves.toEqualTypeOf<Lease>();
       // @ts-expect-error -- the lock may be held by another client
       void tryLock(client, "name").then((maybe) => maybe.release());
-      // @ts-expect-error -- a lock is for one name
+      // @ts-expect-error -- a lock takes a single name, not a range
       void lock(client, { prefix: "name" });
-      // @ts-expect-error -- a lease, not its id: its loss has to be seen
+      // @ts-expect-error -- a lock needs the lease object, not its ID, to detect its loss
       void lock(client, "name", { lease: 7n });
-      // @ts-expect-error -- how many permits there are is part of the semaphore
+      // @ts-expect-error -- the permit count is required
       void semaphore(client, "name");
-      // @ts-expect-error -- what is held is not the holder's to change
+      // @ts-expect-error -- the fields of a held lock are readonly
       held.fencingToken = 1n;
     });
   });
 
-  it("hands on what work under a lock returns, and what a leader says", () => {
+  it("types the result of withLock and the values of an election", () => {
     onlyTypes(async (client) => {
       expectTypeOf(withLock(client, "name", async () => 7)).resolves.toEqualTypeOf<number>();
       const leadership = await campaign(client, "election", "me");
@@ -91,14 +89,14 @@ describe("concurrency", () => {
       for await (const kv of observeLeader(client, "election")) {
         expectTypeOf(kv).toEqualTypeOf<KeyValue<string> | undefined>();
       }
-      // @ts-expect-error -- a candidate needs a name
+      // @ts-expect-error -- a candidate needs a value
       void campaign(client, "election");
       // @ts-expect-error -- work under a lock is asynchronous
       void withLock(client, "name", () => 7);
     });
   });
 
-  it("has transactions of the values of their view, which only their function may use", () => {
+  it("types STM values by the codec of their view", () => {
     onlyTypes((client) => {
       const done = stm(client, async (tx) => {
         expectTypeOf(tx.get("k")).resolves.toEqualTypeOf<string | undefined>();
@@ -106,31 +104,31 @@ describe("concurrency", () => {
         const numbers = tx.as(json<number>());
         expectTypeOf(numbers.get("k")).resolves.toEqualTypeOf<number | undefined>();
         numbers.put("k", 1);
-        // @ts-expect-error -- a view of numbers takes no text
+        // @ts-expect-error -- a view of numbers does not accept a string
         numbers.put("k", "text");
-        // @ts-expect-error -- one key is read, and ranges are listed
+        // @ts-expect-error -- get takes a single key, not a range
         void tx.get({ prefix: "k" });
         return tx.attempt;
       });
       expectTypeOf(done).resolves.toEqualTypeOf<number>();
       expectTypeOf<"serializable">().toExtend<Isolation>();
-      // @ts-expect-error -- a level of isolation is a word, and this is none of them
+      // @ts-expect-error -- not a valid isolation level
       void stm(client, async () => 1, { isolation: "snapshot" });
     });
   });
 
-  it("says why something is not held any more", () => {
+  it("types the reason of a LockLostError", () => {
     expectTypeOf<LockLostError>().toExtend<EtcdError>();
     expectTypeOf<LockLostError["reason"]>().toEqualTypeOf<LockLostReason>();
     expectTypeOf<LockLostError["fencingToken"]>().toEqualTypeOf<bigint>();
-    // @ts-expect-error -- reasons are a closed list
+    // @ts-expect-error -- not a valid reason
     expectTypeOf<"stolen">().toExtend<LockLostReason>();
     expect(LockLostError.prototype).toBeInstanceOf(EtcdError);
   });
 });
 
 describe("cache", () => {
-  it("has the values of what it caches", () => {
+  it("types cached values by the codec of their view", () => {
     onlyTypes(async (client) => {
       const cache = await createCache(client.as(json<{ readonly n: number }>()), { prefix: "k" });
       expectTypeOf(cache).toEqualTypeOf<Cache<{ readonly n: number }>>();
@@ -140,23 +138,23 @@ describe("cache", () => {
       expectTypeOf<CacheBatch<Bytes>["events"]>().toEqualTypeOf<WatchEvent<Bytes>[]>();
       expectTypeOf(createCache(client.as(bytes), "k")).resolves.toEqualTypeOf<Cache<Bytes>>();
       for await (const { revision } of cache.watch()) expectTypeOf(revision).toEqualTypeOf<bigint>();
-      // @ts-expect-error -- a cache is read; what is written goes to the store
+      // @ts-expect-error -- a cache is read-only
       void cache.put;
       // @ts-expect-error -- a revision is a bigint
       void cache.get("k", { minRevision: 7 });
-      // @ts-expect-error -- to see a cache's range is not to see all of a client
+      // @ts-expect-error -- the first argument must be a client or a view
       void createCache({}, "k");
     });
   });
 });
 
 describe("mirror and discovery", () => {
-  it("tell how far a mirror is, and where services are", () => {
+  it("type mirror progress and service endpoints", () => {
     onlyTypes(async (client) => {
       expectTypeOf(mirror(client, client, {})).toExtend<AsyncIterable<MirrorProgress>>();
       expectTypeOf<MirrorProgress["puts"]>().toEqualTypeOf<number>();
       expectTypeOf<MirrorProgress["resumeRevision"]>().toEqualTypeOf<bigint | undefined>();
-      // @ts-expect-error -- a mirror has two ends
+      // @ts-expect-error -- a mirror needs a source and a destination
       mirror(client, {});
       // @ts-expect-error -- extra keys are kept or deleted
       mirror(client, client, { extraKeys: "ignore" });
@@ -164,9 +162,9 @@ describe("mirror and discovery", () => {
       expectTypeOf<ServiceRegistration>().toExtend<AsyncDisposable>();
       for await (const all of endpoints(client, "web")) expectTypeOf(all).toEqualTypeOf<readonly ServiceEndpoint[]>();
       registerEtcdResolver(client);
-      // @ts-expect-error -- a service is somewhere
+      // @ts-expect-error -- a service needs an address
       void register(client, "web");
-      // @ts-expect-error -- metadata is whatever it is: to be looked at before it is used
+      // @ts-expect-error -- metadata is unknown and must be narrowed before use
       const size: number = ({} as ServiceEndpoint).metadata;
       return size;
     });
@@ -174,11 +172,11 @@ describe("mirror and discovery", () => {
 });
 
 describe("otel and testing", () => {
-  it("take a tracer and a meter, and give a server that disposes of itself", () => {
+  it("accept a tracer and a meter, and return a disposable test server", () => {
     onlyTypes(async () => {
       expectTypeOf(instrument).toBeCallableWith({ tracer: {} as Tracer, meter: {} as Meter });
       expectTypeOf(instrument()).toEqualTypeOf<Disposable>();
-      // @ts-expect-error -- a tracer is no name
+      // @ts-expect-error -- tracer must be a Tracer, not a name
       instrument({ tracer: "litecd" });
       const server = await startTestServer({ members: 3, tls: "mutual", faults: true });
       expectTypeOf(server).toEqualTypeOf<TestServer>();

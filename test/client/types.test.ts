@@ -1,7 +1,5 @@
-/**
- * The types of the package's root. `tsc -p test` is the test; the run only shows that the file can be loaded.
- */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** Type tests for the package's root export. `tsc -p test` does the checking, and running the file only shows that it loads. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { describe, expect, expectTypeOf, it } from "vitest";
 import type { LockLostError } from "../../src/client/concurrency/index.js";
 import {
@@ -42,13 +40,13 @@ import {
 } from "../../src/client/index.js";
 import { StoreTransport } from "../support/store-transport.js";
 
-/** Never called: what is in it is for the compiler. */
+/** Type-checks `check` without calling it. */
 function onlyTypes(check: (client: EtcdClient, kv: Kv<{ readonly n: number }>, lease: Lease) => unknown): void {
   expect(check).toBeTypeOf("function");
 }
 
 describe("an error", () => {
-  it("has what the class of its code has, once the code is asked for", () => {
+  it("is narrowed by isEtcdError to the class of the given code", () => {
     onlyTypes((client) =>
       client.get("k").catch((error: unknown) => {
         if (isEtcdError(error, "Compacted")) expectTypeOf(error).toEqualTypeOf<CompactedError>();
@@ -60,13 +58,13 @@ describe("an error", () => {
         if (isEtcdError(error, "SnapshotCorrupt")) expectTypeOf(error).toEqualTypeOf<SnapshotError>();
         if (isEtcdError(error, "Unsupported")) expectTypeOf(error).toEqualTypeOf<UnsupportedError>();
         if (isEtcdError(error, "NoSpace")) expectTypeOf(error).toEqualTypeOf<EtcdError>();
-        // @ts-expect-error -- no code has this name
+        // @ts-expect-error -- not a valid error code
         isEtcdError(error, "Compact");
       }),
     );
   });
 
-  it("is an EtcdError for a code that is a variable, or for none, and remains one for another code", () => {
+  it("is narrowed to EtcdError if the code is a variable or omitted, and stays one if a code does not match", () => {
     onlyTypes((client) =>
       client.get("k").catch((error: unknown) => {
         const codes: readonly EtcdErrorCode[] = ["Compacted", "NoSpace"];
@@ -81,7 +79,7 @@ describe("an error", () => {
 });
 
 describe("reads and writes", () => {
-  it("have bigint for what orders and number for what counts", () => {
+  it("use bigint for revisions and IDs, and number for counts", () => {
     expectTypeOf<KeyValue<string>["modRevision"]>().toEqualTypeOf<bigint>();
     expectTypeOf<KeyValue<string>["lease"]>().toEqualTypeOf<bigint | undefined>();
     expectTypeOf<KeyValue<string>["version"]>().toEqualTypeOf<number>();
@@ -107,15 +105,15 @@ describe("reads and writes", () => {
       expectTypeOf(client.as(bytes)).toEqualTypeOf<Kv<Bytes>>();
       expectTypeOf(client.as(json<number[]>())).toEqualTypeOf<Kv<number[]>>();
       expectTypeOf(client.as(json())).toEqualTypeOf<Kv<unknown>>();
-      // @ts-expect-error -- a view of numbers takes no text
+      // @ts-expect-error -- a view of numbers does not accept a string
       void client.as(json<number>()).put("k", "text");
       // @ts-expect-error -- get reads one key
       void client.get({ prefix: "k" });
-      // @ts-expect-error -- a lease id is a bigint: a number would lose bits
+      // @ts-expect-error -- a lease ID is a bigint, since a number would lose precision
       void client.put("k", "v", { lease: 7 });
-      // @ts-expect-error -- consistency is a word, and this is none of them
+      // @ts-expect-error -- not a valid consistency level
       void client.get("k", { consistency: "eventual" });
-      // @ts-expect-error -- results are not the caller's to change
+      // @ts-expect-error -- results are readonly
       void client.get("k").then((found) => found && (found.value = "x"));
     });
   });
@@ -134,7 +132,7 @@ describe("reads and writes", () => {
 });
 
 describe("transactions", () => {
-  it("give each operation its result, in its place, in the branch that ran", () => {
+  it("type the result of each operation by its position in the branch that ran", () => {
     onlyTypes(async (client, kv) => {
       const done = await client.txn({
         if: [cmp.exists("k")],
@@ -148,14 +146,14 @@ describe("transactions", () => {
         >();
         // @ts-expect-error -- a put has no kvs
         void done.results[1].kvs;
-        // @ts-expect-error -- there are four
+        // @ts-expect-error -- the tuple has only four results
         expectTypeOf(done.results[4]).toBeUndefined();
       } else {
         const [inner] = done.results;
         if (inner.succeeded) expectTypeOf(inner.results).toEqualTypeOf<[PutResult<string>]>();
         else expectTypeOf(inner.results[0].kvs).toEqualTypeOf<KeyValue<string>[]>();
       }
-      // @ts-expect-error -- which branch ran is to be asked first
+      // @ts-expect-error -- `succeeded` must be checked first
       void done.results[0].kvs;
 
       const typed = await kv.txn({ then: [op.get("k")] });
@@ -164,7 +162,7 @@ describe("transactions", () => {
     });
   });
 
-  it("keep lists of operations that are made at run time", () => {
+  it("accept operation lists that are built at run time", () => {
     onlyTypes(async (client) => {
       const puts = ["a", "b"].map((key) => op.put(key, ""));
       const done = await client.txn({ then: puts });
@@ -178,11 +176,11 @@ describe("transactions", () => {
       expectTypeOf(cmp.version("k").equal(1)).toEqualTypeOf<Compare>();
       expectTypeOf(cmp.lease({ prefix: "k" }).notEqual(lease)).toEqualTypeOf<Compare>();
       expectTypeOf(cmp.value("k").less(new Uint8Array(1))).toEqualTypeOf<Compare>();
-      // @ts-expect-error -- a value is no number
+      // @ts-expect-error -- a value cannot be compared with a number
       cmp.value("k").equal(1);
-      // @ts-expect-error -- a version is no lease's
+      // @ts-expect-error -- a version cannot be compared with a boolean
       cmp.version("k").equal(true);
-      // @ts-expect-error -- a guard on existence is for one key
+      // @ts-expect-error -- an existence compare takes a single key
       cmp.exists({ prefix: "k" });
       // @ts-expect-error -- a transaction's operation has no deadline of its own
       op.get("k", { timeoutMs: 1 });
@@ -191,7 +189,7 @@ describe("transactions", () => {
 });
 
 describe("events and errors", () => {
-  it("are narrowed by what they say they are", () => {
+  it("are narrowed by their type or code", () => {
     onlyTypes((_client) => {
       const event = {} as WatchEvent<string>;
       if (event.type === "put") expectTypeOf(event.kv).toEqualTypeOf<KeyValue<string>>();
@@ -201,13 +199,13 @@ describe("events and errors", () => {
       const error: unknown = undefined;
       if (isEtcdError(error)) expectTypeOf(error).toEqualTypeOf<EtcdError>();
       expectTypeOf<"Compacted" | "NoLeader" | "Decode">().toExtend<EtcdErrorCode>();
-      // @ts-expect-error -- codes are a closed list
+      // @ts-expect-error -- not a valid error code
       isEtcdError(error, "Compactd");
       expectTypeOf<ConflictError["current"]>().toEqualTypeOf<KeyValue<Uint8Array> | undefined>();
     });
   });
 
-  it("stand behind a client that closes itself", async () => {
+  it("come from a client that is async disposable", async () => {
     await using client = createClient({ endpoints: "store", transport: new StoreTransport() });
     expectTypeOf(client).toExtend<AsyncDisposable>();
     await client.put("k", "v");

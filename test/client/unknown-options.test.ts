@@ -1,5 +1,5 @@
-/** Options of programs without types: a name that is nearly right is refused, and any other is told once. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/** Unknown options from untyped callers: a likely misspelling is rejected, and any other name is logged once. */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { inspect } from "node:util";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -30,7 +30,7 @@ beforeEach(() => {
 });
 afterEach(() => client.close());
 
-/** For names that only a program without types can give. */
+/** Bypasses the type checker, to pass options as plain JavaScript could. */
 const untyped = (given: unknown): never => given as never;
 const withOthers = (options: object, others: object): never => untyped({ ...others, ...options });
 const all = { all: true } as const;
@@ -85,14 +85,14 @@ const misspelt: readonly [string, string, (options: never) => unknown][] = [
   ["servername", "serverName", (options) => createClient({ endpoints: "store", tls: options })],
 ];
 
-describe("an option that does not exist", () => {
-  it.each(misspelt)("is refused where %s is meant to be %s: %s", async (name, right, call) => {
+describe("an unknown option", () => {
+  it.each(misspelt)("%s is rejected with the suggestion %s: %s", async (name, right, call) => {
     const refused = new RegExp(`has no option "${name}": did you mean ${right}\\?$`);
     await expect((async () => call(untyped({ [name]: 3 })))()).rejects.toThrow(refused);
     expect(transport.requests).toEqual([]);
   });
 
-  it("is told once, and does no harm, where it belongs to somebody else", async () => {
+  it("is logged once and ignored if it looks like unrelated application config", async () => {
     const config = { port: 80, lock: true, region: "north", host: "0.0.0.0", hosts: undefined };
     for (let times = 0; times < 3; times++) {
       await client.put("a", "1", untyped(config));
@@ -100,22 +100,22 @@ describe("an option that does not exist", () => {
       await stm(client, (tx) => tx.get("a"), untyped(config));
     }
     const names = ["port", "lock", "region", "host"];
-    expect(told).toEqual(names.map((name) => `put() has no option "${name}", and ignores it`));
+    expect(told).toEqual(names.map((name) => `put() has no option "${name}": ignoring it`));
     const whole = { ...config, endpoints: "store", transport, timeout: 5, timeoutMs: 5_000 };
     await createClient(untyped({ ...whole, log: ({ message }: { message: string }) => told.push(message) })).close();
-    expect(told.at(-1)).toBe('createClient() has no option "timeout", and ignores it');
+    expect(told.at(-1)).toBe('createClient() has no option "timeout": ignoring it');
   });
 
-  it("is told with the name of the function that was called", async () => {
+  it("is reported with the name of the function that was called", async () => {
     const given = untyped({ timeout: 5 });
     await expect(client.cluster.members(given)).rejects.toThrow(/^cluster\.members\(\) has no option "timeout"/);
     await expect(client.leases.grant(5, given)).rejects.toThrow(/^leases\.grant\(\) has no option "timeout"/);
     await expect(client.raw.kv.put({}, given)).rejects.toThrow(/^raw\.kv\.put\(\) has no option "timeout"/);
   });
 
-  it("is refused where a key would stay that was to go", async () => {
+  it("is rejected if ignoring it would leave a key without its expiry", async () => {
     const ttl = untyped({ ttl: 60 });
-    const advice = 'has no option "ttl": grant a lease, with keepAlive: false, and pass it as lease';
+    const advice = 'has no option "ttl": grant a lease with keepAlive: false and pass it as { lease }';
     await expect(client.update("a", () => "1", ttl)).rejects.toThrow(`update() ${advice}`);
     await expect(client.bind("a", "none", ttl)).rejects.toThrow(`bind() ${advice}`);
     expect(() => op.bind("a", "none", ttl)).toThrow(`op.bind() ${advice}`);
@@ -187,16 +187,16 @@ async function expectRefused(call: Write, cases: readonly unknown[][]): Promise<
   expect(transport.requests).toEqual([]);
 }
 
-describe("another client's expiry or condition", () => {
-  it.each(Object.entries({ ...puts, ...otherWrites }))("is refused by %s", async (_, call) => {
+describe("an expiry or condition in the style of another client library", () => {
+  it.each(Object.entries({ ...puts, ...otherWrites }))("is rejected by %s", async (_, call) => {
     await expectRefused(call, [...expiries, ...conditions]);
   });
 
-  it.each(Object.entries(deletes))("is refused by %s if it is a condition", async (_, call) => {
+  it.each(Object.entries(deletes))("is rejected by %s if it is a condition", async (_, call) => {
     await expectRefused(call, [...conditions, [{ ifAbsent: true }]]);
   });
 
-  it.each(Object.entries(puts))("is refused by %s after its options", async (_, call) => {
+  it.each(Object.entries(puts))("is rejected by %s as an extra argument after the options", async (_, call) => {
     await expectRefused(call, [
       [{}, 60],
       [undefined, "NX"],
@@ -204,19 +204,19 @@ describe("another client's expiry or condition", () => {
     ]);
   });
 
-  it("is refused under etcd's own names, and as a value that is not a boolean", async () => {
+  it("is rejected under etcd's own field names, and if ifAbsent is not a boolean", async () => {
     for (const name of ["put", "op.put"])
       await expectRefused(puts[name] as Write, [[{ ignoreLease: true }], [{ ignoreValue: true }]]);
     await expect(client.put("a", "1", untyped({ ifAbsent: 1 }))).rejects.toThrow("ifAbsent must be true or false");
     expect(transport.requests).toEqual([]);
   });
 
-  it("is not seen in the fields of a pair or of a request that ask for nothing", () => {
+  it("is not inferred from the fields of a key-value pair or from request flags that are false", () => {
     const fields = { createRevision: 2n, modRevision: 3n, version: 2, ignoreLease: false, ignoreValue: false };
     expect(op.put("a", "1", untyped(fields))).toMatchObject({ kind: "put" });
   });
 
-  it("is refused in a transaction's operations and in a raw request", async () => {
+  it("is rejected in a transaction's operations and in a raw request", async () => {
     const calls: readonly Write[] = [
       (others) => client.txn(withOthers({ then: [op.put("a", "1")] }, others)),
       (others) => op.txn(withOthers({ then: [op.put("a", "1")] }, others)),
@@ -235,7 +235,7 @@ describe("another client's expiry or condition", () => {
     );
   });
 
-  it("is not mistaken for arguments that ask for nothing", async () => {
+  it("is not inferred from arguments that would have no effect", async () => {
     const config = {
       cacheTtl: 5,
       iface: "eth0",
@@ -256,29 +256,29 @@ describe("another client's expiry or condition", () => {
 });
 
 describe("a client", () => {
-  it("is for the server on this machine if it is given nothing", async () => {
+  it("uses 127.0.0.1:2379 if it is created without arguments", async () => {
     const local = createClient();
     expect(local.endpoints).toEqual(createClient({ endpoints: "127.0.0.1:2379" }).endpoints);
     await local.close();
   });
 
   it.each([
-    [undefined, "createClient() takes { endpoints, … }, and not undefined"],
-    ["store", "createClient() takes { endpoints, … }, and not a string"],
-    [{}, 'endpoints is "host:port", or a list of such texts, and not undefined: is a variable not set?'],
-    [{ endpoints: [undefined] }, "and not undefined: is a variable not set?"],
-    [{ endpoints: 2379 }, "and not a number"],
-    [{ endpoints: "store", auth: {} }, "auth is { username, password } or { token }"],
-  ])("that is given %j says what it needs", (given, told_) => {
+    [undefined, "createClient() expects { endpoints, … }, not undefined"],
+    ["store", "createClient() expects { endpoints, … }, not a string"],
+    [{}, 'endpoints must be a "host:port" string or an array of them, not undefined (is a variable unset?)'],
+    [{ endpoints: [undefined] }, ", not undefined (is a variable unset?)"],
+    [{ endpoints: 2379 }, ", not a number"],
+    [{ endpoints: "store", auth: {} }, "auth must be { username, password } or { token }"],
+  ])("that is created with %j throws a descriptive TypeError", (given, told_) => {
     expect(() => createClient(untyped(given))).toThrow(TypeError);
     expect(() => createClient(untyped(given))).toThrow(told_);
   });
 });
 
 describe("a service", () => {
-  it.each([[undefined], [""], [80]])("is not registered under the address %j", async (address) => {
+  it.each([[undefined], [""], [80]])("cannot be registered with the address %j", async (address) => {
     await expect(register(client, "shop", untyped(address))).rejects.toThrow(
-      /^the address of a service is text such as /,
+      /^the service address must be a string such as /,
     );
     expect(transport.requests).toEqual([]);
   });

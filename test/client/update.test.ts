@@ -1,4 +1,4 @@
-/** `update`: read, change and write until nobody else wrote in between, and never twice. */
+/** `update`: a read-modify-write loop that retries on conflicts and never applies a change twice. */
 import { expect, it, vi } from "vitest";
 import { ConflictError, createClient, type EtcdClient, json, observe } from "../../src/client/index.js";
 import { UpdateQueues } from "../../src/client/update-queue.js";
@@ -23,7 +23,7 @@ onTargets("update", (target) => {
     (started) => ({ proxy, client: proxied } = started),
   );
 
-  it("creates a key, changes it, and tells how it stands", async () => {
+  it("creates or changes a key and returns its new state", async () => {
     const counters = client.as(json<number>());
     const created = await counters.update("update/counter", (count = 0) => count + 1);
     const changed = await counters.update("update/counter", async (count = 0) => count + 1);
@@ -31,7 +31,7 @@ onTargets("update", (target) => {
     expect(await counters.get("update/counter")).toEqual(changed);
   });
 
-  it("counts every one of many at a time, in several clients", async () => {
+  it("loses none of many concurrent updates from several clients", async () => {
     const clients = Array.from({ length: 4 }, () => createClient({ endpoints: server.endpoint }));
     await Promise.all(
       clients.flatMap((one) =>
@@ -56,7 +56,7 @@ onTargets("update", (target) => {
 
   it("reads the key again after its backoff", async () => {
     const seen: (string | undefined)[] = [];
-    // The failed guard returns "first", which is outdated before the update goes on.
+    // The failed compare returns "first", which is overwritten before the update retries.
     using _ = afterResponse("Txn", () => client.put("update/reread", "second"));
     await client.update("update/reread", async (value) => {
       if (seen.push(value) === 1) await client.put("update/reread", "first");
@@ -81,7 +81,7 @@ onTargets("update", (target) => {
     expect(values).toEqual(["2", "2", "2"]);
   });
 
-  it("ends a queued update by its own timeout or signal", async () => {
+  it("fails a queued update on its own timeout or signal", async () => {
     await proxied.put("update/held", "0");
     proxy.flow({ replies: "hold" });
     const first = proxied.update("update/held", plusOne, { timeoutMs: hourMs });
@@ -100,7 +100,7 @@ onTargets("update", (target) => {
     expect([(await first).value, (await last).value]).toEqual(["1", "2"]);
   });
 
-  it("names its whole time limit when that runs out between two calls", async () => {
+  it("reports the full timeout if it expires between two calls", async () => {
     let nowMs = 0;
     const clock = { now: () => nowMs };
     await using own = createClient({ endpoints: server.endpoint, clock });
@@ -110,11 +110,11 @@ onTargets("update", (target) => {
     };
     await expect(own.update("update/late", slowly, { timeoutMs: 60_000 })).rejects.toMatchObject({
       code: "TimedOut",
-      message: "update: no answer within 60000 ms",
+      message: "update: timed out after 60000 ms",
     });
   });
 
-  it("writes nothing for a value that is undefined", async () => {
+  it("writes nothing if the callback returns undefined", async () => {
     expect(await client.update("update/none", () => undefined)).toBeUndefined();
     await client.put("update/none", "as it was");
     const { modRevision } = (await client.get("update/none")) ?? {};
@@ -123,7 +123,7 @@ onTargets("update", (target) => {
     expect(await client.get("update/none")).toEqual(left);
   });
 
-  it("keeps the lease of the key, or takes the one it is given", async () => {
+  it("keeps the key's lease unless another one is given", async () => {
     await using lease = await client.leases.grant(60);
     await using other = await client.leases.grant(60);
     await client.put("update/leased", "1", { lease });
@@ -133,7 +133,7 @@ onTargets("update", (target) => {
     expect((await client.get("update/leased"))?.lease).toBe(other.id);
   });
 
-  it("gives up after so many conflicts, with the key as it is", async () => {
+  it("fails after maxAttempts conflicts, with the current key in the error", async () => {
     let others = 0;
     const change = vi.fn(async () => {
       await client.put("update/busy", `other ${++others}`);
@@ -146,7 +146,7 @@ onTargets("update", (target) => {
     expect((await client.get("update/busy"))?.value).toBe("other 3");
   });
 
-  it("rejects with what the function throws, when it is told to stop, and for a range", async () => {
+  it("rejects if the callback throws, the signal is aborted or the key is a range", async () => {
     const thrown = new Error("no");
     await expect(client.update("update/throws", () => Promise.reject(thrown))).rejects.toBe(thrown);
     const signal = AbortSignal.abort();
@@ -155,7 +155,7 @@ onTargets("update", (target) => {
     expect(await client.count({ prefix: "update/stopped" })).toBe(0);
   });
 
-  it("is not applied twice when the answer to its write is lost", async () => {
+  it("is not applied twice if the response to its write is lost", async () => {
     await client.put("update/lost", "1");
     const attempt = proxied.update("update/lost", async (count = "0") => {
       proxy.flow({ replies: "swallow" });
@@ -169,7 +169,7 @@ onTargets("update", (target) => {
   });
 });
 
-it("bounds a key's queue, and frees it when its last update ends, also after waiters have left", async () => {
+it("limits a key's queue and frees it after the last update, even if waiters left early", async () => {
   const closer = new AbortController();
   const queues = new UpdateQueues({ closing: closer.signal, settings: { clock: performance } } as never, 2);
   const first = await queues.enter("a", { timeoutMs: hourMs });

@@ -1,4 +1,7 @@
-/** Small parts of the client: ranges, values, endpoints, errors, inboxes, the leader, the digest of snapshots. */
+/**
+ * Unit tests of small SDK parts: key ranges, codecs, endpoint parsing, errors, inboxes, abort listeners, leader tracking and snapshot
+ * digests.
+ */
 import { createHash } from "node:crypto";
 import { describe, expect, it } from "vitest";
 import { SnapshotResponse } from "../../proto/gen/etcd/rpc.js";
@@ -18,7 +21,7 @@ const range = (input: Parameters<typeof wireRange>[0]) => {
 };
 
 describe("a key range", () => {
-  it("is a key, a prefix, an interval, a beginning or everything", () => {
+  it("encodes a key, a prefix, an interval, an open-ended range and all keys", () => {
     expect(range("a")).toEqual([[97], []]);
     expect(range(Uint8Array.of(0))).toEqual([[0], []]);
     expect(range({ prefix: "ab" })).toEqual([
@@ -30,25 +33,25 @@ describe("a key range", () => {
     expect(range({ all: true })).toEqual([[0], [0]]);
   });
 
-  it("carries over bytes of 0xff at the end of a prefix", () => {
+  it("handles trailing 0xff bytes in a prefix", () => {
     expect(range({ prefix: Uint8Array.of(1, 255, 255) })).toEqual([[1, 255, 255], [2]]);
     expect(range({ prefix: Uint8Array.of(255, 255) })).toEqual([[255, 255], [0]]);
   });
 
-  it("begins at the smallest key there is when it begins at nothing", () => {
+  it("starts at the smallest key if its start is empty", () => {
     expect(range({ prefix: "" })).toEqual([[0], [0]]);
     expect(range({ from: "", to: "b" })).toEqual([[0], [98]]);
   });
 });
 
 describe("values", () => {
-  it("come back from their codecs", () => {
+  it("round-trip through their codecs", () => {
     expect(utf8.decode(utf8.encode("\uFEFFgrüße"))).toBe("\uFEFFgrüße");
     expect(bytes.decode(bytes.encode(Uint8Array.of(0, 255)))).toEqual(Uint8Array.of(0, 255));
     expect(json().decode(json().encode({ a: [1, null] }))).toEqual({ a: [1, null] });
   });
 
-  it("pass a schema when they are read", () => {
+  it("are validated against a schema when decoded", () => {
     const positive = json<number>({
       "~standard": {
         validate: (value) =>
@@ -61,7 +64,7 @@ describe("values", () => {
     expect(() => slow.decode(utf8.encode("1"))).toThrow("synchronously");
   });
 
-  it("are sizes only as far as a number can count", () => {
+  it("are converted between bigint, number and hex without losing precision", () => {
     expect(sizeOf(2n ** 53n - 1n)).toBe(Number.MAX_SAFE_INTEGER);
     expect(() => sizeOf(2n ** 53n)).toThrow(RangeError);
     expect([revisionOf(5), revisionOf("5"), revisionOf(5n)]).toEqual([5n, 5n, 5n]);
@@ -83,11 +86,11 @@ describe("an endpoint", () => {
     ],
     ["unix:etcd.sock", false, { target: "unix:etcd.sock", secure: false, host: "localhost", authority: "etcd.sock" }],
     ["unixs://etcd.sock", false, { target: "unix:etcd.sock", secure: true, host: "localhost", authority: "etcd.sock" }],
-  ])("%s is read with TLS options %s", (endpoint, tls, expected) => {
+  ])("%s is parsed correctly (TLS options: %s)", (endpoint, tls, expected) => {
     expect(parseEndpoint(endpoint, tls)).toEqual({ authority: expected.target, ...expected });
   });
 
-  it("is listed once, without spaces", () => {
+  it("list is trimmed and deduplicated", () => {
     expect(endpointList("a:1, b:2,,a:1")).toEqual(["a:1", "b:2"]);
     expect(endpointList(["a:1,b:2", "c:3"])).toEqual(["a:1", "b:2", "c:3"]);
     expect(() => endpointList([])).toThrow(TypeError);
@@ -95,7 +98,7 @@ describe("an endpoint", () => {
 });
 
 describe("an error", () => {
-  it("is known by its code, whichever copy of the package made it", () => {
+  it("is recognized by its code, even if another copy of the package created it", () => {
     const error = new CompactedError({ compactRevision: 5n, resumeRevision: 3n }, {});
     expect(isEtcdError(error, "Compacted")).toBe(true);
     expect(isEtcdError(error, "FutureRev")).toBe(false);
@@ -114,7 +117,7 @@ async function all<T>(inbox: Inbox<T>): Promise<T[]> {
 }
 
 describe("an inbox", () => {
-  it("gives what comes to a reader that waits, and ends when told", async () => {
+  it("delivers items to a waiting reader until it is ended", async () => {
     const inbox = new Inbox<number>(9);
     const reading = all(inbox);
     for (const item of [1, 2]) {
@@ -127,7 +130,7 @@ describe("an inbox", () => {
     expect(await reading).toEqual([1, 2, 3]);
   });
 
-  it("gives what came before a failure, and then the failure, whatever comes after it", async () => {
+  it("delivers buffered items and then the first failure, ignoring anything later", async () => {
     const inbox = new Inbox<number>(9);
     inbox.push(1);
     inbox.fail(new Error("first"));
@@ -138,7 +141,7 @@ describe("an inbox", () => {
     await expect(iterator.next()).rejects.toThrow("first");
   });
 
-  it("drops the oldest for a reader that is too slow", async () => {
+  it("drops the oldest items when it is full", async () => {
     const inbox = new Inbox<number>(3);
     for (let item = 1; item <= 5; item++) inbox.push(item);
     inbox.end();
@@ -147,7 +150,7 @@ describe("an inbox", () => {
 });
 
 describe("an abort signal", () => {
-  it("has one listener, however many wait for it", () => {
+  it("gets a single listener for any number of onAbort callbacks", () => {
     const controller = new AbortController();
     let added = 0;
     const { signal } = controller;
@@ -168,7 +171,7 @@ describe("an abort signal", () => {
 });
 
 describe("the leader", () => {
-  it("is learned, and forgotten with a higher term", () => {
+  it("is learned from responses and forgotten when the term increases", () => {
     const tracker = new LeaderTracker();
     tracker.learn({ memberId: 1n, term: 2n }, 3n);
     expect(tracker.leader).toBe(1n);
@@ -180,7 +183,7 @@ describe("the leader", () => {
     expect(tracker.leader).toBeUndefined();
   });
 
-  it("that was lost has to speak for itself, or be followed by another", () => {
+  it("that was lost is accepted again only from its own response, or replaced in a higher term", () => {
     const tracker = new LeaderTracker();
     tracker.learn({ memberId: 1n, term: 2n }, 3n);
     tracker.lose(3n);
@@ -210,12 +213,12 @@ const received = async (whole: Buffer, chunkBytes: number): Promise<Buffer> => {
 };
 
 describe("a snapshot", () => {
-  it.each([1, 7, 31, 32, 33, 1000])("is whole in chunks of %i bytes", async (chunkBytes) => {
+  it.each([1, 7, 31, 32, 33, 1000])("is verified in chunks of %i bytes", async (chunkBytes) => {
     const whole = file(Buffer.alloc(300, "x"));
     expect((await received(whole, chunkBytes)).equals(whole)).toBe(true);
   });
 
-  it("is refused with one bit wrong, with its end missing, and empty", async () => {
+  it("is rejected if it is corrupt, truncated or empty", async () => {
     const whole = file(Buffer.alloc(300, "x"));
     const wrong = Buffer.from(whole);
     wrong[17] = 0;

@@ -1,4 +1,4 @@
-/** Where a watch resumes and what it passes on. */
+/** A watch's resume position, duplicate filtering, fragment reassembly and cancel reasons. */
 import { describe, expect, it } from "vitest";
 import { Event } from "../../proto/gen/etcd/kv.js";
 import { WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -11,8 +11,8 @@ const message = (header: bigint, revisions: readonly bigint[], more: { watchId?:
 const compacted = (compactRevision: bigint) => WatchResponse.fromPartial({ canceled: true, compactRevision });
 const revisionsOf = (response: WatchResponse | undefined) => response?.events.map(({ kv }) => kv?.modRevision);
 
-describe("a bookmark", () => {
-  it("resumes after the last event, though the header is far ahead while a watcher catches up", () => {
+describe("the resume position", () => {
+  it("follows the last event, even if the header is far ahead while the watcher catches up", () => {
     const bookmark = new Bookmark(5n);
     bookmark.beginStream();
     bookmark.pass(message(2500n, [5n, 6n, 7n]));
@@ -20,7 +20,7 @@ describe("a bookmark", () => {
     expect(bookmark.caughtUpWith(message(2500n, [7n]))).toBe(false);
   });
 
-  it("drops what a new stream repeats, and a batch that is all repeats", () => {
+  it("drops events that a new stream repeats, and batches that contain only duplicates", () => {
     const bookmark = new Bookmark(5n);
     bookmark.beginStream();
     bookmark.pass(message(7n, [5n, 6n, 7n]));
@@ -30,14 +30,14 @@ describe("a bookmark", () => {
     expect(bookmark.resume).toBe(10n);
   });
 
-  it("drops events older than the start of a watch in the future", () => {
+  it("drops events before the start of a watch from a future revision", () => {
     const bookmark = new Bookmark(100n);
     bookmark.beginStream();
     expect(bookmark.pass(message(99n, [98n, 99n]))).toBeUndefined();
     expect(bookmark.resume).toBe(100n);
   });
 
-  it("asks one revision early if it is told to, and drops what comes of it", () => {
+  it("starts one revision early in early mode, and drops the events of that revision", () => {
     const bookmark = new Bookmark(8n, "early");
     expect(bookmark.beginStream()).toBe(7n);
     expect(bookmark.serverMayBeSilent).toBe(true);
@@ -49,7 +49,7 @@ describe("a bookmark", () => {
     expect([bookmark.first, bookmark.resume]).toEqual([8n, 9n]);
   });
 
-  it("forgives a compaction that took only what was asked for early, and asks exactly from then on", () => {
+  it("tolerates a compaction of only the early revision, and starts exactly from then on", () => {
     const bookmark = new Bookmark(8n, "early");
     bookmark.beginStream();
     expect(bookmark.forgives(compacted(9n))).toBe(false);
@@ -58,14 +58,14 @@ describe("a bookmark", () => {
     expect(bookmark.forgives(compacted(8n))).toBe(false);
   });
 
-  it("moves with a watcher's own progress", () => {
+  it("advances with a watcher's own progress notification", () => {
     const bookmark = new Bookmark(5n);
     bookmark.beginStream();
     bookmark.pass(message(40n, [], { watchId: 3n }));
     expect(bookmark.resume).toBe(41n);
   });
 
-  it("moves with an answer to a progress request only when the next one has come on the same stream", () => {
+  it("advances with a progress response only once the next one has arrived on the same stream", () => {
     const bookmark = new Bookmark(5n);
     bookmark.beginStream();
     bookmark.pass(message(40n, [], { watchId: -1n }));
@@ -78,14 +78,14 @@ describe("a bookmark", () => {
     expect(bookmark.resume).toBe(51n);
   });
 
-  it("does not move with an answer that may be older than the watcher", () => {
+  it("does not advance with a progress response that may predate the watcher", () => {
     const bookmark = new Bookmark(5n);
     bookmark.beginStream();
     for (let count = 0; count < 3; count++) bookmark.pass(message(40n, [], { watchId: -1n }), "unclear");
     expect(bookmark.resume).toBe(5n);
   });
 
-  it("never moves back", () => {
+  it("never moves backwards", () => {
     const bookmark = new Bookmark(5n);
     bookmark.beginStream();
     bookmark.pass(message(40n, [], { watchId: 0n }));
@@ -93,7 +93,7 @@ describe("a bookmark", () => {
     expect(bookmark.resume).toBe(41n);
   });
 
-  it("knows when a server has to be silent about progress", () => {
+  it("detects when the server may ignore progress requests", () => {
     const bookmark = new Bookmark(5n);
     bookmark.beginStream();
     bookmark.created(4n);
@@ -102,7 +102,7 @@ describe("a bookmark", () => {
     expect(bookmark.serverMayBeSilent).toBe(false);
   });
 
-  it("takes its start from the server if it has none", () => {
+  it("takes its start revision from the server if it has none", () => {
     const bookmark = new Bookmark(0n);
     bookmark.created(12n);
     expect([bookmark.first, bookmark.resume]).toEqual([13n, 13n]);
@@ -117,7 +117,7 @@ const joined = (messages: readonly WatchResponse[]): WatchResponse[] => {
 };
 
 describe("fragments", () => {
-  it("become messages of whole revisions, with all events in order", () => {
+  it("are joined into messages of complete revisions, with all events in order", () => {
     const whole = joined([
       message(9n, [1n, 2n], { fragment: true }),
       message(9n, [2n, 3n], { fragment: true }),
@@ -128,20 +128,20 @@ describe("fragments", () => {
     expect(whole.map(({ fragment }) => fragment)).toEqual([false, false, false, false]);
   });
 
-  it("of one revision are held back until the last one has come", () => {
+  it("of one revision are buffered until the last one arrives", () => {
     const pieces = [1, 2, 3].map(() => message(9n, [4n, 4n], { fragment: true }));
     expect(joined(pieces)).toEqual([]);
     expect(joined([...pieces, message(9n, [4n])]).map(revisionsOf)).toEqual([Array(7).fill(4n)]);
   });
 
-  it("may be more than a call may have arguments", () => {
+  it("may hold more events than a function call can have arguments", () => {
     const many = Array.from({ length: 200_000 }, () => 9n);
     expect(joined([message(9n, many, { fragment: true }), message(9n, [9n])])[0]?.events).toHaveLength(200_001);
   });
 });
 
 describe("a cancel reason", () => {
-  it("gives up the status inside", () => {
+  it("yields the status message that it wraps", () => {
     const reason = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
     expect(cancelText(reason)).toBe("etcdserver: invalid auth token");
     expect(cancelText("mvcc: watcher range is empty")).toBe("mvcc: watcher range is empty");

@@ -1,7 +1,6 @@
 /**
- * Many watchers and followers under cuts, outages, stalls, sleepy readers and compaction, checked against everything
- * that was ever written: each must get exactly the events of its range, in order and once. What happens is drawn from a
- * seed, which repeats a run's decisions but not its timing.
+ * Randomized test of many watchers and followers under disconnects, outages, stalls, slow consumers and compaction. Each must receive
+ * exactly the events of its range, in order and once. The seed reproduces a run's decisions but not its timing.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, it } from "vitest";
@@ -25,7 +24,7 @@ import { keyOf, revisionOf } from "./watching.js";
 const seconds = isNightly ? 30 : 3;
 const seed = seedOr(20_261_122);
 
-/** Numbers in [0, 1) that the seed decides (mulberry32). */
+/** Returns a seeded PRNG (mulberry32) for numbers in [0, 1). */
 function randomFrom(start: number): () => number {
   let state = start;
   return () => {
@@ -42,7 +41,7 @@ interface Change {
   readonly key: string;
 }
 
-/** All that was written, in order. */
+/** Every change that was written, in order. */
 class History {
   readonly changes: Change[] = [];
   private readonly alive = new Set<string>();
@@ -56,7 +55,7 @@ class History {
     this.alive.add(key);
   }
 
-  /** Only keys that were there leave a change, in the order of the keys. */
+  /** Records one change for each existing key under the prefix, in key order. */
   delete(revision: bigint, prefix: string): void {
     for (const key of [...this.alive].filter((each) => each.startsWith(prefix)).toSorted()) {
       this.changes.push({ revision, type: "delete", key });
@@ -64,7 +63,7 @@ class History {
     }
   }
 
-  /** Of keys from `start` on. */
+  /** Returns the changes in a revision range for keys from `start` on. */
   between(start: string, { from, to }: { from: bigint; to: bigint }, only?: "put" | "delete"): Change[] {
     return this.changes.filter(
       ({ revision, key, type }) =>
@@ -72,7 +71,7 @@ class History {
     );
   }
 
-  /** The keys from `start` on as of a revision, each with the revision it was written at. */
+  /** Returns the keys from `start` on as of revision `at`, each with its mod revision. */
   keysAt(start: string, at: bigint): Map<string, bigint> {
     const keys = new Map<string, bigint>();
     for (const { revision, type, key } of this.between(start, { from: 1n, to: at })) {
@@ -89,7 +88,7 @@ const changeOf = (event: WatchEvent<string>): Change => ({
   key: keyOf(event),
 });
 
-/** The key that the writer changes last, over and over, until all watchers have seen it. It is in every range. */
+/** The end marker, which is in every range. The writer changes this key repeatedly until all watchers have seen it. */
 const lastKey = "zz";
 
 interface World {
@@ -100,22 +99,22 @@ interface World {
   readonly random: () => number;
 }
 
-/** What a watcher saw without a gap, from `from` up to and including `to`. */
+/** The changes that a watcher saw without a gap, from `from` to `to` inclusive. */
 interface Stretch {
   readonly from: bigint;
   to: bigint;
   readonly changes: Change[];
 }
 
-/** Keys from here on. */
+/** Returns the range of all keys from `from` on. */
 const rangeOf = (from: string): KeyRange => ({ from });
 
-/** Lets the reader sleep now and then. */
+/** Occasionally pauses the consumer. */
 async function nap(random: () => number): Promise<void> {
   if (random() < 0.02) await delay(random() * 200);
 }
 
-/** Reads until it has seen the last key. After a compaction another stretch begins, where the store is compacted. */
+/** Watches until it sees the end marker. After a compaction, starts a new segment at the compaction revision. */
 async function watcher({ client, random }: World, start: string, options: WatchOptions): Promise<Stretch[]> {
   const stretches: Stretch[] = [];
   let from = options.from === undefined ? undefined : BigInt(options.from);
@@ -132,7 +131,7 @@ async function watcher({ client, random }: World, start: string, options: WatchO
         if (changes.some(({ key }) => key === lastKey)) return stretches;
         await nap(random);
       }
-      throw new Error("the watch ended by itself");
+      throw new Error("the watch ended early");
     } catch (error) {
       const resumable = resumeRevisionOf(error);
       expect(watch.resumeRevision).toBe(resumable);
@@ -149,7 +148,7 @@ function begin(stretches: Stretch[], from: bigint): Stretch {
   return stretch;
 }
 
-/** Throws what is neither about compaction nor about slowness. */
+/** Returns the resume revision of a `CompactedError` or `SlowConsumerError`, and rethrows any other error. */
 function resumeRevisionOf(error: unknown): bigint {
   if (error instanceof CompactedError || error instanceof SlowConsumerError) return error.resumeRevision;
   throw error;
@@ -165,7 +164,7 @@ interface Step {
   readonly keys: [string, bigint][];
 }
 
-/** Follows until it has seen the last key; what it had after some of its steps, the last one among them. */
+/** Follows until it sees the end marker. Returns samples of its state, including the final one. */
 async function follower({ client, random }: World, start: string): Promise<Step[]> {
   const keys = new Map<string, bigint>();
   const steps: Step[] = [];
@@ -191,7 +190,7 @@ function sorted(keys: ReadonlyMap<string, bigint>): [string, bigint][] {
   return [...keys].toSorted(([a], [b]) => (a < b ? -1 : 1));
 }
 
-/** More than a server sends a watcher that catches up in one message, so that cuts may come in between. */
+/** Writes more history than the server sends in one catch-up message, so that disconnects can fall between messages. */
 async function prehistory({ direct, history }: World): Promise<void> {
   const keys = Array.from({ length: 2_500 }, (_, index) => `k${index % 10}/old`);
   const written: { revision: bigint; key: string }[] = [];
@@ -205,7 +204,7 @@ async function prehistory({ direct, history }: World): Promise<void> {
     history.put(revision, key);
 }
 
-/** Writes random changes, and then the last key until all watchers have seen it. */
+/** Writes random changes, then the end marker until all watchers have seen it. */
 async function writer({ direct, history, random }: World, phase: { over: boolean; done: boolean }): Promise<void> {
   while (!phase.done) {
     const key = `k${Math.floor(random() * 10)}/${Math.floor(random() * 20)}`;
@@ -226,9 +225,9 @@ async function writer({ direct, history, random }: World, phase: { over: boolean
   }
 }
 
-/** Makes one fault after the other, and ends it again. */
+/** Injects and heals one random fault after another. */
 async function trouble({ client, direct, proxies, history, random }: World, phase: { over: boolean }): Promise<void> {
-  // The first cuts come while the watchers catch up.
+  // The first disconnects occur while the watchers catch up.
   for (const proxy of proxies) void proxy.cutAfterReplies(500_000 + random() * 2_000_000);
   while (!phase.over) {
     await delay(20 + random() * 130);
@@ -275,7 +274,7 @@ function pick<T>(random: () => number, items: readonly T[]): T {
   return item;
 }
 
-/** Starts of ranges and options that differ from watcher to watcher. */
+/** Returns a random range start and random options for each watcher. */
 function fleet(random: () => number): { start: string; options: WatchOptions }[] {
   return Array.from({ length: 24 }, (_, index) => ({
     start: `k${Math.floor(random() * 10)}`,

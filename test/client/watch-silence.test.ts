@@ -12,7 +12,7 @@ import { WatchTransport } from "../support/watch-transport.js";
 const { tickMs, confirmMs, idleProgressMs, staleMs } = watchTimings;
 const clients: EtcdClient[] = [];
 
-/** A watcher that only takes notes. */
+/** A watcher that only records its callbacks. */
 class Notes implements Watcher {
   readonly said: string[] = [];
   readonly range = { key: new Uint8Array(), rangeEnd: new Uint8Array() };
@@ -48,7 +48,7 @@ class Notes implements Watcher {
   }
 
   uprooted(): void {
-    this.said.push("uprooted");
+    this.said.push("historyReplaced");
   }
 
   stale(): void {
@@ -72,7 +72,7 @@ function watched(): { service: WatchTransport; watchStream: WatchStream; notes: 
   const service = new WatchTransport();
   const client = createClient({ endpoints: ["one:1", "two:2"], transport: service });
   clients.push(client);
-  // The part of the client that makes calls is not for users.
+  // `calls` is internal to the client.
   const { calls } = client as unknown as { calls: Calls };
   const now = () => Promise.resolve(ResponseHeader.fromPartial({ revision: service.revision }));
   const watchStream = new WatchStream({
@@ -101,11 +101,11 @@ const learnerFacts = { code: "NotSupportedForLearner", grpcStatus: Code.UNAVAILA
 const never = () => new Promise<never>(() => {});
 const refused = () => Promise.reject(new EtcdError("a learner", { ...learnerFacts, outcome: "not-applied" }));
 
-describe("a stream that is opened again", () => {
+describe("a reopened stream", () => {
   it.each([
-    ["waits for a leader before its watchers go on", { requireLeader: true }, never, false],
-    ["does not wait for a leader if they require none", { requireLeader: false }, never, true],
-    ["goes on at a learner, which refuses the read that would tell", {}, refused, true],
+    ["waits for a leader before it resumes its watchers", { requireLeader: true }, never, false],
+    ["does not wait for a leader if requireLeader is false", { requireLeader: false }, never, true],
+    ["resumes on a learner, which rejects the history check", {}, refused, true],
   ])("%s", async (_name, options, read, goesOn) => {
     const service = new WatchTransport();
     service.onCreate = (stream, _create, index) => stream.confirm(index);
@@ -128,8 +128,8 @@ describe("a stream that is opened again", () => {
   });
 });
 
-describe("a silent stream", () => {
-  it("is opened elsewhere if the server answers neither progress requests nor anything else", async () => {
+describe("an idle stream", () => {
+  it("moves to another endpoint if the server sends nothing, not even progress responses", async () => {
     const { service, watchStream, notes } = watched();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     await vi.advanceTimersByTimeAsync(staleMs - tickMs);
@@ -143,7 +143,7 @@ describe("a silent stream", () => {
     watchStream.remove(notes);
   });
 
-  it("stays as long as the server answers, and is asked again and again", async () => {
+  it("stays open and keeps probing while the server responds", async () => {
     const { service, watchStream, notes } = watched();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     service.onProgress = (stream) => stream.send({ watchId: -1n });
@@ -154,7 +154,7 @@ describe("a silent stream", () => {
     watchStream.remove(notes);
   });
 
-  it("is not asked while the store stands before the start of a watcher, and is asked once it has moved", async () => {
+  it("is not probed until the store reaches the start revision of its watcher", async () => {
     const { service, watchStream, notes } = watched();
     notes.start = 50n;
     service.onCreate = (stream, _, index) => stream.confirm(index);
@@ -168,7 +168,7 @@ describe("a silent stream", () => {
     watchStream.remove(notes);
   });
 
-  it("is left for another endpoint if a create stays unanswered", async () => {
+  it("moves to another endpoint if a create request gets no response", async () => {
     const { service, watchStream, notes } = watched();
     service.onCreate = (stream, _, index) => {
       if (stream !== service.streams[0]) stream.confirm(index);

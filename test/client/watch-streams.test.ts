@@ -1,4 +1,4 @@
-/** How watchers share streams: with a server whose every answer is decided here. */
+/** Multiplexing of watchers onto streams, tested with a scripted server. */
 import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
 import { type ClientOptions, createClient, type EtcdClient, type Watch } from "../../src/client/index.js";
@@ -24,7 +24,7 @@ const denied = "rpc error: code = PermissionDenied desc = etcdserver: permission
 const badToken = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
 
 describe("watchers of one client", () => {
-  it("share a stream and one read of the revision, and fill several streams when they are many", async () => {
+  it("share a stream and one revision read, and use more streams above 128 watchers", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     await started(Array.from({ length: 300 }, (_, index) => client.watch(`k${index}`)));
@@ -32,7 +32,7 @@ describe("watchers of one client", () => {
     expect(service.streams.map(({ creates }) => creates.length)).toEqual([128, 128, 44]);
   });
 
-  it("are created all at once when the server takes their ids", async () => {
+  it("are created concurrently if the server accepts client-chosen IDs", async () => {
     const { service, client } = connected();
     const watches = Array.from({ length: 5 }, () => client.watch("k", { from: 3 }));
     await expect.poll(() => service.streams[0]?.creates.length).toBe(1);
@@ -45,11 +45,11 @@ describe("watchers of one client", () => {
     expect(ids.every((id) => id !== undefined && id > 2n ** 32n)).toBe(true);
   });
 
-  it("are created one after the other when the server gives ids of its own", async () => {
+  it("are created sequentially if the server assigns its own IDs", async () => {
     const { service, client } = connected();
     const watches = [0, 1, 2].map((index) => client.watch(`k${index}`, { from: 3 }));
     const [, second] = watches;
-    if (second === undefined) throw new Error("three watches");
+    if (second === undefined) throw new Error("expected three watches");
     await expect.poll(() => service.streams[0]?.creates.length).toBe(1);
     const [stream] = service.streams;
     for (let index = 0; index < 3; index++) {
@@ -64,7 +64,7 @@ describe("watchers of one client", () => {
     expect(stream?.creates.slice(1).map(({ watchId }) => watchId)).toEqual([0n, 0n]);
   });
 
-  it("leave the others alone when one is refused, cancelled by the server, compacted away or closed", async () => {
+  it("are unaffected if another watcher is rejected, compacted or closed", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, create, index) => {
       if (create.startRevision === 4n)
@@ -72,7 +72,7 @@ describe("watchers of one client", () => {
       else stream.confirm(index);
     };
     const [stays, refused, compacted, closed] = [3, 4, 5, 6].map((from) => client.watch("k", { from }));
-    if (!stays || !refused || !compacted || !closed) throw new Error("four watches");
+    if (!stays || !refused || !compacted || !closed) throw new Error("expected four watches");
     await started([stays, compacted, closed]);
     await expect(take(refused, 1)).rejects.toMatchObject({ code: "PermissionDenied" });
     const [stream] = service.streams;
@@ -89,7 +89,7 @@ describe("watchers of one client", () => {
     expect(service.open).toHaveLength(0);
   });
 
-  it("that are closed before the server confirms them are cancelled then", async () => {
+  it("that are closed before their confirmation are cancelled once it arrives", async () => {
     const { service, client } = connected();
     const [stays, leaves] = [client.watch("a", { from: 3 }), client.watch("b", { from: 3 })];
     await expect.poll(() => service.streams[0]?.creates.length).toBe(1);
@@ -103,7 +103,7 @@ describe("watchers of one client", () => {
     expect(stays.state).toBe("catching-up");
   });
 
-  it("go on from where each stands when their stream breaks, on another endpoint, and drop what comes twice", async () => {
+  it("resume from their own positions on another endpoint when their stream breaks, and drop duplicates", async () => {
     const { service, client } = connected({ endpoints: ["one:1", "two:2"] });
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const [first, second] = [client.watch("a", { from: 3 }), client.watch("b", { from: 3 })];
@@ -121,7 +121,7 @@ describe("watchers of one client", () => {
     expect((await take(first.events(), 2)).map(revisionOf)).toEqual([7n, 9n]);
   });
 
-  it("go on at a member that lags behind what they have seen, since a linearizable read has it", async () => {
+  it("resume on a lagging member if a linearizable read confirms the revision that they have seen", async () => {
     const { service, client } = connected({ endpoints: ["one:1", "two:2"] });
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const watch = client.watch("a", { from: 3 });
@@ -136,7 +136,7 @@ describe("watchers of one client", () => {
     expect((await take(watch, 1))[0]?.revision).toBe(21n);
   });
 
-  it("join fragments that come between messages for others", async () => {
+  it("reassemble fragments that are interleaved with messages for other watchers", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const [one, other] = [client.watch("a", { from: 3 }), client.watch("b", { from: 3 })];
@@ -151,7 +151,7 @@ describe("watchers of one client", () => {
     expect((await take(other.events(), 1)).map(revisionOf)).toEqual([12n]);
   });
 
-  it("ask for fragments only after a message that was too large, and until the next stream", async () => {
+  it("request fragments only after an oversized message, and only for one stream", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const watch = client.watch("a", { from: 3 });
@@ -182,8 +182,8 @@ describe("watchers of one client", () => {
   });
 });
 
-describe("a reader that is too slow for its stream", () => {
-  it("goes on a stream of its own from where it stands, and the others stay", async () => {
+describe("a slow consumer", () => {
+  it("moves to a dedicated stream at its current position, while the other watchers stay", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const [slow, quick] = [client.watch("a", { from: 3, highWaterMark: 3 }), client.watch("b", { from: 3 })];
@@ -202,7 +202,7 @@ describe("a reader that is too slow for its stream", () => {
     expect((await take(slow.events(), 6)).map(revisionOf)).toEqual([11n, 12n, 13n, 14n, 15n, 16n]);
   });
 
-  it("keeps the stream if it is alone on it, and leaves what it has no room for unread", async () => {
+  it("keeps the stream if it is the only watcher, and applies backpressure", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const slow = client.watch("a", { from: 3, highWaterMark: 3 });
@@ -216,10 +216,10 @@ describe("a reader that is too slow for its stream", () => {
   });
 });
 
-describe("a token that the server no longer takes", () => {
+describe("an expired token", () => {
   const auth = { username: "u", password: "p" };
 
-  it("is replaced once, on another stream, while watchers that were let in stay where they are", async () => {
+  it("is replaced once on a new stream, while established watchers stay on the old one", async () => {
     const { service, client } = connected({ auth });
     service.onCreate = (stream, create, index) => {
       const old = stream.token === "token-1" && create.startRevision === 4n;
@@ -236,7 +236,7 @@ describe("a token that the server no longer takes", () => {
     expect(service.streams.map(({ creates }) => creates.length)).toEqual([2, 2]);
   });
 
-  it("ends the watch if the next one is refused as well", async () => {
+  it("fails the watch if the new token is rejected too", async () => {
     const { service, client } = connected({ auth });
     service.onCreate = (stream) => stream.send({ watchId: -1n, created: true, canceled: true, cancelReason: badToken });
     await expect(take(client.watch("b", { from: 4 }), 1)).rejects.toMatchObject({ code: "InvalidAuthToken" });
@@ -244,14 +244,14 @@ describe("a token that the server no longer takes", () => {
   });
 });
 
-describe("an answer about progress", () => {
-  it("does not move a watcher that joined after the answer was made", async () => {
+describe("a progress response", () => {
+  it("does not advance a watcher that joined after the response was produced", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const early = client.watch("a", { from: 3 });
     await early.started;
     const [stream] = service.streams;
-    // The client asks by itself while it catches up; the answers are under way when the next watcher joins.
+    // The client requests progress automatically while catching up. Those responses are in flight when the next watcher joins.
     await expect.poll(() => stream?.progressRequests).toBeGreaterThan(1);
     const late = client.watch("b", { from: 4 });
     await late.started;
@@ -267,12 +267,12 @@ describe("an answer about progress", () => {
     await expect.poll(() => late.resumeRevision).toBe(21n);
   });
 
-  it("is asked for on a stream of its own while others keep the server from answering", async () => {
+  it("is requested on a dedicated stream if another watcher blocks progress responses", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const asks = client.watch("a", { from: 3 });
     await asks.started;
-    // It starts after everything there is, and the server answers no progress request until something is written.
+    // This watcher starts after the current revision, so the server ignores progress requests until the next write.
     await client.watch("b").started;
     service.onProgress = (stream) => {
       if (stream !== service.streams[0]) stream.send({ watchId: -1n });
@@ -282,8 +282,8 @@ describe("an answer about progress", () => {
   });
 });
 
-describe("a watch from the future", () => {
-  it("has a stream of its own, so that others learn how far they have come", async () => {
+describe("a watch from a future revision", () => {
+  it("gets a dedicated stream, so that it does not block the progress of other watchers", async () => {
     const { service, client } = connected();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     await client.watch("a", { from: 3 }).started;

@@ -20,7 +20,7 @@ onTargets("a watch", (target) => {
     await direct.delete({ all: true });
   });
 
-  it("delivers puts and deletes with what they replaced", async () => {
+  it("delivers puts and deletes with their previous values", async () => {
     await using watch = client.watch("w/one", { previous: true });
     const from = await watch.started;
     await direct.put("w/one", "1");
@@ -45,12 +45,12 @@ onTargets("a watch", (target) => {
     const got = await Promise.all(single.map(async (watch) => (await take(watch.events(), 1)).map(keyOf)));
     expect(got.flat()).toEqual(["m/a", "m/a", "m/b", "m/b", "m/c", "m/c"]);
     const [all, later] = prefixed;
-    if (!all || !later) throw new Error("two watches");
+    if (!all || !later) throw new Error("expected two watches");
     expect((await take(all.events(), 3)).map(keyOf)).toEqual(["m/c", "m/a", "m/b"]);
     expect((await take(later.events(), 2)).map(keyOf)).toEqual(["m/c", "m/b"]);
   });
 
-  it("delivers only what its filter lets through", async () => {
+  it("delivers only the event type that its filter selects", async () => {
     await using puts = client.watch({ prefix: "f/" }, { only: "put" });
     await using deletes = client.watch({ prefix: "f/" }, { only: "delete" });
     await Promise.all([puts.started, deletes.started]);
@@ -88,7 +88,7 @@ onTargets("a watch", (target) => {
     expect(events.map((event) => event.previous?.value.slice(0, 1) ?? "new").join()).toBe("0,1,2,3,4,5,6,7,new");
   });
 
-  it("survives a cut between any two of many live events", async () => {
+  it("loses no live events across repeated disconnects", async () => {
     await using watch = client.watch({ prefix: "live/" });
     const first = await watch.started;
     const reading = take(watch.events(), 300);
@@ -121,7 +121,7 @@ onTargets("a watch", (target) => {
     expect((await take(watch.events(), 2)).map(revisionOf)).toEqual(revisions(first, 2));
   });
 
-  it("answers a progress request at once after a start from now, after events, and after a cut", async () => {
+  it("resolves requestProgress right after starting, after other writes, and after a disconnect", async () => {
     await using watch = client.watch("asked");
     const started = await watch.started;
     expect(await watch.requestProgress()).toBe(started - 1n);
@@ -131,7 +131,7 @@ onTargets("a watch", (target) => {
     expect(await watch.requestProgress()).toBe(header.revision);
   });
 
-  it("ends with SlowConsumerError if asked to, with the revision to resume from", async () => {
+  it("fails with SlowConsumerError and a resume revision if overflow is error", async () => {
     await using watch = client.watch({ prefix: "over/" }, { highWaterMark: 5, overflow: "error" });
     const first = await watch.started;
     await putMany(direct, "over/", 20);
@@ -190,7 +190,7 @@ onTargets("a watch", (target) => {
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "Aborted", cause: { message: "enough" } });
   });
 
-  it("gives up after maxDisconnectedMs without a server", async () => {
+  it("fails after maxDisconnectedMs without a server", async () => {
     // Without timeoutMs, maxDisconnectedMs would also limit the first connection.
     const watch = client.watch("lost", { maxDisconnectedMs: 300, timeoutMs: 60_000 });
     await watch.started;

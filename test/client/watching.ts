@@ -1,8 +1,8 @@
-/** Helpers for tests of watches. */
+/** Functions for reading and generating watch events in tests. */
 import type { Delta, EtcdClient, FollowOptions, KeyRange, Snapshot, WatchEvent } from "../../src/client/index.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 
-/** The first `count` items, or all there are; the test's own timeout is the limit. */
+/** Returns the first `count` items, or all items if there are fewer. Only the test's timeout limits the wait. */
 export async function take<T>(items: AsyncIterable<T>, count: number): Promise<T[]> {
   const taken: T[] = [];
   if (count === 0) return taken;
@@ -18,7 +18,7 @@ export function revisionOf(event: WatchEvent<unknown>): bigint {
   return event.type === "put" ? event.kv.modRevision : event.modRevision;
 }
 
-/** So many revisions in a row. */
+/** Returns `count` consecutive revisions, starting at `first`. */
 export function revisions(first: bigint, count: number): bigint[] {
   return Array.from({ length: count }, (_, index) => first + BigInt(index));
 }
@@ -33,25 +33,25 @@ export async function putMany(client: EtcdClient, prefix: string, count: number)
   return header.revision;
 }
 
-/** Watchers that the server holds. */
+/** Returns the number of watchers on the server, from its metrics. */
 export async function watcherCount(server: RealEtcd): Promise<number> {
   const text = await (await fetch(`${server.endpoint}/metrics`)).text();
   return Number(/^etcd_debugging_mvcc_watcher_total (\d+)/m.exec(text)?.[1]);
 }
 
 export interface Following {
-  /** Rejects when there is no more. */
+  /** Rejects if the iteration has ended. */
   next(): Promise<Snapshot<string> | Delta<string>>;
   return(): Promise<unknown>;
 }
 
-/** One loop over `follow`, step by step. */
+/** Returns an iterator over `follow` that a test advances step by step. */
 export function follow(client: EtcdClient, range: KeyRange, options?: FollowOptions): Following {
   const iterator = client.follow(range, options)[Symbol.asyncIterator]();
   return {
     next: async () => {
       const { done, value } = await iterator.next();
-      if (done === true) throw new Error("there is nothing more to follow");
+      if (done === true) throw new Error("the follow iteration has ended");
       return value;
     },
     return: async () => iterator.return?.(),

@@ -1,6 +1,6 @@
 /**
- * The judge of a contest for one lock or election: it watches every key come and go, records which contender claims to
- * hold it, and finds out afterwards whether two ever held it at once.
+ * Mutual exclusion checker for one lock or election. Watches all contenders' keys, records each claim to hold the lock, and checks
+ * afterwards that no two contenders held it at once.
  */
 import { expect } from "vitest";
 import { cmp, type EtcdClient, op, type Watch } from "../../../src/client/index.js";
@@ -12,7 +12,7 @@ interface Change {
   readonly createRevision: number | undefined;
 }
 
-/** Random numbers that a seed repeats: below `limit`. */
+/** Returns a seeded PRNG that generates integers below `limit`. */
 export function seededRandom(seed: number): (limit: number) => number {
   let state = seed >>> 0 || 1;
   return (limit) => {
@@ -32,7 +32,7 @@ export class Contest implements AsyncDisposable {
   private readonly writes: { readonly claim: LockClaim; readonly revision: number }[] = [];
   private readonly reading: Promise<void>;
 
-  /** The client needs a connection without faults. */
+  /** `client` must have a fault-free connection. */
   constructor(client: EtcdClient, name: string) {
     this.client = client;
     this.name = name;
@@ -44,7 +44,7 @@ export class Contest implements AsyncDisposable {
     await this.watch.started;
   }
 
-  /** A contender claims to hold it. A write under its guard is the proof; if that fails, the contender has lost it. */
+  /** Records a claim to hold the lock, proven by a write conditional on the lock key. Returns false if the lock was lost. */
   async claim(key: string, createRevision: bigint, client = this.client): Promise<boolean> {
     const guard = cmp.createRevision(key).equal(createRevision);
     const result = await client.txn({ if: [guard], then: [op.put(this.fence, key)] });
@@ -55,7 +55,7 @@ export class Contest implements AsyncDisposable {
     return true;
   }
 
-  /** Throws if two held it at once, or if there were too few claims to tell. */
+  /** Throws if two contenders held the lock at once, or if there were fewer than `claimsMin` claims. */
   async judge(claimsMin: number): Promise<void> {
     await this.watch.requestProgress();
     const validator = new LockValidator(this.history(), `${this.name}/`);

@@ -1,4 +1,4 @@
-/** Elections: one leader, whose value all observers see, in one line with Go's elections. */
+/** Elections: a single leader, observers of its value, and interoperability with etcd's Election service. */
 import { expect, it } from "vitest";
 import { campaign, leader, observeLeader, session } from "../../../src/client/concurrency/index.js";
 import { createClient, formatId, op, utf8 } from "../../../src/client/index.js";
@@ -10,7 +10,7 @@ async function candidates({ client }: Stage, election: string, count: number): P
 }
 
 onTargets("election", (stage) => {
-  it("has the candidate lead that came first, and the next one when it resigns", async () => {
+  it("elects the first candidate, and the next one when the leader resigns", async () => {
     const { client } = stage;
     const election = stage.name();
     expect(await leader(client, election)).toBeUndefined();
@@ -28,13 +28,13 @@ onTargets("election", (stage) => {
     expect((await client.txn({ if: [first.guard()], then: [op.put(`${election} old`, "1")] })).succeeded).toBe(false);
   });
 
-  it("lets the leader change its word, in order, and nobody else", async () => {
+  it("applies the leader's proclamations in order, and rejects them once leadership is lost", async () => {
     const { client } = stage;
     const election = stage.name();
     const leading = await campaign(client, election, "0");
     await Promise.all(Array.from({ length: 10 }, (_, index) => leading.proclaim(String(index + 1))));
     expect(await leader(client, election)).toMatchObject({ value: "10", version: 11, lease: leading.lease.id });
-    // Another client writes the key: the next proclamation counts all the same.
+    // The next proclamation succeeds even though another client has written the key.
     await client.put(leading.key, "meddled", { lease: "keep" });
     await leading.proclaim("mine");
     expect((await leader(client, election))?.value).toBe("mine");
@@ -45,7 +45,7 @@ onTargets("election", (stage) => {
     await leading.release();
   });
 
-  it("proclaims once though the answer was lost, and leads again under the same session with another word", async () => {
+  it("applies a proclamation once if its response is lost, and resumes leadership with the same lease and a new value", async () => {
     const { client, server } = stage;
     const election = stage.name();
     await using proxy = await startTcpProxy(server.endpoint);
@@ -60,7 +60,7 @@ onTargets("election", (stage) => {
     await expect(proclaiming).rejects.toMatchObject({ outcome: "unknown" });
     await leading.proclaim("then");
     expect(await leader(client, election)).toMatchObject({ value: "then", version: 3 });
-    // The key is left behind by a process that died and came back with its lease.
+    // Simulate a process that crashed, left its key behind and restarted with the same lease.
     await using again = await session(client, { leaseId: lease.id });
     const resumed = await campaign(client, election, "resumed", { lease: again });
     expect(resumed.fencingToken).toBe(leading.fencingToken);
@@ -68,7 +68,7 @@ onTargets("election", (stage) => {
     await resumed.release();
   });
 
-  it("stands in one line with the server's own Election service", async () => {
+  it("shares one queue with the server's Election service", async () => {
     const { client } = stage;
     const election = stage.name();
     const name = utf8.encode(election);
@@ -87,7 +87,7 @@ onTargets("election", (stage) => {
     await (await waiting).release();
   });
 
-  it("tells observers every leader and every word, once and in order", async () => {
+  it("reports every leader and every value to observers, once and in order", async () => {
     const { client, server } = stage;
     const election = stage.name();
     await using proxy = await startTcpProxy(server.endpoint);
@@ -114,7 +114,7 @@ onTargets("election", (stage) => {
     await expect(observing).rejects.toMatchObject({ code: "Aborted" });
   });
 
-  it("goes on observing after a compaction that it missed", async () => {
+  it("continues observing after missed revisions were compacted", async () => {
     const { client, server } = stage;
     const election = stage.name();
     await using proxy = await startTcpProxy(server.endpoint);

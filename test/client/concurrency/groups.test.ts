@@ -1,4 +1,4 @@
-/** Semaphores, locks for readers and writers, and barriers: several at once, and never too many. */
+/** Semaphores, read-write locks and barriers admit several holders at once, but never too many. */
 import { expect, it } from "vitest";
 import { barrier, readLock, semaphore, session, writeLock } from "../../../src/client/concurrency/index.js";
 import { onTargets, type Stage } from "./on-targets.js";
@@ -7,7 +7,7 @@ async function count({ client }: Stage, prefix: string, wanted: number): Promise
   await expect.poll(() => client.count({ prefix }), { timeout: 10_000, interval: 10 }).toBe(wanted);
 }
 
-/** The promises that have resolved, by their position. */
+/** Returns a live set of the indexes of the promises that have resolved. */
 function settledOf(promises: readonly Promise<unknown>[]): Set<number> {
   const settled = new Set<number>();
   for (const [position, promise] of promises.entries()) {
@@ -20,7 +20,7 @@ function settledOf(promises: readonly Promise<unknown>[]): Set<number> {
 }
 
 onTargets("semaphore", (stage) => {
-  it("gives out so many permits and no more, in the order of asking, also under one session", async () => {
+  it("grants no more than its number of permits, in request order, even within one session", async () => {
     const { client } = stage;
     const name = stage.name();
     await using lease = await session(client, { ttl: 30 });
@@ -39,7 +39,7 @@ onTargets("semaphore", (stage) => {
           order.push(number);
           most = Math.max(most, ++out);
           await leaving;
-          // A round trip with the permit, so that a fourth one would meet it.
+          // Hold the permit for a round trip, so that a wrongly granted fourth permit would overlap with it.
           await client.get(held.key);
           out--;
           await held.release();
@@ -49,7 +49,7 @@ onTargets("semaphore", (stage) => {
     }
     await expect.poll(() => order.length).toBe(3);
     expect(new Set(order)).toEqual(new Set([1, 2, 3]));
-    // Permits are given back one at a time, so exactly one waiter may come next.
+    // Permits are released one at a time, so exactly one waiter proceeds each time.
     for (const [position, number] of [2, 3, 1, 4, 5, 6, 7].entries()) {
       leave[number]?.();
       await expect.poll(() => order.length).toBe(Math.min(4 + position, 7));
@@ -60,7 +60,7 @@ onTargets("semaphore", (stage) => {
     expect(await client.count({ prefix: `${name}/` })).toBe(0);
   });
 
-  it("goes on when permits are given back in any order, and when those in between give up", async () => {
+  it("grants a permit when holders release out of order and earlier waiters abort", async () => {
     const { client } = stage;
     const name = stage.name();
     const [first, second] = await Promise.all([semaphore(client, name, 2), semaphore(client, name, 2)]);
@@ -83,7 +83,7 @@ onTargets("semaphore", (stage) => {
 });
 
 onTargets("read-write lock", (stage) => {
-  it("lets readers in together, a writer alone, and nobody overtake", async () => {
+  it("admits readers concurrently and a writer exclusively, in request order", async () => {
     const { client } = stage;
     const name = stage.name();
     const readers = await Promise.all([readLock(client, name), readLock(client, name)]);
@@ -106,7 +106,7 @@ onTargets("read-write lock", (stage) => {
 });
 
 onTargets("barrier", (stage) => {
-  it("opens when enough are there, and closes when all have left", async () => {
+  it("opens when enough participants have entered, and completes leave() when all have left", async () => {
     const { client } = stage;
     const name = stage.name();
     const entering = [barrier(client, name, 3), barrier(client, name, 3)];
@@ -124,7 +124,7 @@ onTargets("barrier", (stage) => {
     await Promise.all(leaving);
   });
 
-  it("admits whole groups in the order of coming, and does not count those who died", async () => {
+  it("admits full groups in arrival order, and does not count participants whose lease has ended", async () => {
     const { client } = stage;
     const name = stage.name();
     const dead = await session(client, { ttl: 60 });

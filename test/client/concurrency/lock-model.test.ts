@@ -1,7 +1,7 @@
 /**
- * Many contenders for one lock, each behind a network of its own that is cut, goes silent or refuses, while leases are
- * revoked and keys deleted under them. A history of the store tells whether two ever held it at once; the one clock of
- * this process tells whether a holder believed in its lock when another one had it already.
+ * Randomized lock test. Each contender's connection is dropped, black-holed or refused, while leases are revoked and lock keys are deleted.
+ * The store's history shows whether two contenders held the lock at once. The process clock shows whether a holder was notified of its loss
+ * before the next holder acquired the lock.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, it } from "vitest";
@@ -19,7 +19,8 @@ const faults = ["none", "none", "cut", "silent", "refused", "revoked", "robbed"]
 type Fault = (typeof faults)[number];
 
 /**
- * When a contender believed to hold it; `meddled` if the key was deleted or revoked, which no holder can know in time.
+ * An interval in which a contender considered itself the holder. `meddled` is true if another client deleted the key or revoked the lease,
+ * which a holder cannot detect in time.
  */
 interface Belief {
   readonly fromMs: number;
@@ -52,7 +53,7 @@ class Contender {
       try {
         await this.hold(await locking, proxy);
       } catch (error) {
-        // A wait that was given up or a lock that was lost is fine, as long as no two hold the lock.
+        // A timeout or a lost lock is acceptable as long as mutual exclusion holds.
         if (!isEtcdError(error)) throw error;
       }
       proxy.admit("all");
@@ -69,7 +70,7 @@ class Contender {
     const fault = faults[this.random(faults.length)] ?? "none";
     await this.strike(fault, held, proxy);
     const meddled = fault === "revoked" || fault === "robbed";
-    // Believes to hold it until the signal says otherwise, or for a while.
+    // Hold the lock until its signal is aborted or the delay ends.
     const untilMs = await Promise.race([lost, delay(fault === "none" ? 5 : 2_500).then(() => performance.now())]);
     this.beliefs.push({ fromMs, untilMs, meddled });
     await held.release({ timeoutMs: 500 });
@@ -88,7 +89,7 @@ class Contender {
         proxy.admit("refuse");
         return proxy.cut();
       case "revoked":
-        // Its lease may have run out before it came to this.
+        // The lease may already have expired.
         await client.leases.revoke(held.lease.id).catch((error: unknown) => {
           if (!isEtcdError(error, "LeaseNotFound")) throw error;
         });
@@ -102,7 +103,7 @@ class Contender {
 
 onTargets("lock model", (stage) => {
   it(
-    `has never two holders with seed ${seed}`,
+    `never has two holders at once (seed ${seed})`,
     async () => {
       const name = stage.name();
       await using contest = new Contest(stage.client, name);
@@ -119,7 +120,7 @@ onTargets("lock model", (stage) => {
         return !belief.meddled && next !== undefined && next.fromMs < belief.untilMs;
       });
       expect(overlaps).toEqual([]);
-      // The line is empty as soon as the leases of lost holders have run out.
+      // The queue is empty once the leases of failed holders have expired.
       const last = await lock(stage.client, name, { timeoutMs: 15_000 });
       await last.release();
       await expect.poll(() => stage.client.count({ prefix: `${name}/` }), { timeout: 10_000 }).toBe(0);

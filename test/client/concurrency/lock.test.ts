@@ -1,18 +1,18 @@
-/** Locks: held by one, in order, lost in time, and never left behind. */
+/** Locks: mutual exclusion, FIFO order, timely notification of loss, and cleanup of keys and leases. */
 import { expect, it } from "vitest";
 import { type Held, LockLostError, lock, session, tryLock, withLock } from "../../../src/client/concurrency/index.js";
 import { createClient, formatId, op, utf8 } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { onTargets, type Stage, warningsOf } from "./on-targets.js";
 
-/** Resolves when so many keys stand in line. */
+/** Waits until the lock's queue has `count` keys. */
 async function inLine({ client }: Stage, name: string, count: number): Promise<void> {
   await expect.poll(() => client.count({ prefix: `${name}/` }), { timeout: 10_000, interval: 10 }).toBe(count);
 }
 
 async function isPending(promise: Promise<unknown>): Promise<boolean> {
   const pending = Symbol("pending");
-  // A round trip later, whatever was to settle by itself has settled.
+  // Wait one event-loop iteration, so that a promise that needs no further I/O has settled.
   return (await Promise.race([promise, new Promise((resolve) => setImmediate(resolve, pending))])) === pending;
 }
 
@@ -28,7 +28,7 @@ const until = (signal: AbortSignal): Promise<unknown> =>
   });
 
 onTargets("lock", (stage) => {
-  it("holds a key of Go's layout, whose create revision guards and fences", async () => {
+  it("uses the key layout of etcd's Go client, with the create revision as guard and fencing token", async () => {
     const { client } = stage;
     const name = stage.name();
     const first = await lock(client, name);
@@ -49,7 +49,7 @@ onTargets("lock", (stage) => {
     expect(second.fencingToken).toBeGreaterThan(first.fencingToken);
   });
 
-  it("is given to one at a time, in the order of asking", async () => {
+  it("is granted to one holder at a time, in request order", async () => {
     const { client } = stage;
     const name = stage.name();
     const order: number[] = [];
@@ -75,7 +75,7 @@ onTargets("lock", (stage) => {
     expect(await client.count({ prefix: `${name}/` })).toBe(0);
   });
 
-  it("waits for all who came before, not only for the last of them", async () => {
+  it("waits for all earlier contenders, not only the immediate predecessor", async () => {
     const { client } = stage;
     const name = stage.name();
     const first = await lock(client, name);
@@ -87,7 +87,7 @@ onTargets("lock", (stage) => {
     middle.abort(new Error("enough"));
     await expect(second).rejects.toMatchObject({ code: "Aborted", outcome: "not-applied", cause: new Error("enough") });
     await inLine(stage, name, 2);
-    // A third one that only watched the second would have it by the time another one is in line.
+    // If the third contender watched only the second, it would hold the lock by the time the fourth is queued.
     const fourth = lock(client, name);
     await inLine(stage, name, 3);
     expect(await isPending(third)).toBe(true);
@@ -96,7 +96,7 @@ onTargets("lock", (stage) => {
     await (await fourth).release();
   });
 
-  it("is not waited for longer than asked, and then nothing is left in line", async () => {
+  it("times out after timeoutMs and leaves no key or lease behind", async () => {
     const { client } = stage;
     const name = stage.name();
     await using held = await lock(client, name);
@@ -109,7 +109,7 @@ onTargets("lock", (stage) => {
     expect((await client.leases.list()).length).toBe(leases);
   });
 
-  it("is tried without standing in line", async () => {
+  it("does not queue in tryLock", async () => {
     const { client } = stage;
     const name = stage.name();
     const held = await tryLock(client, name);
@@ -129,7 +129,7 @@ onTargets("lock", (stage) => {
     expect(lease.signal.aborted).toBe(false);
   });
 
-  it("takes turns among those who share a session", async () => {
+  it("serializes contenders that share a session", async () => {
     const { client } = stage;
     const name = stage.name();
     await using lease = await session(client, { ttl: 30 });
@@ -162,7 +162,7 @@ onTargets("lock", (stage) => {
     expect(held.signal.aborted).toBe(false);
   });
 
-  it("is no burden to a session and a signal that many share", async () => {
+  it("causes no listener leak warning when many locks share a session and a signal", async () => {
     const { client } = stage;
     const name = stage.name();
     const { signal } = new AbortController();
@@ -176,7 +176,7 @@ onTargets("lock", (stage) => {
     expect(await warningsOf(work)).toEqual([]);
   });
 
-  it("tells its holder when somebody deletes its key, and when its lease is revoked", async () => {
+  it("notifies the holder when its key is deleted or its lease is revoked", async () => {
     const { client } = stage;
     const name = stage.name();
     const deleted = await lock(client, name);
@@ -189,12 +189,12 @@ onTargets("lock", (stage) => {
     const revoked = await lock(client, name, { ttl: 3 });
     const toldToo = signalled(revoked);
     await client.leases.revoke(revoked.lease.id);
-    // Its key goes with the lease, and that is seen before the next renewal.
+    // Revoking the lease deletes the key, and the holder sees the delete before its next renewal.
     expect(await toldToo).toMatchObject({ code: "LockLost", reason: "deleted" });
     await revoked.release();
   });
 
-  it("tells its holder in time that nobody can be reached", async () => {
+  it("notifies a partitioned holder before the next contender acquires the lock", async () => {
     const { client, server } = stage;
     const name = stage.name();
     await using proxy = await startTcpProxy(server.endpoint);
@@ -213,7 +213,7 @@ onTargets("lock", (stage) => {
     await next.release();
   });
 
-  it("is not waited for by one whose lease or key is gone", async () => {
+  it("fails a waiter whose lease is revoked or whose key is deleted", async () => {
     const { client } = stage;
     const name = stage.name();
     await using held = await lock(client, name);
@@ -221,7 +221,7 @@ onTargets("lock", (stage) => {
     const dead = lock(client, name, { lease });
     await inLine(stage, name, 2);
     await lease.revoke();
-    // Whichever is noticed first: that the lease is lost, or that the key went with it.
+    // The code depends on which is detected first: the lost lease or the deleted key.
     await expect(dead).rejects.toMatchObject({ code: expect.stringMatching(/^(LeaseLost|LockLost)$/) });
     const robbed = lock(client, name);
     await inLine(stage, name, 2);
@@ -232,7 +232,7 @@ onTargets("lock", (stage) => {
     await inLine(stage, name, 1);
   });
 
-  it("bounds the work: its signal aborts in time, and work that goes on loses the lock a ttl later", async () => {
+  it("aborts the signal of the withLock callback, and releases the lock one TTL later if the callback keeps running", async () => {
     const { client } = stage;
     const name = stage.name();
     const given = new AbortController();
@@ -259,7 +259,7 @@ onTargets("lock", (stage) => {
     expect(await withLock(client, name, async () => "free", { timeoutMs: 5_000 })).toBe("free");
   });
 
-  it("rejects work during which it was lost, and keeps the work's own failure", async () => {
+  it("rejects withLock if the lock was lost during the callback, and preserves the callback's error", async () => {
     const { client } = stage;
     const name = stage.name();
     expect(await withLock(client, name, async () => "done")).toBe("done");
@@ -280,7 +280,7 @@ onTargets("lock", (stage) => {
     expect(await client.count({ prefix: `${name}/` })).toBe(0);
   });
 
-  it("is taken once though the answer to its put was lost", async () => {
+  it("is acquired only once if the response to its put is lost", async () => {
     const { client, server } = stage;
     const name = stage.name();
     await using proxy = await startTcpProxy(server.endpoint);
@@ -296,7 +296,7 @@ onTargets("lock", (stage) => {
     expect(await client.count({ prefix: `${name}/` })).toBe(1);
   });
 
-  it("leaves nothing in line when given up while the answer to its put is lost", async () => {
+  it("removes its key from the queue if it is aborted while responses are being lost", async () => {
     const { client, server } = stage;
     const name = stage.name();
     await using proxy = await startTcpProxy(server.endpoint);
@@ -320,7 +320,7 @@ onTargets("lock", (stage) => {
     }
   });
 
-  it("survives cut connections and a compaction, waiting and held", async () => {
+  it("survives disconnects and compactions, both while waiting and while held", async () => {
     const { client, server } = stage;
     const name = stage.name();
     await using proxy = await startTcpProxy(server.endpoint);
@@ -347,7 +347,7 @@ onTargets("lock", (stage) => {
     await second.release();
   });
 
-  it("stands in one line with the server's own Lock service", async () => {
+  it("shares one queue with the server's Lock service", async () => {
     const { client } = stage;
     const name = stage.name();
     const first = await lock(client, name);
@@ -365,7 +365,7 @@ onTargets("lock", (stage) => {
     await (await third).release();
   });
 
-  it("keeps names apart that are bytes, and one that is the beginning of another", async () => {
+  it("distinguishes binary names, and a name that is a prefix of another", async () => {
     const { client } = stage;
     const name = stage.name();
     await using short = await lock(client, name);

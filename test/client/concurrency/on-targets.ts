@@ -1,4 +1,4 @@
-/** A block of tests for each server the SDK is tested against: one server for all of them, each with a name of its own. */
+/** Runs a block of concurrency tests against each target server. The tests share one server, and each uses a unique name. */
 import { afterAll, beforeAll } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
@@ -6,9 +6,9 @@ import { onTargets as onSdkTargets } from "../on-targets.js";
 
 export interface Stage {
   readonly server: RealEtcd;
-  /** Reaches the server without a fault. */
+  /** A client with a fault-free connection to the server. */
   readonly client: EtcdClient;
-  /** A name that no other test uses. */
+  /** Returns a name that no other test uses. */
   name(): string;
 }
 
@@ -27,11 +27,11 @@ export function onTargets(what: string, tests: (stage: Stage) => void): void {
     });
     tests({
       get server() {
-        if (server === undefined) throw new Error("the server runs only while the tests do");
+        if (server === undefined) throw new Error("the server is only available while the tests run");
         return server;
       },
       get client() {
-        if (client === undefined) throw new Error("the client is there only while the tests run");
+        if (client === undefined) throw new Error("the client is only available while the tests run");
         return client;
       },
       name: () => `${what} ${++count}`,
@@ -39,14 +39,14 @@ export function onTargets(what: string, tests: (stage: Stage) => void): void {
   });
 }
 
-/** What the process was warned of while the work was done, as of listeners that pile up. */
+/** Returns the names of the process warnings emitted during `work`, such as `MaxListenersExceededWarning`. */
 export async function warningsOf(work: () => Promise<unknown>): Promise<string[]> {
   const warnings: string[] = [];
   const listener = (warning: Error): void => void warnings.push(warning.name);
   process.on("warning", listener);
   try {
     await work();
-    // Warnings are told a turn later.
+    // Node emits warnings asynchronously.
     await new Promise((resolve) => setImmediate(resolve));
   } finally {
     process.off("warning", listener);

@@ -1,4 +1,4 @@
-/** Waiting for a leadership or a lock through an outage that outlasts the waiter's lease. */
+/** Waiting for leadership or a lock during an outage that outlasts the waiter's lease. */
 /* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { expect, it } from "vitest";
 import { barrier, campaign, lock, session } from "../../../src/client/concurrency/index.js";

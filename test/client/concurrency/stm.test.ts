@@ -1,4 +1,4 @@
-/** Transactions that are functions: what each isolation level keeps from happening, and what it lets happen. */
+/** Software transactional memory (STM): the anomalies that each isolation level prevents and allows. */
 import { expect, it, vi } from "vitest";
 import { type Isolation, stm } from "../../../src/client/concurrency/index.js";
 import { createClient, type EtcdClient, json } from "../../../src/client/index.js";
@@ -8,7 +8,10 @@ import { onTargets, warningsOf } from "./on-targets.js";
 const pinned: readonly Isolation[] = ["serializable-snapshot", "serializable"];
 const checked: readonly Isolation[] = [...pinned, "repeatable-reads"];
 
-/** Two doctors are on call; each goes off if the other one stays. What both see before they write is up to the level. */
+/**
+ * The classic write skew scenario: two doctors are on call, and each goes off call if the other is still on. Returns how many remain on
+ * call.
+ */
 async function goOffCall(client: EtcdClient, name: string, isolation: Isolation): Promise<number> {
   await client.put(`${name}/anna`, "on");
   await client.put(`${name}/ben`, "on");
@@ -33,7 +36,7 @@ async function goOffCall(client: EtcdClient, name: string, isolation: Isolation)
 }
 
 onTargets("stm", (stage) => {
-  it("returns what the function returned, writes what it wrote, and shows it its own writes", async () => {
+  it("returns the function's result, commits its writes atomically, and reads its own writes", async () => {
     const { client } = stage;
     const name = stage.name();
     await client.put(`${name}/b`, "2");
@@ -56,7 +59,7 @@ onTargets("stm", (stage) => {
     expect(new Set(kvs.map(({ modRevision }) => modRevision)).size).toBe(1);
   });
 
-  it("writes nothing when the function throws, and lets nobody use the transaction afterwards", async () => {
+  it("writes nothing if the function throws, and rejects later use of the transaction", async () => {
     const { client } = stage;
     const name = stage.name();
     const kept: { put(key: string, value: string): void }[] = [];
@@ -70,7 +73,7 @@ onTargets("stm", (stage) => {
     expect(() => kept[0]?.put(name, "2")).toThrow(TypeError);
   });
 
-  it("keeps the sum of accounts, whoever transfers", async () => {
+  it("preserves the total balance under concurrent transfers", async () => {
     const { client } = stage;
     const name = stage.name();
     const accounts = Array.from({ length: 5 }, (_, index) => `${name}/${index}`);
@@ -102,16 +105,16 @@ onTargets("stm", (stage) => {
     expect(await sum()).toBe(500);
   });
 
-  it.each(checked)("prevents write skew when it is %s", async (isolation) => {
+  it.each(checked)("prevents write skew with isolation %s", async (isolation) => {
     expect(await goOffCall(stage.client, stage.name(), isolation)).toBe(1);
   });
 
-  it("lets write skew happen when it is read-committed", async () => {
+  it("allows write skew with isolation read-committed", async () => {
     expect(await goOffCall(stage.client, stage.name(), "read-committed")).toBe(0);
   });
 
   it.each([...pinned, "repeatable-reads", "read-committed"] as const)(
-    "reads one revision or not when it is %s",
+    "reads from a single revision only at the serializable levels (%s)",
     async (isolation) => {
       const { client } = stage;
       const name = stage.name();
@@ -135,7 +138,7 @@ onTargets("stm", (stage) => {
       switch (isolation) {
         case "serializable-snapshot":
         case "serializable":
-          // What was read is the store as it was, which nothing can make untrue.
+          // Both reads come from one snapshot, so a concurrent write cannot invalidate them.
           return expect(runs).toEqual(["11"]);
         case "repeatable-reads":
           return expect(runs).toEqual(["12", "22"]);
@@ -146,7 +149,7 @@ onTargets("stm", (stage) => {
   );
 
   it.each([...pinned, "repeatable-reads"] as const)(
-    "guards a range against newcomers or not when it is %s",
+    "detects keys added to a listed range only at the serializable levels (%s)",
     async (isolation) => {
       const { client } = stage;
       const name = stage.name();
@@ -169,7 +172,7 @@ onTargets("stm", (stage) => {
   );
 
   it.each(["serializable-snapshot", "serializable"] as const)(
-    "minds who wrote what it overwrites unread or not when it is %s",
+    "detects a conflict on a blind write only with serializable-snapshot (%s)",
     async (isolation) => {
       const { client } = stage;
       const name = stage.name();
@@ -189,7 +192,7 @@ onTargets("stm", (stage) => {
     },
   );
 
-  it("reads current values after its backoff, not those of the time of the conflict", async () => {
+  it("reads values from after its backoff, not from the time of the conflict", async () => {
     const { client } = stage;
     const key = stage.name();
     const attempts = await stm(client, async (tx) => {
@@ -202,7 +205,7 @@ onTargets("stm", (stage) => {
     expect([attempts, (await client.get(key))?.value]).toEqual([2, "after during the backoff"]);
   });
 
-  it("gives up after so many conflicts, after so much time, and when told to", async () => {
+  it("fails after maxAttempts conflicts, after timeoutMs, and when aborted", async () => {
     const { client } = stage;
     const name = stage.name();
     const collide = async (tx: { get(key: string): Promise<unknown>; put(key: string, value: string): void }) => {
@@ -229,7 +232,7 @@ onTargets("stm", (stage) => {
     expect((await client.get(name))?.value).toBe("theirs");
   });
 
-  it("reads on after a compaction, and does not repeat a commit whose answer was lost", async () => {
+  it("retries after a compaction, and does not retry a commit whose response was lost", async () => {
     const { client, server } = stage;
     const name = stage.name();
     await client.put(`${name}/n`, "1");

@@ -1,18 +1,18 @@
-/** Turns among holders that share a session: a turn that is not used ends. */
+/** The in-process mutex that serializes lock holders that share a session. */
 import { expect, it } from "vitest";
 import { lock, session, tryLock } from "../../../src/client/concurrency/index.js";
 import { createClient, type EtcdClient, EtcdError } from "../../../src/client/index.js";
 import { onTargets } from "./on-targets.js";
 
-/** The client, but for deletes, which fail. */
+/** Returns a wrapper of the client whose deletes fail. */
 function withoutDeletes(client: EtcdClient): EtcdClient {
   const away = new EtcdError("no server", { code: "ConnectFailed", grpcStatus: 14, outcome: "not-applied" });
-  // oxlint-disable-next-line promise/no-promise-in-callback -- it stands for a call
+  // oxlint-disable-next-line promise/no-promise-in-callback -- the function stubs an SDK call
   return Object.assign(Object.create(client) as EtcdClient, { delete: () => Promise.reject(away) });
 }
 
-onTargets("turn", (stage) => {
-  it("ends also when a place in line could not be taken back", async () => {
+onTargets("in-process mutex", (stage) => {
+  it("is released even if the waiter's key could not be deleted", async () => {
     const { client } = stage;
     const name = stage.name();
     const other = await lock(client, name);
@@ -25,7 +25,7 @@ onTargets("turn", (stage) => {
     expect(held?.lease).toBe(shared);
   });
 
-  it("is of one namespace as locks are: a client that has one locks inside of it", async () => {
+  it("is scoped to a namespace, like the lock itself", async () => {
     const { client, server } = stage;
     const name = stage.name();
     await using inner = createClient({ endpoints: server.endpoint, namespace: "inside/" });

@@ -1,4 +1,4 @@
-/** The SDK's locks and elections beside etcdctl's, in one wait queue. */
+/** The SDK's locks and elections share one wait queue with those of etcdctl. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import { expect, it } from "vitest";
@@ -11,14 +11,14 @@ import { onTargets, withServer } from "../on-targets.js";
 
 const rounds = isNightly ? 30 : 6;
 const seed = seedOr(29);
-/** What becomes of a holder. To the others, a revoked lease looks like one that has expired. */
-const fates = ["releases", "dies", "is revoked", "is robbed"] as const;
+/** How a holder's tenure ends. To the other contenders, a revoked lease looks like an expired one. */
+const fates = ["releases", "dies", "is revoked", "loses its key"] as const;
 
 interface Printed {
   readonly kvs: readonly { readonly key: string; readonly create_revision: number }[];
 }
 
-/** An etcdctl that waits for a lock or an election, and then holds it until told otherwise. */
+/** An etcdctl process that waits for a lock or an election, then holds it until it receives a signal. */
 class Etcdctl {
   readonly child: ChildProcess;
   readonly held: Promise<{ key: string; createRevision: bigint; lease: bigint }>;
@@ -35,7 +35,7 @@ class Etcdctl {
     });
     this.gone = new Promise((resolve) => child.once("exit", resolve));
     this.held = new Promise((resolve, reject) => {
-      child.once("exit", () => reject(new Error(`etcdctl has ended: ${failure}`)));
+      child.once("exit", () => reject(new Error(`etcdctl exited: ${failure}`)));
       child.stdout.on("data", (chunk: Buffer) => {
         text += chunk.toString();
         if (!text.endsWith("\n")) return;
@@ -46,7 +46,7 @@ class Etcdctl {
         resolve({ key, createRevision: BigInt(kv.create_revision), lease });
       });
     });
-    // Tests that wait for it get the error; of one that is killed while it waits, none does.
+    // Avoid an unhandled rejection if the process is killed while no test awaits `held`.
     this.held.catch(() => undefined);
   }
 }
@@ -67,13 +67,13 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
         case "releases":
           return await held.release();
         case "dies":
-          // The connections go without a word, and the lease runs out: here at once, to be quick.
+          // Simulate a crash: close the connections without releasing, and revoke the lease instead of waiting for it to expire.
           await client.close();
           return await direct.leases.revoke(held.lease.id);
         case "is revoked":
           await direct.leases.revoke(held.lease.id);
           break;
-        case "is robbed":
+        case "loses its key":
           await direct.delete(held.key);
           break;
       }
@@ -100,11 +100,11 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
       case "is revoked":
         await direct.leases.revoke(held.lease);
         break;
-      case "is robbed":
+      case "loses its key":
         await direct.delete(held.key);
         break;
     }
-    // etcdctl notices a loss at its next renewal only, and nobody waits for that.
+    // etcdctl would only detect the loss at its next renewal, so kill it instead of waiting.
     if (fate !== "releases") etcdctl.child.kill("SIGKILL");
     await etcdctl.gone;
   }
@@ -128,7 +128,7 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
     await contest.judge(3 * rounds);
   }
 
-  /** A waiter whose lease dies stops waiting. */
+  /** Checks that a waiter stops waiting when its lease is revoked. */
   async function diesWaiting(name: string): Promise<void> {
     const blocked = await lock(direct, `${name} private`);
     const lease = await session(direct);

@@ -1,5 +1,5 @@
 /** Keys, values, scans, transactions, namespaces and lease ids, end to end. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { InterceptingCall, type Interceptor } from "@grpc/grpc-js";
@@ -25,7 +25,7 @@ onTargets("keys and values", (target) => {
   const another = (options: Partial<ClientOptions> = {}) => createClient({ endpoints: server.endpoint, ...options });
   withServer(target, (started) => ({ server, client } = started));
 
-  it("text, binary and empty values come back byte for byte, and each write raises the revision by one", async () => {
+  it("round-trips text, binary and empty values, and increments the revision on each write", async () => {
     const view = client.as(bytes);
     const values = [
       new TextEncoder().encode("grüße 🌍\0"),
@@ -48,7 +48,7 @@ onTargets("keys and values", (target) => {
     expect(removed.previous.filter((kv) => kv.keyBytes.length === 4).map((kv) => kv.value)).toEqual(values);
   });
 
-  it("a scan of 20 000 keys of 1 KiB is one revision in flat memory while another client writes", async () => {
+  it("scans 20,000 keys of 1 KiB at one revision in bounded memory while another client writes", async () => {
     await fill(client, 20_000);
     const before = (await client.get(keyOf(0)))?.createRevision ?? 0n;
     await using writer = another();
@@ -74,7 +74,7 @@ onTargets("keys and values", (target) => {
         if (kv.key !== keyOf(next) || kv.value !== valueOf(next)) throw new Error(`key ${next} is ${kv.key}`);
         next++;
       }
-      // All is shown, nothing is on its way, and the scan has not ended: one that keeps what it has shown holds 20 MiB.
+      // All keys have been yielded, nothing is in flight, and the scan has not ended. A scan that retained its pages would hold 20 MiB.
       if (next === 20_000) await expect.poll(() => heldBytes() - heldBefore).toBeLessThan(10 * 1024 * 1024);
     }
     writing.abort();
@@ -85,7 +85,7 @@ onTargets("keys and values", (target) => {
     expect(Math.max(...pages)).toBeLessThan(8 * 1024 * 1024);
   });
 
-  it("a scan is the same with and without RangeStream, which is asked for once where it is not offered", async () => {
+  it("scans the same keys with and without RangeStream, and tries it only once if it is unsupported", async () => {
     await fill(client, 1_500, "3/k/");
     const paths: string[] = [];
     await using counting = another({ interceptors: [recorder(paths)] });
@@ -143,7 +143,7 @@ onTargets("keys and values", (target) => {
     }
   });
 
-  it("a transaction runs one branch, gives results of its own types, and applies nothing of the other", async () => {
+  it("a transaction applies only one branch and returns typed results", async () => {
     await client.put("6/a", "1");
     const transaction = {
       if: [cmp.value("6/a").equal("1")],
@@ -159,21 +159,21 @@ onTargets("keys and values", (target) => {
       else: [op.put("6/else", "y"), op.delete("6/a", { previous: true })],
     } as const;
     const yes = await client.txn(transaction);
-    if (!yes.succeeded) throw new Error("the guard holds");
+    if (!yes.succeeded) throw new Error("expected the compare to succeed");
     const [put, range, inner] = yes.results;
     expect([put.previous, put.header.revision]).toEqual([undefined, yes.header.revision]);
     expect(range.kvs[0]?.value).toBe("1");
-    if (inner.succeeded) throw new Error("the inner guard fails");
+    if (inner.succeeded) throw new Error("expected the inner compare to fail");
     expect([inner.results[0].deleted, inner.results[1].more]).toEqual([0, true]);
 
     await client.put("6/a", "2");
     const no = await client.txn(transaction);
-    if (no.succeeded) throw new Error("the guard fails");
+    if (no.succeeded) throw new Error("expected the compare to fail");
     expect(no.results[1].previous[0]?.value).toBe("2");
     expect((await client.list({ prefix: "6/" })).kvs.map((kv) => kv.key)).toEqual(["6/else", "6/then"]);
   });
 
-  it("no reply of a namespace shows its prefix, and its neighbours are untouched", async () => {
+  it("a namespace never exposes its prefix in a response and does not touch neighbouring keys", async () => {
     const prefix = "7/secret-prefix/";
     const neighbours = ["7/secret-prefix", "7/secret-prefix.", prefix, "7/secret-prefix0", "7/sibling/a"];
     for (const key of neighbours) await client.put(key, "neighbour");
@@ -255,7 +255,7 @@ async function fill(client: EtcdClient, count: number, prefix = "2/k/"): Promise
   }
 }
 
-/** The revision of the last key that `fill` put. */
+/** Returns the revision of the last key that `fill` put. */
 async function filledAt(client: EtcdClient): Promise<bigint> {
   return (await client.get(keyOf(19_999)))?.createRevision ?? 0n;
 }
@@ -263,7 +263,9 @@ async function filledAt(client: EtcdClient): Promise<bigint> {
 setFlagsFromString("--expose-gc");
 const collect = runInNewContext("gc") as () => void;
 
-/** What is still reachable, on the heap and in buffers. Buffers that one collection finds are freed by the next. */
+/**
+ * Returns the reachable bytes on the heap and in buffers. Collects twice, because buffers are freed one GC after they become unreachable.
+ */
 function heldBytes(): number {
   collect();
   collect();
@@ -278,7 +280,7 @@ function recorder(paths: string[]): Interceptor {
   };
 }
 
-/** Bytes as text, so that a prefix cannot hide in them. */
+/** A JSON replacer that renders bytes as text, so that a prefix inside them is visible. */
 function textual(name: string, value: unknown): unknown {
   return value instanceof Uint8Array ? Buffer.from(value).toString("latin1") : jsonReplacer(name, value);
 }

@@ -24,7 +24,7 @@ async function nextRenewal(lease: Lease): Promise<void> {
 
 onTargets("a lease", (target) => {
   let server: RealEtcd;
-  /** Reaches the server without a fault. */
+  /** A client with a fault-free connection to the server. */
   let direct: EtcdClient;
   withServer(target, (started) => ({ server, client: direct } = started));
 

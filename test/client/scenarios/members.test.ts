@@ -6,7 +6,7 @@ import { settled } from "../../support/leader.js";
 import { Member } from "../../support/member.js";
 import { onTargets } from "../on-targets.js";
 
-/** Reads and writes that a member has been asked for, whether it did them or not. */
+/** Returns the number of reads and writes that a member has received, including failed ones. */
 async function servedCount({ endpoint }: Member): Promise<number> {
   const text = await (await fetch(`http://${endpoint}/metrics`)).text();
   const pattern = /^grpc_server_started_total\{.*grpc_method="(?:Put|Range|Txn|DeleteRange)".*\} (\d+)/gm;
@@ -17,10 +17,10 @@ onTargets("membership changes", ({ program }) => {
   let cluster: Cluster;
   let outsider: Member;
   beforeAll(async () => {
-    // The check asks for members to be connected for five seconds before another may join.
+    // The strict reconfig check requires members to be connected for five seconds before another may join.
     const flags = ["--unsafe-no-fsync", "--strict-reconfig-check=false"];
     cluster = await Cluster.start({ program, size: 1, flags });
-    // Another name and token make another cluster id.
+    // A different name and token produce a different cluster ID.
     outsider = await Member.create(program, [...flags, "--initial-cluster-token=outsider"]);
     await outsider.start();
   });
@@ -71,7 +71,7 @@ onTargets("membership changes", ({ program }) => {
     expect(await foreign.count({ all: true })).toBe(0);
   });
 
-  /** A new member that runs and is caught up. */
+  /** Adds and starts a new member, and waits until it has caught up. */
   async function join(name: string, client: EtcdClient, kind: "voter" | "learner"): Promise<Member> {
     const member = await cluster.prepare(name);
     await expect
@@ -105,13 +105,13 @@ async function remove(client: EtcdClient, member: Member): Promise<void> {
     .toMatch(/^(?:removed|MemberNotFound)$/);
 }
 
-/** What the server or the client says, for those that may pass. */
+/** Returns the code of an `EtcdError`, so that a poll can retry transient errors. */
 function reasonOf(error: unknown): string {
   if (!isEtcdError(error)) throw error;
   return error.code;
 }
 
-/** Everything the client tells of itself, as it comes. */
+/** Returns a live array of the client's status events. */
 function collect(client: EtcdClient): StatusEvent[] {
   const events: StatusEvent[] = [];
   void (async () => {

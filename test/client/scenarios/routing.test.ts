@@ -8,14 +8,14 @@ import type { Member } from "../../support/member.js";
 import { onTargets } from "../on-targets.js";
 import { keyOf, revisionOf, revisions, take } from "../watching.js";
 
-/** Puts that a member has served. */
+/** Returns the number of successful puts that a member has served. */
 async function putCount({ endpoint }: Member): Promise<number> {
   const text = await (await fetch(`http://${endpoint}/metrics`)).text();
   const pattern = /^grpc_server_handled_total\{grpc_code="OK",grpc_method="Put".*\} (\d+)/m;
   return Number(pattern.exec(text)?.[1] ?? 0);
 }
 
-/** Waits until the member knows that it has no leader. */
+/** Waits until the member reports that it has no leader. */
 const leaderless = async (member: Member): Promise<void> => {
   await using lone = createClient({ endpoints: member.endpoint });
   const leader = async (): Promise<bigint | undefined> => (await lone.maintenance.status()).leader;
@@ -46,7 +46,7 @@ onTargets("a client of three members", ({ program }) => {
   });
 
   const ended: Member[] = [];
-  /** Ends a member until the test is over. */
+  /** Stops a member until the end of the test. */
   const end = async (member: Member, signal: NodeJS.Signals): Promise<void> => {
     await member.end(signal);
     ended.push(member);
@@ -57,7 +57,7 @@ onTargets("a client of three members", ({ program }) => {
     await Promise.all(ended.splice(0).map((member) => member.start()));
   });
 
-  /** The leader first. */
+  /** Returns the members with the leader first. */
   const leaderFirst = async (): Promise<[Member, Member, Member]> => {
     const leader = await settled(cluster);
     const [one, other] = cluster.members.filter((member) => member !== leader);
@@ -107,7 +107,7 @@ onTargets("a client of three members", ({ program }) => {
     await expect.poll(landedOfTen).toBe(10);
   });
 
-  it("loses and repeats no write and no watch event when the leader is killed under load", async () => {
+  it("neither loses nor duplicates a write or a watch event when the leader is killed under load", async () => {
     const [leader] = await leaderFirst();
     await using client = createClient({ endpoints: cluster.endpoints });
     await client.ready();
@@ -143,7 +143,7 @@ onTargets("a client of three members", ({ program }) => {
     expect(kvs.filter((kv) => kv.version !== 1)).toEqual([]);
     const known = new Set([...acknowledged, ...unknown]);
     expect(kvs.filter((kv) => !known.has(kv.key))).toEqual([]);
-    // At most what was in flight when the leader died.
+    // Only the writes that were in flight when the leader was killed can have an unknown outcome.
     expect(unknown.length).toBeLessThanOrEqual(8);
     for (const ofWriter of failures) expect(ofWriter.length).toBeLessThan(10);
     // A write that went to a follower before the election would be forwarded to the dead leader and time out.

@@ -1,4 +1,4 @@
-/** Token expiry, final authentication errors, certificate rotation and unresponsive ports. */
+/** Token expiry, non-retryable authentication errors, certificate rotation and unresponsive ports. */
 import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { inspect } from "node:util";
@@ -19,14 +19,14 @@ import { onTargets } from "../on-targets.js";
 const root = { username: "root", password: "root's own password" };
 const guest = { username: "guest", password: "guest's own password" };
 
-/** Calls of a method that the server has begun to serve. */
+/** Returns the number of calls to `method` that the server has received. */
 async function served(server: RealEtcd, method: string): Promise<number> {
   const text = await (await fetch(`${server.endpoint}/metrics`)).text();
   const pattern = new RegExp(`^grpc_server_started_total\\{.*grpc_method="${method}".*\\} (\\d+)`, "m");
   return Number(pattern.exec(text)?.[1] ?? 0);
 }
 
-/** As cert-manager and certbot do it: the new file takes the place of the old one in one step. */
+/** Replaces a file atomically, as cert-manager and certbot do. */
 async function put(file: string, text: string): Promise<void> {
   await writeFile(`${file}.new`, text);
   await rename(`${file}.new`, file);
@@ -51,7 +51,7 @@ onTargets("security scenarios", (target) => {
       await server.stop();
     });
 
-    /** A token lives for two seconds after its last use; this waits until one that was given out now is refused. */
+    /** A token expires two seconds after its last use. Waits until a token issued now is rejected. */
     const tokensExpired = async (): Promise<void> => {
       const { token } = await admin.raw.auth.authenticate({ name: root.username, password: root.password });
       const startMs = performance.now();
@@ -124,7 +124,7 @@ onTargets("security scenarios", (target) => {
       authority.remove();
     });
 
-    it("a client certificate that is about to run out is replaced on disk, and used by the next connection", async () => {
+    it("uses a client certificate that was rotated on disk for the next connection", async () => {
       const files = {
         certFile: join(authority.directory, "client.crt"),
         keyFile: join(authority.directory, "client.key"),
@@ -163,7 +163,7 @@ onTargets("security scenarios", (target) => {
       });
     });
 
-    it("connecting to a port that answers nothing fails at connectTimeoutMs", async () => {
+    it("fails to connect to an unresponsive port after connectTimeoutMs", async () => {
       const connectTimeoutMs = 300;
       await using proxy = await startTcpProxy(server.endpoint);
       proxy.admit("silent");
@@ -174,7 +174,7 @@ onTargets("security scenarios", (target) => {
       });
       await using client = createClient({ endpoints: endpoint, tls: { ca: authority.ca }, connectTimeoutMs });
       client.get("x", { timeoutMs: hourMs }).catch(() => undefined);
-      await expect.poll(() => failures[0]?.cause?.message).toBe(`no connection within ${connectTimeoutMs} ms`);
+      await expect.poll(() => failures[0]?.cause?.message).toBe(`connection timed out after ${connectTimeoutMs} ms`);
       expect(failures[0]?.durationMs).toBeGreaterThan(0.8 * connectTimeoutMs);
       await expect(client.get("x", { timeoutMs: 100 })).rejects.toMatchObject({
         code: "ConnectFailed",

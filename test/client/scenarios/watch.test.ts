@@ -1,5 +1,5 @@
 /** Watches under outages, compaction and large volumes, through a proxy that breaks connections. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -28,7 +28,7 @@ onTargets("a watch under stress", (target) => {
     await direct.delete({ all: true });
   });
 
-  /** Many puts of one revision; resolves with that. */
+  /** Puts `count` keys in one transaction and returns its revision. */
   const putAtOnce = async (prefix: string, count: number, value: string, by = direct): Promise<bigint> => {
     const then = Array.from(
       { length: count },
@@ -37,7 +37,7 @@ onTargets("a watch under stress", (target) => {
     return (await by.txn({ then })).header.revision;
   };
 
-  it("loses and repeats none of 5000 pending events when the connection is cut among them", async () => {
+  it("neither loses nor duplicates any of 5000 pending events when the connection drops partway", async () => {
     const first = await putMany(direct, "many/", 5000);
     const cut = proxy.cutAfterReplies(150_000);
     await using watch = client.watch({ prefix: "many/" }, { from: first });
@@ -134,9 +134,8 @@ onTargets("a watch under stress", (target) => {
     const before = proxy.repliedBytes;
     const events: WatchEvent<string>[] = await take(sleeping.events(), 200 * 100);
     expect(events.map(revisionOf)).toEqual(revisions(first, 200).flatMap((each) => Array<bigint>(100).fill(each)));
-    // It had 4 MiB in its inbox and, of 2 MiB each, the message that was too much for it, two that its stream holds
-    // and one on its way: 12 MiB, and what such a message may be too long by its last revision. The others had still
-    // to be sent.
+    // The stalled watch can hold 12 MiB: 4 MiB in its inbox, plus four messages of 2 MiB (the one that overflowed the inbox, two buffered
+    // in its stream and one in flight). Each message can exceed 2 MiB by its last revision. The server had not sent the rest yet.
     const heldBytes = floodBytes - (proxy.repliedBytes - before);
     expect(heldBytes).toBeLessThan((floodBytes * 2) / 3);
   });
@@ -163,7 +162,7 @@ onTargets("a watch under stress", (target) => {
   });
 });
 
-/** Keeps one of its 1000 watchers, and says how many have ended and been left with an event. */
+/** Closes all but one of its 1000 watchers, then prints how many ended without an event and whether the remaining one got its event. */
 const thousandWatchers = `
 const { createClient } = require("./client.cjs");
 const main = async () => {

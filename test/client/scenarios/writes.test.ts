@@ -1,5 +1,5 @@
 /** Writes whose responses are lost: each is applied at most once, and the client reports its outcome correctly. */
-/* oxlint-disable unicorn/no-thenable -- `then` is etcd's word for a branch; an array is no thenable */
+/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { beforeEach, describe, expect, it } from "vitest";
 import { cmp, createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../../src/server/testing/proxy.js";
@@ -22,7 +22,7 @@ onTargets("lost responses", (target) => {
   });
 
   /**
-   * Makes the call, lets the server apply it (which changes `watched`), drops the answer, and breaks the connection.
+   * Makes the call, waits until the server has applied it (which changes the key `watched`), drops the response and breaks the connection.
    */
   const withoutAnswer = async <T>(watched: string, call: () => Promise<T>): Promise<unknown> => {
     const before = (await direct.get(watched))?.modRevision;
@@ -34,20 +34,20 @@ onTargets("lost responses", (target) => {
     return settled;
   };
 
-  it("a put whose reply is dropped is applied once, and its outcome is unknown", async () => {
+  it("applies a put once and reports an unknown outcome if its response is dropped", async () => {
     const error = await withoutAnswer("lost", () => client.put("lost", "1"));
     expect(error).toMatchObject({ name: "EtcdError", outcome: "unknown", attempts: 1, endpoint: proxy.endpoint });
     await client.get("warm");
     expect((await direct.get("lost"))?.version).toBe(1);
   });
 
-  it("a put whose reply is dropped is repeated and resolves with retry idempotent", async () => {
+  it("retries an idempotent put whose response is dropped", async () => {
     const result = await withoutAnswer("vouched", () => client.put("vouched", "1", { retry: "idempotent" }));
     expect(result).toHaveProperty("header.revision");
     expect(await direct.get("vouched")).toMatchObject({ value: "1", version: 2 });
   });
 
-  it("a hundred puts in flight are applied at most once each", async () => {
+  it("applies each of 100 in-flight puts at most once", async () => {
     proxy.flow({ replies: "swallow" });
     const puts = Array.from({ length: 100 }, (_, index) =>
       client.put(`many/${index}`, "1").catch((error: unknown) => error),
@@ -61,8 +61,8 @@ onTargets("lost responses", (target) => {
     expect(kvs.filter((kv) => kv.version !== 1)).toEqual([]);
   });
 
-  describe("a guarded write whose reply is dropped, with retry idempotent", () => {
-    it("is found to be applied by the key's history, and applied once", async () => {
+  describe("an idempotent conditional write whose response is dropped", () => {
+    it("is applied once, and resolved as applied from the key's history", async () => {
       const { header } = await direct.put("guarded", "1");
       const write = { ifRevision: header.revision, previous: true, retry: "idempotent" } as const;
       const result = await withoutAnswer("guarded", () => client.put("guarded", "2", write));
@@ -71,7 +71,7 @@ onTargets("lost responses", (target) => {
       expect(result).toMatchObject({ header: { revision: now?.modRevision }, previous: { value: "1" } });
     });
 
-    it("is found even if others wrote since", async () => {
+    it("is resolved as applied even if other clients have written the key since", async () => {
       const { header } = await direct.put("guarded", "1");
       proxy.flow({ replies: "swallow" });
       const put = client.put("guarded", "2", { ifRevision: header.revision, retry: "idempotent" });
@@ -82,7 +82,7 @@ onTargets("lost responses", (target) => {
       expect((await put).header.revision).toBe(header.revision + 1n);
     });
 
-    it("that made a key is found too", async () => {
+    it("is resolved as applied if it created the key", async () => {
       const write = { ifAbsent: true, retry: "idempotent" } as const;
       const result = await withoutAnswer("made", () => client.put("made", "1", write));
       const now = await direct.get("made");
@@ -90,20 +90,20 @@ onTargets("lost responses", (target) => {
       expect(result).toMatchObject({ header: { revision: now?.modRevision } });
     });
 
-    it("that deleted a key is unknown: a key that is gone does not tell who deleted it", async () => {
+    it("has an unknown outcome if it deleted the key, because any client could have deleted it", async () => {
       const { header } = await direct.put("deleted", "1");
       const write = { ifRevision: header.revision, retry: "idempotent" } as const;
       const error = await withoutAnswer("deleted", () => client.delete("deleted", write));
       expect(error).toMatchObject({ name: "EtcdError", outcome: "unknown" });
     });
 
-    it("is a conflict if somebody else was faster", async () => {
+    it("fails with Conflict if another client wrote first", async () => {
       const { header } = await direct.put("raced", "1");
       await direct.put("raced", "theirs");
       proxy.flow({ replies: "swallow" });
       const put = client.put("raced", "mine", { ifRevision: header.revision, retry: "idempotent" });
       const seen = put.catch((error: unknown) => error);
-      // A failed guard leaves no trace; what is sent after it does.
+      // A failed compare leaves no trace in the store, so wait for a later write instead.
       const after = client.put("after", "").catch((error: unknown) => error);
       await expect.poll(() => direct.get("after")).toBeDefined();
       proxy.flow({ replies: "pass" });
@@ -113,7 +113,7 @@ onTargets("lost responses", (target) => {
       expect((await direct.get("raced"))?.value).toBe("theirs");
     });
 
-    it("says applied if the results cannot be had any more, and unknown if nothing tells", async () => {
+    it("reports applied if its results cannot be recovered, and unknown if the history is inconclusive", async () => {
       const { header } = await direct.put("results", "1");
       const guard = cmp.modRevision("results").equal(header.revision);
       const both = [op.put("results", "2"), op.get({ prefix: "results" })];
@@ -134,7 +134,7 @@ onTargets("lost responses", (target) => {
     });
   });
 
-  it("a put into a black hole is unknown at its deadline, and the next call goes elsewhere", async () => {
+  it("reports a black-holed put as unknown at its deadline, and sends the next call to another endpoint", async () => {
     await using second = await startTcpProxy(server.endpoint);
     // With a single attempt, the last put fails if the client tries the black hole first.
     await using both = createClient({ endpoints: proxy.endpoint, routing: "pinned", retry: { maxAttempts: 1 } });
