@@ -1,4 +1,4 @@
-/** litectl as a program, bundled from the present source, for tests with shells, terminals and signals. */
+/** Bundles the current source into a litectl executable, for tests with shells, terminals and signals. */
 import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,11 +8,11 @@ import { bundleQuickStart } from "../../scripts/bundle/quick-start.mjs";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
 export interface Bundled extends AsyncDisposable {
-  /** For PATH: a folder in which `litectl` is the only program. */
+  /** A directory for PATH in which `litectl` is the only program. */
   readonly directory: string;
-  /** The program's path. */
+  /** Path of the executable. */
   readonly litectl: string;
-  /** The script that Node runs for it. */
+  /** Path of the script that the executable runs with Node. */
   readonly main: string;
 }
 

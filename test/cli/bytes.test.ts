@@ -1,4 +1,4 @@
-/** Names, keys, variables and files that are no UTF-8 keep their bytes, also for the commands that litectl runs. */
+/** Tests that non-UTF-8 names, keys, environment variables and file names keep their bytes, also in child commands. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -16,9 +16,9 @@ import { type Bundled, bundledLitectl } from "./bundled.js";
 import { litectl, litectlBytes } from "./captured.js";
 
 const run = promisify(execFile);
-/** "café" in Latin-1, which is no UTF-8. */
+/** "café" in Latin-1, which is invalid UTF-8. */
 const cafe = Buffer.of(0x63, 0x61, 0x66, 0xe9);
-/** In a shell's script: the same. */
+/** The same bytes as a shell word. */
 const typed = `"$(printf 'caf\\351')"`;
 let bundled: Bundled;
 beforeAll(async () => {
@@ -28,8 +28,8 @@ afterAll(() => bundled[Symbol.asyncDispose]());
 
 const linux = process.platform === "linux";
 
-describe.each(targets)("names that are no UTF-8", (target) => {
-  describe.skipIf(!linux)(`names that are no UTF-8, against ${target.name}`, () => {
+describe.each(targets)("non-UTF-8 names", (target) => {
+  describe.skipIf(!linux)(`non-UTF-8 names, against ${target.name}`, () => {
     let server: RealEtcd;
     let client: EtcdClient;
     beforeAll(async () => {
@@ -41,18 +41,18 @@ describe.each(targets)("names that are no UTF-8", (target) => {
       await server.stop();
     });
 
-    /** The output of a shell's command line that calls `litectl`. */
+    /** Runs a shell command line with `litectl` on the PATH and returns its stdout. */
     const shell = async (line: string): Promise<Buffer> => {
       const env = { PATH: `${bundled.directory}:${process.env["PATH"]}`, ETCDCTL_ENDPOINTS: server.endpoint };
       return (await run("sh", ["-c", line], { encoding: "buffer", env, timeout: 15_000 })).stdout;
     };
 
-    it("name the lock that others mean by them", async () => {
+    it("are preserved in a lock name", async () => {
       const key = await shell(`litectl lock ${typed} -- sh -c 'printf %s "$ETCD_LOCK_KEY"'`);
       expect(key.subarray(0, 5)).toEqual(Buffer.concat([cafe, Buffer.from("/")]));
     });
 
-    it("name the election that others mean by them", async () => {
+    it("are preserved in an election name", async () => {
       await client.put(Buffer.concat([cafe, Buffer.from("/1")]), "leader");
       const watching = spawn("sh", [
         "-c",
@@ -65,7 +65,7 @@ describe.each(targets)("names that are no UTF-8", (target) => {
       await once(watching, "close");
     });
 
-    it("are watched when the environment has them", async () => {
+    it("are preserved in ETCDCTL_WATCH_KEY", async () => {
       const { header } = await client.raw.kv.put({ key: cafe, value: Buffer.from("seen") });
       // A command that fails ends the watch.
       const watch = `litectl watch --rev ${header?.revision} -- false`;
@@ -74,15 +74,15 @@ describe.each(targets)("names that are no UTF-8", (target) => {
       );
     });
 
-    it("name the user that others mean by them", async () => {
+    it("are passed to the server as a user name", async () => {
       await shell(`litectl user add ${typed} --no-password`);
       expect(await shell("litectl user list")).toEqual(
-        // litecd keeps names as text.
+        // litecd stores user names as text.
         target.name === "etcd" ? Buffer.concat([cafe, Buffer.from("\n")]) : Buffer.from("caf\ufffd\n"),
       );
     });
 
-    it("reach the commands that are run, as words and as variables", async () => {
+    it("reach child commands as arguments and environment variables", async () => {
       const show = `sh -c 'printf "%s|%s|%s" "$1" "$2" "$OWN"' sh ${typed} "it's 100% \\\\0"`;
       expect(await shell(`OWN=${typed} litectl lock plain -- ${show}`)).toEqual(
         Buffer.concat([cafe, Buffer.from("|it's 100% \\0|"), cafe]),
@@ -91,7 +91,7 @@ describe.each(targets)("names that are no UTF-8", (target) => {
   });
 });
 
-describe("a file whose name is no UTF-8", () => {
+describe("a non-UTF-8 file name", () => {
   describe.skipIf(!linux)("on Linux", () => {
     let server: TestServer;
     let folder: string;
@@ -108,7 +108,7 @@ describe("a file whose name is no UTF-8", () => {
     const ours = (...argv: string[]) => litectlBytes([...argv, "--endpoints", server.endpoint], {});
     const found = () => readdirSync(folder, "buffer").map((entry) => Buffer.from(entry));
 
-    it("is the snapshot that was saved, and can be looked at and restored", async () => {
+    it("works for saving, inspecting and restoring a snapshot", async () => {
       const { exitCode, stdout } = await ours("snapshot", "save", name());
       expect([exitCode, stdout.includes(cafe), found()]).toEqual([0, true, [cafe]]);
       for (const command of ["snapshot verify", "snapshot status", "utl snapshot status", "utl hashkv"]) {
@@ -119,12 +119,12 @@ describe("a file whose name is no UTF-8", () => {
       expect(found()).toEqual([cafe, Buffer.from("restored")]);
     });
 
-    it("is exported to and imported from", async () => {
+    it("works for export and import", async () => {
       expect([(await ours("export", name())).exitCode, found()]).toEqual([0, [cafe]]);
-      expect((await ours("import", name())).stdout.toString()).toBe("Imported 1 key (there already: 1)\n");
+      expect((await ours("import", name())).stdout.toString()).toBe("Imported 1 key (unchanged: 1)\n");
     });
 
-    it("is the directory that the agent fills", async () => {
+    it("works as the snapshot agent's directory", async () => {
       expect((await ours("snapshot", "agent", "--once", name())).exitCode).toBe(0);
       expect(found()).toEqual([cafe]);
       expect(readdirSync(Buffer.concat([Buffer.from(`${folder}/`), cafe]))).toEqual([
@@ -132,7 +132,7 @@ describe("a file whose name is no UTF-8", () => {
       ]);
     });
 
-    it("is read as a certificate", async () => {
+    it("works as a certificate path", async () => {
       const { exitCode, stderr } = await litectlBytes(["get", "k", "--cacert", name()], {});
       expect([exitCode, stderr.includes(Buffer.concat([cafe, Buffer.from(": no such file")]))]).toEqual([128, true]);
     });
@@ -140,7 +140,7 @@ describe("a file whose name is no UTF-8", () => {
 });
 
 describe("the environment", () => {
-  it("stays as it is where it is text, and where the system does not tell the bytes", () => {
+  it("is unchanged if it is valid text or if the raw bytes are unavailable", () => {
     const env = { PLAIN: "日本", ODD: "k\ufffd" };
     expect(exactEnvironment({ PLAIN: "日本" }, "/nosuch")).toEqual({ PLAIN: "日本" });
     expect(exactEnvironment(env, "/nosuch")).toEqual(env);

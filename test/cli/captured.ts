@@ -1,4 +1,4 @@
-/** Runs a command line in this process and catches what it writes. */
+/** Runs litectl in the test process and captures its output. */
 import { vi } from "vitest";
 import { exitCodeOf } from "../../src/cli/program.js";
 
@@ -8,7 +8,7 @@ export interface Captured {
   readonly stderr: string;
 }
 
-/** Stops commands that listen to signals until their process ends, because here the process goes on. */
+/** Removes the signal listeners that a command added. Commands expect the process to exit, but the test process continues. */
 function forgetSignalsHeardSince(before: ReadonlyMap<string, readonly unknown[]>): void {
   for (const [name, known] of before) {
     for (const listener of process.listeners(name as "SIGINT")) {
@@ -17,13 +17,13 @@ function forgetSignalsHeardSince(before: ReadonlyMap<string, readonly unknown[]>
   }
 }
 
-/** Catches what `work` writes to the standard streams, as text. */
+/** Captures what `work` writes to stdout and stderr, as text. */
 export async function listening<T>(work: () => Promise<T>): Promise<{ result: T; stdout: string; stderr: string }> {
   const { result, stdout, stderr } = await catching(work);
   return { result, stdout: stdout.toString(), stderr: stderr.toString() };
 }
 
-/** Catches the bytes that `work` writes to the standard streams. */
+/** Captures what `work` writes to stdout and stderr, as bytes. */
 async function catching<T>(work: () => Promise<T>): Promise<{ result: T; stdout: Buffer; stderr: Buffer }> {
   const written = { stdout: [] as Buffer[], stderr: [] as Buffer[] };
   const spies = (["stdout", "stderr"] as const).map((name) =>
@@ -42,13 +42,13 @@ async function catching<T>(work: () => Promise<T>): Promise<{ result: T; stdout:
   }
 }
 
-/** The environment is scrubbed of ETCDCTL_* variables, and of the contexts of whoever runs the tests, except for `env`. */
+/** Runs litectl with `env` added to the environment. The contexts of the user who runs the tests are not visible. */
 export async function litectl(argv: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Captured> {
   const { exitCode, stdout, stderr } = await litectlBytes(argv, env);
   return { exitCode, stdout: stdout.toString(), stderr: stderr.toString() };
 }
 
-/** {@link litectl}, with the bytes as they are. */
+/** Like {@link litectl}, but returns the output as bytes. */
 export async function litectlBytes(argv: readonly string[], env: Readonly<Record<string, string>>) {
   const before = { ...process.env };
   Object.assign(process.env, { XDG_CONFIG_HOME: "/dev/null" }, env);

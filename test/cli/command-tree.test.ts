@@ -1,4 +1,4 @@
-/** The tree of commands, their files, and what litectl may load when it starts. */
+/** Tests the command tree, its files, and which modules litectl loads at startup. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -15,8 +15,8 @@ function leaves(group: Root | Group = commandTree, prefix = ""): (readonly [path
   });
 }
 
-describe("the tree", () => {
-  it("has one file for one command, at the command's own path", () => {
+describe("the command tree", () => {
+  it("has one file per command, at the command's path", () => {
     const files = readdirSync(join(cli, "commands"), { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
       .map((entry) => relative(join(cli, "commands"), join(entry.parentPath, entry.name)).replace(/\.ts$/, ""));
@@ -27,7 +27,7 @@ describe("the tree", () => {
     );
   });
 
-  it.each(leaves())("describes %s for help and manifest", async (path, leaf) => {
+  it.each(leaves())("describes %s for help and the manifest", async (path, leaf) => {
     const { default: Command } = (await leaf.load()) as unknown as { default: typeof import("@oclif/core").Command };
     expect(Command.summary).toMatch(/\S/);
     expect(String(Command.usage).split(" ").slice(0, path.split("/").length).join("/")).toBe(path);
@@ -36,7 +36,7 @@ describe("the tree", () => {
   });
 });
 
-/** The file itself, and everything that is imported before its first line runs; packages by name. */
+/** Returns `file` and all its transitive static imports. Packages are listed by name. */
 function eager(file: string, seen = new Set<string>()): Set<string> {
   if (seen.has(file)) return seen;
   seen.add(file);
@@ -54,23 +54,23 @@ function packagesOf(file: string): string[] {
   return [...eager(join(cli, file))].filter((name) => !name.startsWith("/") && !name.startsWith("node:"));
 }
 
-describe("starting up", () => {
+describe("startup", () => {
   it("loads no package for version", () => {
     expect(packagesOf("main.ts")).toEqual([]);
   });
 
   it.each(["program.ts", ...leaves().map(([path]) => `commands/${path}.ts`)])(
-    "loads of all packages only oclif's command for %s, and no client",
+    "loads no package except oclif, and neither the client nor the server, for %s",
     (file) => {
       const outside = packagesOf(file).filter((name) => !name.startsWith("@oclif/core/"));
       expect(outside).toEqual([]);
       expect([...eager(join(cli, file))].filter((path) => path.includes("/src/client/"))).toEqual([]);
-      // The server brings SQLite.
+      // The server would load SQLite.
       expect([...eager(join(cli, file))].filter((path) => path.includes("/src/server/"))).toEqual([]);
     },
   );
 
-  it("sees what is imported: the session brings the client", () => {
+  it("is checked by a scan that detects imports, such as the session's import of the client", () => {
     expect([...eager(join(cli, "session/session.ts"))].some((path) => path.endsWith("/src/client/index.ts"))).toBe(
       true,
     );

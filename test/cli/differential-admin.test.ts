@@ -1,7 +1,6 @@
 /**
- * etcdctl and etcdutl 3.5 beside litectl, for the commands that look after members, endpoints, users and files. Each tool has
- * an etcd of its own, and the two live through the same history. Only lines on which 3.5 and 3.7 agree are here; where they
- * differ the golden transcripts decide.
+ * Compares litectl with etcdctl and etcdutl 3.5 for the commands that manage members, endpoints, users and files. Each tool has its own
+ * etcd, and both servers get the same history. Only commands on which 3.5 and 3.7 agree are here; the golden transcripts cover the rest.
  */
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -13,11 +12,11 @@ import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../support/real
 import { waitedOutMs } from "../support/timing.js";
 import { type Captured, litectl } from "./captured.js";
 
-/** Both etcds get the same ids, which follow from the peer URL. A cluster of one does not use that URL. */
+/** Gives both etcds the same IDs, which derive from the peer URL. A single-member cluster never uses that URL. */
 const twin = [
   "--initial-advertise-peer-urls=http://127.0.0.1:1",
   "--initial-cluster=m1=http://127.0.0.1:1",
-  "--bcrypt-cost=4", // passwords need not be safe here
+  "--bcrypt-cost=4", // fast, insecure password hashing
 ];
 const dead = "127.0.0.1:1";
 
@@ -31,7 +30,7 @@ beforeAll(async () => {
 });
 afterAll(() => rm(directory, { recursive: true, force: true }));
 
-/** Splits a line at blanks; '' is the empty word, DIR the directory with the files. */
+/** Splits a line at spaces. '' is an empty argument, and DIR is the directory with the test files. */
 function wordsOf(line: string): string[] {
   return line.split(" ").map((word) => (word === "''" ? "" : word.replace("DIR", directory)));
 }
@@ -50,8 +49,8 @@ function isEndpoints(word: string): boolean {
 }
 
 /**
- * What scripts can rely on: without log lines and usage, with placeholders for times, sizes and addresses. An error stands there
- * once, though 3.5 prints it twice.
+ * Reduces output to what scripts can rely on: no log lines or usage, and placeholders for times, sizes and addresses. Errors are
+ * deduplicated, because 3.5 prints them twice.
  */
 function said({ exitCode, stdout, stderr }: Captured, endpoint = ""): unknown {
   const named = (text: string): string =>
@@ -77,13 +76,13 @@ describe("litectl and etcdctl agree on", () => {
   });
   afterAll(() => Promise.all(etcds.map((etcd) => etcd.stop())));
 
-  /** Runs the lines one after another, since each depends on the changes of those before it. */
+  /** Runs the lines in order, since each depends on the changes of the earlier ones. */
   async function agreeOn(lines: readonly string[], check = expect.soft): Promise<void> {
     const [theirs, ours] = etcds;
     for (const line of lines) {
       const at = (etcd: RealEtcd): string[] => wordsOf(line.replaceAll("ID", id).replace("EP", etcd.endpoint));
       const expected = real("etcdctl", at(theirs), theirs.endpoint);
-      // Both tools write to the same temporary file beside the target.
+      // Both tools write to the same temporary file next to the target.
       if (line.includes("DIR")) await expected;
       const got = await litectl(at(ours), at(ours).some(isEndpoints) ? {} : { ETCDCTL_ENDPOINTS: ours.endpoint });
       check(said(got, ours.endpoint), line).toEqual(said(await expected, theirs.endpoint));
@@ -175,7 +174,7 @@ describe("litectl and etcdctl agree on", () => {
       'check datascale --prefix q"',
     ]));
 
-  it("roles, users and who may do what", () =>
+  it("roles, users and permissions", () =>
     agreeOn([
       "role add",
       "role add ''",
@@ -289,7 +288,7 @@ describe("litectl utl and etcdutl agree on", () => {
     "defrag",
     "defrag x",
   ])("%s", async (line) => {
-    // A failed etcdutl leaves files behind, which must not be in the way of litectl.
+    // A failed etcdutl leaves files behind, which must not affect litectl.
     const out = join(directory, "OUT");
     const expected = said(await real("etcdutl", wordsOf(line)));
     await rm(out, { recursive: true, force: true });

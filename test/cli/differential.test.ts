@@ -1,7 +1,6 @@
 /**
- * The same command lines for litectl and for a real etcdctl 3.5, each with an etcd of its own that goes through the same
- * history: stdout, stderr and exit code must be equal. Where 3.7 differs from 3.5, or litectl differs on purpose, the test has
- * both outputs.
+ * Runs the same command lines with litectl and etcdctl 3.5 and compares stdout, stderr and the exit code. Each tool has its own etcd, and
+ * both servers get the same history. Where 3.7 differs from 3.5, or litectl differs on purpose, the test lists both outputs.
  */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -16,7 +15,7 @@ interface Said {
   readonly stdout: string;
   readonly stderr: string;
 }
-/** A command line, split at blanks ('' is the empty word), with its stdin and variables. */
+/** A command line, split at spaces ('' is an empty argument), with its stdin and environment variables. */
 type Vector = string | { readonly line: string; readonly stdin?: string; readonly env?: Record<string, string> };
 interface Asked {
   readonly words: readonly string[];
@@ -29,7 +28,7 @@ function asked(vector: Vector): Asked {
   return { words: line.split(" ").map((word) => (word === "''" ? "" : word)), stdin, env };
 }
 
-/** Both etcds get the same ids, which follow from the peer URL. A cluster of one does not use that URL. */
+/** Gives both etcds the same IDs, which derive from the peer URL. A single-member cluster never uses that URL. */
 const twin = ["--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=m1=http://127.0.0.1:1"];
 
 describe("litectl and etcdctl", () => {
@@ -49,7 +48,7 @@ describe("litectl and etcdctl", () => {
     return { etcdctl: onceSaid(plain(theirs, etcds[0])), litectl: plain(ours, etcds[1]) };
   }
 
-  /** Runs the lines one after another, since each depends on the changes of those before it. */
+  /** Runs the lines in order, since each depends on the changes of the earlier ones. */
   async function agreeOn(vectors: readonly Vector[]): Promise<void> {
     for (const vector of vectors) {
       const { etcdctl, litectl: ours } = await both(vector);
@@ -57,7 +56,7 @@ describe("litectl and etcdctl", () => {
     }
   }
 
-  it("put, get and delete alike, in every format", async () => {
+  it("agree on put, get and del in every format", async () => {
     await agreeOn(["put foo bar", "put a/1 x", "put a/2 y", "put -- -k -v", "put é 日本", "put foo bar2", "put k ''"]);
     await agreeOn(
       inEachFormat([
@@ -99,7 +98,7 @@ describe("litectl and etcdctl", () => {
     ]);
   });
 
-  it("refuse the same words with the same words", async () => {
+  it("reject the same arguments with the same errors", async () => {
     await agreeOn([
       "get",
       "get a b --prefix",
@@ -169,7 +168,7 @@ describe("litectl and etcdctl", () => {
     await agreeOn(inEachFormat(["lease timetolive 1", "lease list", "lease keep-alive 1 --once"]));
   });
 
-  it("read the same from stdin", async () => {
+  it("read stdin in the same way", async () => {
     const compares = [
       'ver("t") = "0"',
       'c("t")>"0"',
@@ -205,7 +204,7 @@ describe("litectl and etcdctl", () => {
     ]);
   });
 
-  it("heed the same variables", async () => {
+  it("use the same environment variables", async () => {
     await agreeOn([
       having({ ETCDCTL_WRITE_OUT: "fields" }, "get t"),
       having({ ETCDCTL_WRITE_OUT: "yaml" }, "get t"),
@@ -223,7 +222,7 @@ describe("litectl and etcdctl", () => {
     ]);
   });
 
-  it("tell how far a watch is as often as they are asked, also right behind the watch", async () => {
+  it("print one progress notification per request, even immediately after the watch starts", async () => {
     const lines = ["watch p", "progress", "progress"].map((line) => Buffer.from(line));
     vi.spyOn(standardInput, "line").mockImplementation(async () => {
       const line = lines.shift();
@@ -235,7 +234,7 @@ describe("litectl and etcdctl", () => {
     expect(said).toMatchObject({ exitCode: 3, stdout: expect.stringMatching(/^(?:progress notify: \d+\n){2}$/) });
   });
 
-  it("differ where 3.7 does, or where litectl means to", async () => {
+  it("differ where 3.7 differs from 3.5, or where litectl differs on purpose", async () => {
     await both("put d 1");
     const say = async (vector: Vector, etcdctl: Partial<Said>, ours: Partial<Said>): Promise<void> => {
       await expect.soft(both(vector), JSON.stringify(vector)).resolves.toMatchObject({ etcdctl, litectl: ours });
@@ -251,14 +250,14 @@ describe("litectl and etcdctl", () => {
       { stdout: expect.stringContaining('"Lease" : 0\n') },
       { stdout: expect.stringContaining('"Lease" : 0000000000000000\n') },
     );
-    // 3.5 panics at a compare of leases, and every version at an unknown operator.
+    // 3.5 panics on a lease compare, and every version panics on an unknown operator.
     await say(
       { line: "txn", stdin: 'lease("d") = "0"\n\n\n\n' },
       { exitCode: 2, stdout: "" },
       { exitCode: 0, stdout: "SUCCESS\n" },
     );
     await say({ line: "txn", stdin: 'ver("d") == "1"\n\n\n\n' }, { exitCode: 2 }, { exitCode: 3 });
-    // litectl takes a last line without a line end.
+    // litectl accepts a last line without a newline.
     await say({ line: "txn", stdin: "\n\nget d" }, { exitCode: 3 }, { exitCode: 0, stdout: "SUCCESS\n" });
     // etcdctl writes the key before it finds that it cannot print the response.
     await say(
@@ -268,7 +267,7 @@ describe("litectl and etcdctl", () => {
     );
     await say("get e", { stdout: "e\n1\n" }, { stdout: "" });
     await both("del e");
-    // In litectl a flag wins over an empty variable; etcdctl 3.5 and 3.7 refuse to run.
+    // In litectl a flag overrides an empty variable; etcdctl 3.5 and 3.7 refuse to run.
     await say(
       { line: "get d -w simple", env: { ETCDCTL_WRITE_OUT: "" } },
       { exitCode: 1, stdout: "" },
@@ -329,7 +328,7 @@ function having(env: Record<string, string>, line = "get t -w json"): Vector {
   return { line, env };
 }
 
-/** How many lines of progress a captured stdout has. */
+/** Returns the number of progress notifications in the captured stdout. */
 function told(): number {
   const { mock } = Reflect.get(process.stdout, "write") as Mock<(text: unknown) => boolean>;
   return mock.calls.filter(([text]) => String(text).startsWith("progress notify: ")).length;
@@ -339,14 +338,14 @@ function bare(endpoint: string): string {
   return endpoint.replace(/^http:\/\//, "");
 }
 
-/** A flag and its variable exclude each other. */
+/** Fills in <EP>, and removes ETCDCTL_ENDPOINTS if --endpoints is given, since the two conflict. */
 function withEndpoint(words: readonly string[], variables: Record<string, string | undefined>): string[] {
   const endpoint = variables["ETCDCTL_ENDPOINTS"] ?? "";
   if (words.some((word) => word.startsWith("--endpoints="))) delete variables["ETCDCTL_ENDPOINTS"];
   return words.map((word) => word.replace("<EP>", endpoint));
 }
 
-/** Without what scripts cannot rely on or what differs by nature: log lines, usage, addresses, and the end of the last line. */
+/** Removes output that scripts cannot rely on or that always differs: log lines, usage, addresses and the final newline. */
 function plain({ exitCode, stdout, stderr }: Said, etcd: RealEtcd): Said {
   const anywhere = (text: string): string => text.replaceAll(bare(etcd.endpoint), "<EP>");
   const lines = stderr.split("\n").filter((line) => !/^\{"level":"(?:warn|info)"/.test(line));

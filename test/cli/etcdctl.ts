@@ -1,11 +1,11 @@
-/** The real etcdctl, for tests that compare with it. */
+/** Runs the real etcdctl, for tests that compare litectl with it. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { feed } from "../support/feed.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import type { Captured } from "./captured.js";
 
-/** Runs a command line with nothing in the environment but `env`. Rejects only if the program cannot be started. */
+/** Runs etcdctl with only PATH and `env` in its environment. Rejects only if it cannot be started or is killed by a signal. */
 export function etcdctl(
   argv: readonly string[],
   { env = {}, input = "" }: { readonly env?: Readonly<Record<string, string>>; readonly input?: string } = {},
@@ -20,7 +20,7 @@ export function etcdctl(
   });
 }
 
-/** What scripts compare: log lines are no part of it, in either program. */
+/** Removes log lines from stderr, since scripts do not rely on them in either program. */
 export function words({ exitCode, stdout, stderr }: Captured): Captured {
   const lines = stderr.split("\n").filter((line) => !line.startsWith('{"level"') && !line.startsWith("stty: "));
   return { exitCode, stdout, stderr: lines.join("\n") };

@@ -1,6 +1,6 @@
 /**
- * What scripts rely on, as snapshots: every flag of every command, and the JSON that each command prints. After an intended change,
- * write them anew with `npx vitest run test/cli/frozen.test.ts -u`, and read the difference before you commit it.
+ * Snapshots of the interface that scripts rely on: every flag of every command, and the JSON that each command prints. After an intended
+ * change, update them with `npx vitest run test/cli/frozen.test.ts -u` and review the diff before you commit.
  */
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -34,7 +34,7 @@ function leaves(group: Root | Group = commandTree, before: readonly string[] = [
   });
 }
 
-/** The tables that a command parses its line with. */
+/** The flag tables that a command's parser uses. */
 interface Tables {
   readonly tables: { readonly own: FlagTable; readonly group?: FlagTable };
   readonly globals: FlagTable;
@@ -68,7 +68,7 @@ const syntax = (table: FlagTable): string[] =>
     .toSorted();
 
 describe("the flags", () => {
-  it("are these, with these short forms, kinds, defaults and descriptions", async () => {
+  it("match the snapshot of names, short forms, types, defaults and descriptions", async () => {
     const sections = [section("litectl", globalFlags), section("litectl utl", utlGlobalFlags)];
     for (const [path, leaf] of leaves()) {
       const { tables } = await tablesOf(leaf);
@@ -77,7 +77,7 @@ describe("the flags", () => {
     await expect(`${sections.join("\n\n")}\n`).toMatchFileSnapshot("expected/flags.txt");
   });
 
-  it("of the program, and of a group, are the same for every command of it", async () => {
+  it("are the same for every command if they are global, and within a group if they belong to the group", async () => {
     for (const [path, leaf] of leaves()) {
       const { globals, tables } = await tablesOf(leaf);
       expect(globals, path.join(" ")).toBe(path[0] === "utl" ? utlGlobalFlags : globalFlags);
@@ -86,7 +86,7 @@ describe("the flags", () => {
   });
 
   // Each command declares its flags twice: as `tables` for the parser, and as static `flags` for completion and man pages.
-  it("that completion offers for a command, apart from those of contexts, are those that the command parses", async () => {
+  it("offered by completion match those that each command parses, except for the context flags", async () => {
     for (const [path, leaf] of leaves()) {
       const { default: CommandClass } = await leaf.load();
       const { globals, tables } = await tablesOf(leaf);
@@ -96,12 +96,12 @@ describe("the flags", () => {
   });
 });
 
-/** The kinds of results that the file of a command names, or the file of the command that it extends. */
+/** Returns the result kinds named in a command's source file, or in the file of the command that it extends. */
 function kindsOf(file: string): ResultKind[] {
   const source = readFileSync(file, "utf8");
   const [, base] = /^import \w+(?:, \{[^}]*\})? from "(\.\.\/[^"]+)\.js";/m.exec(source) ?? [];
   if (base !== undefined) return kindsOf(`${join(dirname(file), base)}.ts`);
-  const named = [...source.matchAll(/\bkind: "(\w+)"|\b(?:connect|printer|sessionFacts)\("(\w+)"\)/g)];
+  const named = [...source.matchAll(/\bkind: "(\w+)"|\b(?:connect|printer|sessionConfig)\("(\w+)"\)/g)];
   const kinds = named.map(([, printed, announced]) => (printed ?? announced) as ResultKind);
   return [...new Set(kinds)].filter((kind) => Object.hasOwn(samples, kind));
 }
@@ -111,7 +111,7 @@ async function sampleText(kind: ResultKind): Promise<string> {
   return String(printer.print(samples[kind]));
 }
 
-/** A JSON text with kinds in place of values. Numbers stay text, so that none is rounded. */
+/** Returns the JSON with types in place of values. Works on the text, so that no number is rounded. */
 function shapeOf(json: string): string {
   const kinds = json.replace(/("(?:[^"\\]|\\.)*")(:?)|-?\d+(?:\.\d+)?|\b(?:true|false)\b/g, (value, quoted, colon) => {
     if (colon === ":") return `${quoted}: `;
@@ -129,7 +129,7 @@ function shapeOf(json: string): string {
 }
 
 describe("-w json", () => {
-  it("has these keys in this order, and these kinds of values, for these commands", async () => {
+  it("matches the snapshot of field names, field order and value types for each command", async () => {
     const commands = leaves().map(([path]) => ({
       name: path.join(" "),
       kinds: kindsOf(`${join(sources, ...path)}.ts`),
@@ -137,7 +137,7 @@ describe("-w json", () => {
     const parts: string[] = [];
     for (const kind of Object.keys(samples) as ResultKind[]) {
       const printing = commands.filter(({ kinds }) => kinds.includes(kind)).map(({ name }) => name);
-      expect(printing, `nobody prints ${kind}`).not.toEqual([]);
+      expect(printing, `no command prints ${kind}`).not.toEqual([]);
       parts.push(`${printing.join(", ")}:\n${shapeOf(await sampleText(kind))}`);
     }
     const silent = commands.filter(({ kinds }) => kinds.length === 0).map(({ name }) => name);
@@ -145,7 +145,7 @@ describe("-w json", () => {
     await expect(`${parts.join("\n\n")}\n`).toMatchFileSnapshot("expected/json-shapes.txt");
   });
 
-  it("has every digit of a number of 64 bits", async () => {
+  it("prints 64-bit integers without rounding", async () => {
     for (const kind of ["range", "leaseGrant", "memberList", "endpointStatus"] as const) {
       const numbers = [...(await sampleText(kind)).matchAll(/:(-?\d+)/g)].map(([, digits]) => BigInt(digits ?? ""));
       const response = JSON.stringify(samples[kind], (_, value: unknown) =>
@@ -157,7 +157,7 @@ describe("-w json", () => {
     }
   });
 
-  it("would show another shape", () => {
+  it("gets a different shape if the field order or a type changes", () => {
     expect(shapeOf('{"a":1,"b":["x"]}')).not.toBe(shapeOf('{"b":["x"],"a":1}'));
     expect(shapeOf('{"a":1}')).not.toBe(shapeOf('{"a":"1"}'));
     expect(shapeOf('{"ID":18446744073709551615,"s":"a\\"1,{","e":[],"t":true}\n')).toBe(

@@ -1,19 +1,19 @@
-/** Runs a program on a pseudo-terminal, types on it, and looks at what is left of the terminal. Python has what Node lacks. */
+/** Runs a program on a pseudo-terminal, types input, and reports the terminal's final state. Uses Python, because Node has no PTY API. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { feed } from "../support/feed.js";
 
 const run = promisify(execFile);
 
-/** Text to wait for in the output, and what to type then; the name of a signal sends that instead. */
+/** Text to wait for in the output, and the text to type then. A signal name sends that signal instead. */
 export type Typing = readonly [shown: string, typed: string];
 
 export interface TerminalRun {
-  /** As a shell sees it; 128 and the signal if one killed the program. */
+  /** The exit code as a shell reports it: 128 plus the signal number if the program was killed. */
   readonly exitCode: number;
-  /** Everything that reached the terminal, echo included; line ends as the program wrote them. */
+  /** All terminal output, including echo, with newlines as the program wrote them. */
   readonly output: string;
-  /** Whether the terminal echoes and reads by lines again. */
+  /** Whether echo, line mode and signal keys are enabled at the end. */
   readonly isSane: boolean;
 }
 
@@ -46,7 +46,7 @@ print(json.dumps({"exitCode": code, "isSane": bool(local & termios.ECHO and loca
   "output": output.replace(b"\\r\\n", b"\\n").decode("latin-1")}))
 `;
 
-/** Ends with the program, or after a minute. */
+/** Resolves when the program exits. Kills it after one minute. */
 export async function onTerminal(
   argv: readonly string[],
   { env = {}, typings = [] }: { env?: Readonly<Record<string, string>>; typings?: readonly Typing[] } = {},

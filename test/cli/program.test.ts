@@ -1,15 +1,15 @@
-/** Command lines that end before a server is asked: usage errors, help, versions, formats, connection settings. */
+/** Tests command lines that finish without a server: usage errors, help, version, formats and connection settings. */
 import { describe, expect, it } from "vitest";
 import { litectl } from "./captured.js";
 
 describe("a usage error", () => {
-  it("is told once on stderr with the usage after it, and exits with 1", async () => {
+  it("is printed once on stderr, followed by the usage, and exits with 1", async () => {
     const { exitCode, stdout, stderr } = await litectl(["get", "foo", "--nosuch"]);
     expect([exitCode, stdout]).toEqual([1, ""]);
     expect(stderr.split("\n").slice(0, 2)).toEqual(["Error: unknown flag: --nosuch", "Usage:"]);
   });
 
-  it("of an unknown command points to the help", async () => {
+  it("for an unknown command points to the help", async () => {
     await expect(litectl(["gett"])).resolves.toEqual({
       exitCode: 1,
       stdout: "",
@@ -19,7 +19,7 @@ describe("a usage error", () => {
     });
   });
 
-  it("of a group's flag is one too", async () => {
+  it("is also reported for an unknown flag of a group", async () => {
     const { exitCode, stderr } = await litectl(["lease", "--nosuch"]);
     expect(exitCode).toBe(1);
     expect(stderr).toMatch(/^Error: unknown flag: --nosuch\nUsage:\n/);
@@ -43,13 +43,13 @@ describe("help", () => {
     [["get", "-h"], "--print-value-only"],
     [["help", "get"], "--print-value-only"],
     [["endpoint", "status", "--help"], "--cluster"],
-  ])("%j says what there is to know", async (argv, word) => {
+  ])("%j prints the help of that command or group", async (argv, word) => {
     const { exitCode, stdout } = await litectl(argv);
     expect(exitCode).toBe(0);
     expect(stdout).toContain(word);
   });
 
-  it("says that a topic is unknown, on stderr as etcdctl does, and lists all commands", async () => {
+  it("reports an unknown topic on stderr, as etcdctl does, and lists all commands", async () => {
     const { stdout: everything } = await litectl(["help"]);
     await expect(litectl(["help", "nosuch", "x"])).resolves.toEqual({
       exitCode: 0,
@@ -60,13 +60,13 @@ describe("help", () => {
 });
 
 describe("version", () => {
-  it("names etcdctl's level, our own version behind it, and the API", async () => {
+  it("prints the etcdctl version with litectl's version as a suffix, and the API version", async () => {
     const { exitCode, stdout } = await litectl(["version", "ignored"]);
     expect(exitCode).toBe(0);
     expect(stdout).toMatch(/^etcdctl version: 3\.7\.0\+litectl\.\d+\.\d+\.\d+\nAPI version: 3\.7\n$/);
   });
 
-  it("is no flag", async () => {
+  it("is not available as a flag", async () => {
     await expect(litectl(["--version"])).resolves.toMatchObject({ exitCode: 1 });
   });
 });
@@ -100,7 +100,7 @@ describe("arguments", () => {
     [["role", "list", "x"], 128, "role list command requires no arguments"],
     [["role", "grant-permission", "r", "admin", "k"], 128, "invalid permission type: admin"],
     [["downgrade", "enable"], 128, "TARGET_VERSION not provided"],
-  ])("%j are checked before anything is connected", async (argv, exitCode, message) => {
+  ])("%j are validated before connecting", async (argv, exitCode, message) => {
     await expect(litectl(argv)).resolves.toEqual({ exitCode, stdout: "", stderr: `Error: ${message}\n` });
   });
 });
@@ -111,26 +111,26 @@ describe("the output format", () => {
     [["put", "k", "v", "-w", "table"], "table not supported as output format"],
     [["endpoint", "status", "-w", "protobuf"], "protobuf not supported as output format"],
     [["member", "remove", "1", "-w", "fields"], "fields not supported as output format"],
-  ])("of %j is refused before a request is sent", async (argv, message) => {
+  ])("of %j is rejected before a request is sent", async (argv, message) => {
     await expect(litectl(argv)).resolves.toEqual({ exitCode: 4, stdout: "", stderr: `Error: ${message}\n` });
   });
 
   it.each([
     [["get", "k", "--count-only"], "--count-only is only for `--write-out=fields`"],
     [["get", "k", "--print-value-only", "-w", "json"], "print-value-only is only for `--write-out=simple`"],
-  ])("does not fit the flags of %j", async (argv, message) => {
+  ])("conflicts with the flags of %j", async (argv, message) => {
     await expect(litectl(argv)).resolves.toEqual({ exitCode: 128, stdout: "", stderr: `Error: ${message}\n` });
   });
 });
 
 describe("the environment", () => {
-  it("ends the command when a flag says the same", async () => {
+  it("is a fatal error if a variable and its flag are both set", async () => {
     const { exitCode, stdout, stderr } = await litectl(["get", "k", "-w", "json"], { ETCDCTL_WRITE_OUT: "json" });
     expect([exitCode, stdout]).toEqual([1, ""]);
     expect(JSON.parse(stderr)).toMatchObject({ level: "fatal", "environment-variable": "ETCDCTL_WRITE_OUT" });
   });
 
-  it("is not looked at by commands that fail on their arguments", async () => {
+  it("is not read if the arguments are invalid", async () => {
     const env = { ETCDCTL_WRITE_OUT: "nosuch", ETCDCTL_NOSUCH: "x" };
     await expect(litectl(["get"], env)).resolves.toMatchObject({
       exitCode: 128,
@@ -138,7 +138,7 @@ describe("the environment", () => {
     });
   });
 
-  it("draws a warning that keeps the value of a mistyped variable to itself", async () => {
+  it("causes a warning for a mistyped variable, without printing its value", async () => {
     const { stderr } = await litectl(["get", "k", "-w", "table"], { ETCDCTL_PASSWRD: "secret" });
     expect(stderr).not.toContain("secret");
     expect(JSON.parse(stderr.split("\n")[0] ?? "")).toMatchObject({
@@ -155,7 +155,7 @@ describe("the connection", () => {
     [["--cacert", ""], "empty string is passed to --cacert option"],
     [["--cert", "/nowhere/a.crt"], "KeyFile and CertFile must both be present[key: , cert: /nowhere/a.crt]"],
     [["--cacert", "/nowhere/ca.crt"], "open /nowhere/ca.crt: no such file or directory"],
-  ])("with %j is refused", async (flags, message) => {
+  ])("is rejected with %j", async (flags, message) => {
     await expect(litectl(["get", "k", ...flags])).resolves.toEqual({
       exitCode: 128,
       stdout: "",
@@ -163,7 +163,7 @@ describe("the connection", () => {
     });
   });
 
-  it("needs an endpoint, except for commands that go through the list", async () => {
+  it("needs an endpoint, except for commands that iterate over the endpoints", async () => {
     await expect(litectl(["get", "k", "--endpoints="])).resolves.toMatchObject({
       exitCode: 2,
       stderr: "Error: etcdclient: no available endpoints\n",
@@ -175,7 +175,7 @@ describe("the connection", () => {
     });
   });
 
-  it("of a snapshot goes to exactly one endpoint", async () => {
+  it("must have exactly one endpoint for a snapshot", async () => {
     await expect(litectl(["snapshot", "save", "f", "--endpoints=a:1,b:2"])).resolves.toEqual({
       exitCode: 5,
       stdout: "",
@@ -183,7 +183,7 @@ describe("the connection", () => {
     });
   });
 
-  it("that is refused is a deadline, and a log line after it tells the cause", async () => {
+  it("fails with a deadline error if it is refused, followed by a log line with the cause", async () => {
     const argv = ["get", "k", "--endpoints=127.0.0.1:1", "--command-timeout=100ms"];
     const { exitCode, stdout, stderr } = await litectl(argv);
     const [error, log = ""] = stderr.split("\n");
@@ -191,7 +191,7 @@ describe("the connection", () => {
     expect(JSON.parse(log)).toMatchObject({ level: "warn", error: expect.stringContaining("127.0.0.1:1") });
   });
 
-  it("has no time at all when the timeout is zero", async () => {
+  it("fails immediately if the timeout is zero", async () => {
     const argv = ["get", "k", "--endpoints=127.0.0.1:1", "--command-timeout=0"];
     await expect(litectl(argv)).resolves.toMatchObject({
       exitCode: 1,

@@ -1,7 +1,7 @@
-/** Makes messages easy to compare: bytes become text, whatever class of array they came in. */
+/** Converts the byte arrays in a message to strings, so that assertions do not depend on the array class. */
 import { byteText } from "../../src/base/go.js";
 
-/** The value with every byte array in it as byte text. */
+/** Returns a deep copy of `value` with every byte array replaced by its `byteText`. */
 export function readable(value: unknown): unknown {
   if (value instanceof Uint8Array) return byteText(value);
   if (Array.isArray(value)) return value.map(readable);

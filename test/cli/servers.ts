@@ -1,4 +1,4 @@
-/** The servers that commands are tested against, as processes. */
+/** The server programs that commands are tested against. */
 import { etcdIn, type Program, residentLitecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { underTest } from "../support/settings.js";

@@ -1,6 +1,6 @@
 /**
- * What the built `litectl` loads before it answers, which decides how long its start takes (`npm run bench -- start` measures the time).
- * And where compiled code is cached. Needs `dist`.
+ * Tests which files the built `litectl` loads at startup, which determines its startup time (`npm run bench -- start` measures it). Also
+ * tests the location of the compile cache. Needs `dist`.
  */
 import { execFile } from "node:child_process";
 import { chown, mkdir, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
@@ -17,7 +17,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 let directory: string;
 let server: TestServer;
 
-/** Says on stderr, when the process ends, which files and which of Node's own modules it has loaded. */
+/** A preload script that prints the loaded files and Node built-in modules to stderr on exit. */
 const tracer = `
 const fs = require("node:fs");
 const before = new Set(process.moduleLoadList);
@@ -39,7 +39,7 @@ afterAll(async () => {
 
 interface Loaded {
   readonly stdout: string;
-  /** Relative to the package. */
+  /** Relative to the package root. */
   readonly files: readonly string[];
   readonly kibibytes: number;
   readonly builtins: readonly string[];
@@ -58,17 +58,17 @@ async function litectl(...args: readonly string[]): Promise<Loaded> {
 const heavy = ["http2", "http", "net", "tls", "crypto", "dns", "zlib", "readline"];
 
 describe("starting litectl", () => {
-  it("reads a few kilobytes for version, and none of Node's network", async () => {
+  it("loads a few kilobytes and no networking modules for version", async () => {
     const { stdout, files, kibibytes, builtins } = await litectl("version");
     expect(stdout).toMatch(/^etcdctl version: /);
     expect(files).toContain("dist/cli/main.cjs");
     expect(files.length).toBeLessThanOrEqual(9);
     expect(kibibytes).toBeLessThan(32);
-    // A pipe as stdout is a socket to Node.
+    // Node treats a piped stdout as a socket.
     expect(builtins.filter((name) => heavy.includes(name) && name !== "net")).toEqual([]);
   });
 
-  it("reads one file of commands, the client and gRPC for get, and nothing of any installed package", async () => {
+  it("loads one file of commands, the client and gRPC for get, and no installed package", async () => {
     await server.client().put("greeting", "hello");
     const { stdout, files, kibibytes, builtins } = await litectl("get", "greeting", "--endpoints", server.endpoint);
     expect(stdout).toBe("greeting\nhello\n");
@@ -79,7 +79,7 @@ describe("starting litectl", () => {
     expect(builtins.filter((name) => ["http", "http2", "https"].includes(name))).toEqual([]);
   });
 
-  it("does without the client, gRPC and the server for help, which loads every command", async () => {
+  it("loads every command for help, but not the client, gRPC or the server", async () => {
     const { stdout, kibibytes, builtins } = await litectl("help");
     expect(stdout).toContain("make-mirror");
     expect(kibibytes).toBeLessThan(550);
@@ -87,7 +87,7 @@ describe("starting litectl", () => {
   });
 });
 
-/** What `bin/compile-cache.js` looks at of a process. */
+/** The parts of `process` that `bin/compile-cache.js` reads. */
 interface Surroundings {
   readonly env: Readonly<Record<string, string>>;
   readonly getuid: (() => number) | undefined;
@@ -96,10 +96,10 @@ const { cacheDirectory } = createRequire(import.meta.url)("../../bin/compile-cac
   cacheDirectory: (surroundings: Surroundings) => string | undefined;
 };
 
-describe("compiled code", () => {
+describe("the compile cache", () => {
   const me = process.getuid?.() ?? 0;
 
-  it("is kept in the user's own cache directory, be it there or not", async () => {
+  it("is in the user's cache directory, whether or not that directory exists", async () => {
     expect(cacheDirectory({ env: { HOME: directory }, getuid: () => me })).toBe(join(directory, ".cache/litecd"));
     const given = join(directory, "given");
     await mkdir(given);
@@ -107,20 +107,20 @@ describe("compiled code", () => {
     expect(cacheDirectory({ env, getuid: () => me })).toBe(join(given, "litecd"));
   });
 
-  it("is not kept where somebody else could have put code for us to run", async () => {
+  it("is disabled where another user could plant code", async () => {
     expect(cacheDirectory({ env: { HOME: directory }, getuid: () => me + 1 })).toBe(undefined);
     expect(cacheDirectory({ env: {}, getuid: () => me })).toBe(undefined);
     expect(cacheDirectory({ env: { HOME: join(directory, "no/such/home") }, getuid: () => me })).toBe(undefined);
   });
 
-  it.skipIf(me !== 0)("is not kept under a HOME that belongs to another user, as with sudo", async () => {
+  it.skipIf(me !== 0)("is disabled if HOME belongs to another user, as with sudo", async () => {
     const home = join(directory, "other");
     await mkdir(join(home, ".cache"), { recursive: true });
     await chown(join(home, ".cache"), 12_345, 12_345);
     expect(cacheDirectory({ env: { HOME: home }, getuid: () => 0 })).toBe(undefined);
   });
 
-  it.skipIf(!("enableCompileCache" in module))("is there after the first start, on Node 22.8 and later", async () => {
+  it.skipIf(!("enableCompileCache" in module))("exists after the first start on Node 22.8 and later", async () => {
     await litectl("version");
     expect((await stat(join(directory, ".cache/litecd"))).isDirectory()).toBe(true);
   });

@@ -1,4 +1,4 @@
-/** What a person at a terminal is told about a failure, class by class; and that failures put nothing on stdout. */
+/** Tests the hints that litectl prints on a terminal for each kind of error, and that errors leave stdout empty. */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer as webServer } from "node:http";
 import { type AddressInfo, createServer, type Server } from "node:net";
@@ -16,7 +16,7 @@ import { type Captured, litectl } from "../captured.js";
 let server: TestServer;
 let secure: TestServer;
 let strangers: readonly Server[];
-/** What stands for `{name}` in the lines and answers of the tables. */
+/** Values for the `{name}` placeholders in the command lines and expected output below. */
 const places = new Map<string, string>([["refused", "127.0.0.1:1"]]);
 
 beforeAll(async () => {
@@ -75,7 +75,7 @@ function backToNormal(): void {
   else process.env["TERM"] = terminal.TERM;
 }
 
-/** A command line, the end of etcdctl's own message, and what litectl adds at a terminal. */
+/** A command line, the end of etcdctl's error message, and the hint that litectl adds on a terminal. */
 type Row = readonly [line: string, words: string, added: string];
 
 const usage: readonly Row[] = [
@@ -83,109 +83,123 @@ const usage: readonly Row[] = [
   [
     "get k --nosuch",
     "Error: unknown flag: --nosuch",
-    "'litectl help get' lists the command's flags, 'litectl options'",
+    "Run 'litectl help get' for this command's flags, or 'litectl options'",
   ],
-  ["put k -v", "Error: unknown shorthand flag: 'v' in -v", "A key or a value like -v goes after --"],
+  ["put k -v", "Error: unknown shorthand flag: 'v' in -v", "To pass -v as a key or value, put -- before it."],
   ["lease --endpoint x", "Error: unknown flag: --endpoint", "Did you mean --endpoints?"],
-  ["get k --limit", "Error: flag needs an argument: --limit", "A value has to follow --limit."],
-  ["get k --limit=x", "invalid syntax", "It takes a whole number, such as 10 or 0x0a."],
-  ["get k --hex=maybe", "invalid syntax", "It is true or false."],
-  ["get k --command-timeout=5", 'missing unit in duration "5"', "Durations have a unit: 5s, 5m."],
+  ["get k --limit", "Error: flag needs an argument: --limit", "Give a value after --limit."],
+  ["get k --limit=x", "invalid syntax", "The value must be an integer, such as 10 or 0x0a."],
+  ["get k --hex=maybe", "invalid syntax", "The value must be true or false."],
+  ["get k --command-timeout=5", 'missing unit in duration "5"', "Add a unit, such as 5s or 5m."],
   ["get k --command-timeout=x", 'invalid duration "x"', "A duration is a number with a unit: 500ms, 5s, 1m30s."],
-  ["get k -w jsno", "Error: unsupported output format", "Did you mean json? --write-out is simple, fields, json,"],
+  ["get k -w jsno", "Error: unsupported output format", "Did you mean json? --write-out must be simple, fields, json,"],
   ["put k v -w table", "Error: table not supported as output format", "-w json works with every command"],
-  ["get k --order=asc", "Error: bad sort order asc", "Did you mean ASCEND? --order is ASCEND or DESCEND."],
-  ["get k --sort-by=ky", "Error: bad sort target ky", "Did you mean KEY? --sort-by is CREATE, KEY,"],
-  ["get k --consistency=x", 'Error: unknown consistency flag "x"', "--consistency is l (linearizable"],
-  ["member list --consistency=x", 'Error: unknown consistency flag "l"', "--consistency is l (linearizable"],
-  ["check perf --load=small1", "Error: unknown load option small1", "--load is s, m, l or xl."],
+  ["get k --order=asc", "Error: bad sort order asc", "Did you mean ASCEND? --order must be ASCEND or DESCEND."],
+  ["get k --sort-by=ky", "Error: bad sort target ky", "Did you mean KEY? --sort-by must be CREATE, KEY,"],
+  ["get k --consistency=x", 'Error: unknown consistency flag "x"', "--consistency must be l (linearizable"],
+  ["member list --consistency=x", 'Error: unknown consistency flag "l"', "--consistency must be l (linearizable"],
+  ["check perf --load=small1", "Error: unknown load option small1", "--load must be s, m, l or xl."],
   [
     "role grant-permission r raed k",
     "invalid permission type: raed",
-    "Did you mean read? The permission is read, write or",
+    "Did you mean read? The permission must be read, write or",
   ],
   ["get k --count-only", "--count-only is only for `--write-out=fields`", "Add -w fields"],
-  ["lease revoke xyz", "expecting ID in Hex", "Lease ids are hexadecimal"],
-  ["member remove xyz", "expecting ID in Hex", "Members go by their ids, which are hexadecimal, or by their names"],
-  ["get", "as range_end", "'litectl help get' shows what the command takes."],
-  ["mem rem", "Error: member ID is not provided", "'litectl help member remove' shows what the command takes."],
+  ["lease revoke xyz", "expecting ID in Hex", "Lease IDs are hexadecimal"],
+  ["member remove xyz", "expecting ID in Hex", "Give a member's hexadecimal ID or its name"],
+  ["get", "as range_end", "For usage, run: litectl help get\n"],
+  ["mem rem", "Error: member ID is not provided", "For usage, run: litectl help member remove\n"],
   [
     "get k --user=a",
     "ETCDCTL_USER",
-    "--user and ETCDCTL_USER are both set: leave out the flag, or 'unset ETCDCTL_USER'.",
+    "--user and ETCDCTL_USER are both set. Remove the flag, or run: unset ETCDCTL_USER",
   ],
   ["ls", 'Error: unknown command "ls" for "etcdctl"', "Did you mean this?\n\ttree\n"],
   ["ctx use prod", 'Error: unknown command "ctx" for "etcdctl"', "Did you mean this?\n\tcontext\n"],
-  ["utl defrag", 'Error: required flag(s) "data-dir" not set', "'litectl help utl defrag' says what they are for."],
+  [
+    "utl defrag",
+    'Error: required flag(s) "data-dir" not set',
+    "Run 'litectl help utl defrag' for a description of the flags.",
+  ],
 ];
 
 const refusals: readonly Row[] = [
-  ["get mine --rev=1", status.Compacted.message, "  The oldest revision that can be read is 3.\n"],
-  ["watch mine --rev=1", "Error: watch is canceled by the server", "  The oldest revision that can be read is 3.\n"],
-  ["get mine --rev=99", status.FutureRev.message, "  The present revision is 4.\n"],
-  ["put other --ignore-lease v", status.KeyNotFound.message, "put it without them first"],
-  ["put mine v --lease=1234", status.LeaseNotFound.message, "'litectl lease list' shows the living ones."],
-  ["lease grant 9999999999", status.LeaseTTLTooLarge.message, "9000000000 at most"],
-  ["user get nosuch", status.UserNotFound.message, "'litectl user list' shows who there is."],
-  ["role get nosuch", status.RoleNotFound.message, "'litectl role list' shows which there are"],
-  ["member remove 1234", status.MemberNotFound.message, "'litectl member list' shows the members and their ids."],
-  ["move-leader 1234", status.BadLeaderTransferee.message, "'litectl member list'"],
-  ["snapshot status {directory}/nosuch", "no such file or directory", "There is no {directory}/nosuch, seen from "],
-  ["snapshot status {directory}/text", "Error: invalid database", "'litectl snapshot save FILE' makes one."],
-  ["utl snapshot restore {directory}/nosuch", "no such file", "There is no {directory}/nosuch, seen from "],
+  ["get mine --rev=1", status.Compacted.message, "  The oldest readable revision is 3.\n"],
+  ["watch mine --rev=1", "Error: watch is canceled by the server", "  The oldest readable revision is 3.\n"],
+  ["get mine --rev=99", status.FutureRev.message, "  The current revision is 4.\n"],
+  ["put other --ignore-lease v", status.KeyNotFound.message, "Put the key without them first"],
+  ["put mine v --lease=1234", status.LeaseNotFound.message, "To list active leases, run: litectl lease list"],
+  ["lease grant 9999999999", status.LeaseTTLTooLarge.message, "the maximum is 9000000000"],
+  ["user get nosuch", status.UserNotFound.message, "To list the users, run: litectl user list"],
+  ["role get nosuch", status.RoleNotFound.message, "List the roles with 'litectl role list'"],
+  ["member remove 1234", status.MemberNotFound.message, "To list the members and their IDs, run: litectl member list"],
+  ["move-leader 1234", status.BadLeaderTransferee.message, "To check, run: litectl member list"],
+  [
+    "snapshot status {directory}/nosuch",
+    "no such file or directory",
+    "{directory}/nosuch does not exist (the working directory is ",
+  ],
+  ["snapshot status {directory}/text", "Error: invalid database", "To create one, run: litectl snapshot save FILE"],
+  [
+    "utl snapshot restore {directory}/nosuch",
+    "no such file",
+    "{directory}/nosuch does not exist (the working directory is ",
+  ],
 ];
 
-/** As {@link Row}, for a line with the user that comes first. */
+/** Like {@link Row}, preceded by the user who runs the command. */
 const strangersAndUsers: readonly (readonly [user: string, ...Row])[] = [
   [
     "",
     "get mine",
     status.UserEmpty.message,
-    "Authentication is on: log in with --user NAME[:PASSWORD], or ETCDCTL_USER.",
+    "Authentication is enabled. Log in with --user NAME[:PASSWORD] or ETCDCTL_USER.",
   ],
-  ["bob:wrong", "get mine", status.AuthFailed.message, 'The name or the password is wrong (user "bob"); --user'],
+  ["bob:wrong", "get mine", status.AuthFailed.message, 'Wrong user name or password (user "bob"). Check --user'],
   [
     "bob:pw",
     "put mine v",
     status.PermissionDenied.message,
-    'User "bob" may not write that: \'litectl role grant-permission',
+    'User "bob" has no write permission on mine. As root, run: litectl role grant-permission',
   ],
-  ["bob:pw", "get other", status.PermissionDenied.message, "grant-permission ROLE read other', by root, lets a role."],
-  ["bob:pw", "user list", status.PermissionDenied.message, "what concerns the whole cluster needs the role root"],
+  [
+    "bob:pw",
+    "get other",
+    status.PermissionDenied.message,
+    "As root, run: litectl role grant-permission ROLE read other\n",
+  ],
+  ["bob:pw", "user list", status.PermissionDenied.message, "Cluster-wide operations require the root role"],
 ];
 
 const deadlineError = "Error: context deadline exceeded\n";
 const unanswered: readonly (readonly [endpoint: string, added: string])[] = [
-  ["{refused}", "{refused}: the connection was refused, so nothing listens there\n"],
+  ["{refused}", "{refused}: connection refused (nothing is listening at that address)\n"],
   ["nosuch.invalid:2379", "nosuch.invalid:2379: "],
-  ["unix:///nowhere/socket", "unix:///nowhere/socket: there is no such socket\n"],
-  ["{web}", "{web}: what answers there is no etcd\n"],
-  ["{silent}", "{silent}: it takes connections but does not answer\n"],
+  ["unix:///nowhere/socket", "unix:///nowhere/socket: no such socket\n"],
+  ["{web}", "{web}: the server is not an etcd server\n"],
+  ["{silent}", "{silent}: the server accepts connections but does not respond\n"],
   ["{tls}", "speaks TLS"],
 ];
 
-describe("a person at a terminal", () => {
+describe("on a terminal", () => {
   beforeEach(atTerminal);
   afterEach(backToNormal);
 
-  it.each([...usage, ...refusals])(
-    "is told about '%s' in etcdctl's words, and what to do",
-    async (line, words, added) => {
-      const { exitCode, stdout, stderr } = await asRoot(line.split(" "));
-      expect(exitCode).not.toBe(0);
-      expect(stdout).toBe("");
-      expect(stderr.indexOf(words)).toBeGreaterThanOrEqual(0);
-      expect(stderr.slice(stderr.indexOf(words))).toContain(placed(added));
-    },
-  );
+  it.each([...usage, ...refusals])("prints etcdctl's error and a hint for '%s'", async (line, words, added) => {
+    const { exitCode, stdout, stderr } = await asRoot(line.split(" "));
+    expect(exitCode).not.toBe(0);
+    expect(stdout).toBe("");
+    expect(stderr.indexOf(words)).toBeGreaterThanOrEqual(0);
+    expect(stderr.slice(stderr.indexOf(words))).toContain(placed(added));
+  });
 
-  it.each(strangersAndUsers)("who is '%s' is told who may not do what: '%s'", async (user, line, words, added) => {
+  it.each(strangersAndUsers)("explains the auth error of user '%s' for '%s'", async (user, line, words, added) => {
     const { stdout, stderr } = await asRoot(line.split(" "), { ETCDCTL_USER: user });
     expect([stdout, stderr.includes(`Error: ${words}\n`)]).toEqual(["", true]);
     expect(stderr).toContain(added);
   });
 
-  it.each(unanswered)("is told why %s does not answer, and which flag names it", async (endpoint, added) => {
+  it.each(unanswered)("explains why %s does not respond, and names the flag to check", async (endpoint, added) => {
     const { exitCode, stdout, stderr } = await litectl([
       "get",
       "k",
@@ -194,17 +208,17 @@ describe("a person at a terminal", () => {
       placed(endpoint),
     ]);
     expect([exitCode, stdout]).toEqual([1, ""]);
-    // A note about the wait comes before the error.
+    // A notice about the wait precedes the error.
     expect(stderr.split(deadlineError)[1]).toContain(placed(added));
     expect(stderr).toMatch(
-      /\n {2}(?:--endpoints \(or ETCDCTL_ENDPOINTS\) says which|Write https:\/\/ before the endpoint)/,
+      /\n {2}(?:Check the server addresses in --endpoints \(or ETCDCTL_ENDPOINTS\)|Add https:\/\/ to the endpoint)/,
     );
   });
 
-  it("is told of a contradiction, and nobody is asked whom neither side names", async () => {
+  it("reports conflicting endpoint settings without probing any endpoint", async () => {
     for (const flags of ["--context=home", "--endpoints=127.0.0.1:2"]) {
       const { stderr } = await asRoot(["endpoint", "health", flags], { ETCDCTL_ENDPOINTS: "127.0.0.1:3" });
-      expect(stderr).toMatch(/two places|are both set/);
+      expect(stderr).toMatch(/conflicts with|are both set/);
       expect(stderr).not.toMatch(/127\.0\.0\.1/);
     }
   });
@@ -213,35 +227,41 @@ describe("a person at a terminal", () => {
     [["endpoint", "health"], "Error: unhealthy cluster\n"],
     [["endpoint", "status"], "Failed to get the status of endpoint 127.0.0.1:1 (context deadline exceeded)\n"],
     [["defrag"], "(context deadline exceeded)\n"],
-  ])("is told by %j which of several endpoints is down", async (command, words) => {
+  ])("%j reports which of several endpoints is down", async (command, words) => {
     const argv = [...command, `--command-timeout=${waitedOutMs}ms`, "--endpoints", `${server.endpoint},{refused}`];
     const { stderr } = await asRoot(argv, { ETCDCTL_ENDPOINTS: "" });
     expect(stderr).toContain(words);
-    expect(stderr).toContain("\n  127.0.0.1:1: the connection was refused, so nothing listens there\n  --endpoints");
+    expect(stderr).toContain(
+      "\n  127.0.0.1:1: connection refused (nothing is listening at that address)\n" +
+        "  Check the server addresses in --endpoints",
+    );
     expect(stderr).not.toContain(`  ${server.endpoint}: `);
   });
 
   it.each([
-    ["member lst", `'litectl member' has no "lst"; did you mean 'litectl member list'?\n`],
+    ["member lst", `'litectl member' has no command "lst"; did you mean 'litectl member list'?\n`],
     [
       "help memer",
-      `Unknown help topic [\`memer\`]\n'litectl help' has no "memer"; did you mean 'litectl help member'?\n`,
+      `Unknown help topic [\`memer\`]\n'litectl help' has no command "memer"; did you mean 'litectl help member'?\n`,
     ],
-    ["help lease grnat", `'litectl lease' has no "grnat"; did you mean 'litectl lease grant'?\n`],
-    ["utl snapshot statsu", `'litectl utl snapshot' has no "statsu"; did you mean 'litectl utl snapshot status'?\n`],
-    ["lease xyzzy", `'litectl lease' has no "xyzzy"\n`],
-  ])("who asks for '%s' is shown the help and the nearest name", async (line, remark) => {
+    ["help lease grnat", `'litectl lease' has no command "grnat"; did you mean 'litectl lease grant'?\n`],
+    [
+      "utl snapshot statsu",
+      `'litectl utl snapshot' has no command "statsu"; did you mean 'litectl utl snapshot status'?\n`,
+    ],
+    ["lease xyzzy", `'litectl lease' has no command "xyzzy"\n`],
+  ])("shows help and the closest command name for '%s'", async (line, remark) => {
     const { exitCode, stdout, stderr } = await litectl(line.split(" "));
     expect([exitCode, stderr]).toEqual([0, remark]);
     expect(stdout).toMatch(/^Usage:$/m);
   });
 });
 
-describe("what needs a cluster in trouble to happen", () => {
+describe("hints for errors that need a failing cluster", () => {
   const circumstances: Circumstances = { path: ["put"], args: ["k", "v"], flags: [], user: "", format: "simple" };
 
   it.each([
-    [status.NoLeader.message, "'litectl endpoint health --cluster' shows who is missing"],
+    [status.NoLeader.message, "To see which are down, run: litectl endpoint health --cluster"],
     [status.NoSpace.message, "litectl compaction REVISION && litectl defrag --cluster && litectl alarm disarm"],
     [status.RequestTooLarge.message, "--max-request-bytes"],
     [
@@ -250,30 +270,30 @@ describe("what needs a cluster in trouble to happen", () => {
     ],
     [status.DuplicateKey.message, "only once"],
     [status.AuthNotEnabled.message, "'litectl auth enable'"],
-    [status.PermissionDenied.message, "The user of the certificate or the token may not write that"],
-    [status.TimeoutDueToLeaderFail.message, "may have been done all the same"],
-    [status.MemberNotEnoughStarted.message, "start the stopped members"],
-    ['key "k" is at the destination already and differs', "--existing overwrite"],
-    ["rpc error: code = Unimplemented desc = Received HTTP status code 404", "no etcd"],
-    ["no leader endpoint given at [a b]", "Name the leader, too"],
-    ["snapshot missing hash but --skip-hash-check=false", "add --skip-hash-check"],
+    [status.PermissionDenied.message, "The user of the certificate or token has no write permission on k."],
+    [status.TimeoutDueToLeaderFail.message, "may still have been applied"],
+    [status.MemberNotEnoughStarted.message, "Start the stopped members"],
+    ['key "k" already exists at the destination and differs', "--existing overwrite"],
+    ["rpc error: code = Unimplemented desc = Received HTTP status code 404", "not an etcd server"],
+    ["no leader endpoint given at [a b]", "Include the leader in --endpoints"],
+    ["snapshot missing hash but --skip-hash-check=false", "Add --skip-hash-check"],
   ])("%s", (text, added) => {
     expect(advice(text, circumstances)).toContain(added);
   });
 
-  it("a refused 'member add' does not advise to add a member", () => {
+  it("suggests removing the unstarted member if 'member add' is rejected", () => {
     const added = advice(status.MemberNotEnoughStarted.message, { ...circumstances, path: ["member", "add"] });
     expect(added).toContain("'litectl member remove ID'");
   });
 
-  it("has no advice where there is none to give", () => {
+  it("returns no hint for an unknown error", () => {
     expect(advice("anything else", circumstances)).toBeUndefined();
   });
 });
 
-describe("a script", () => {
+describe("without a terminal", () => {
   it.each([...usage, ...refusals].filter(([line]) => !line.includes("compaction")))(
-    "finds on stderr what etcdctl says of '%s', and no advice",
+    "prints etcdctl's error and no hint for '%s'",
     async (line, words, added) => {
       const { stdout, stderr } = await asRoot(line.split(" "));
       expect(stdout).toBe("");
@@ -282,12 +302,12 @@ describe("a script", () => {
     },
   );
 
-  it("is not let on after a mistyped command that etcdctl has not", async () => {
+  it("fails on an unknown subcommand of a group that etcdctl does not have", async () => {
     const { exitCode, stderr } = await litectl(["context", "switch", "prod"]);
     expect([exitCode, stderr.split("\n")[0]]).toEqual([1, 'Error: unknown command "switch" for "litectl context"']);
   });
 
-  it("is told of an unknown help topic on stderr, and of an unknown subcommand nothing", async () => {
+  it("reports an unknown help topic on stderr, but not an unknown subcommand", async () => {
     await expect(litectl(["help", "memer"])).resolves.toMatchObject({ stderr: "Unknown help topic [`memer`]\n" });
     await expect(litectl(["member", "lst"])).resolves.toMatchObject({ exitCode: 0, stderr: "" });
   });
@@ -302,10 +322,10 @@ function commands(group: Root | Group = commandTree, path: readonly string[] = [
 
 describe("stdout", () => {
   it.each(commands().map((path) => [path.join(" "), path] as const))(
-    "of %s is empty when the line is wrong",
+    "is empty after a usage error in %s",
     async (_, path) => {
       const { exitCode, stdout, stderr } = await litectl([...path, "--no-such-flag"]);
-      // With these, 1 is an answer: there are differences, or something is wrong with the cluster.
+      // These commands use exit code 1 as a result (differences, problems, no match), so errors exit with 2.
       const answersByCode = ["diff", "doctor", "find"].includes(path[0] ?? "");
       expect([exitCode, stdout]).toEqual([answersByCode ? 2 : 1, ""]);
       expect(stderr).toMatch(/^Error: unknown flag: --no-such-flag\nUsage:\n/);
@@ -329,7 +349,7 @@ describe("stdout", () => {
     "member add m --peer-urls=http://127.0.0.1:1",
     "move-leader 1",
     "snapshot save {directory}/new",
-  ])("of '%s' is empty when nobody answers", async (line) => {
+  ])("is empty if '%s' gets no response", async (line) => {
     const argv = `${line} --endpoints={refused} --command-timeout=30ms`.split(" ").map(placed);
     const { exitCode, stdout, stderr } = await litectl(argv);
     expect([exitCode === 0, stdout]).toEqual([false, ""]);

@@ -1,4 +1,4 @@
-/** Arguments and flags of get, put, del, and of the commands with ids, URLs and permissions. */
+/** Tests argument and flag validation for get, put, del, and the commands that take IDs, URLs and permissions. */
 import { describe, expect, it } from "vitest";
 import { prefixEnd } from "../../../src/base/keys.js";
 import {
@@ -53,7 +53,7 @@ describe("get", () => {
     [["k", "--keys-only"], { keysOnly: true, countOnly: false }],
     [["k", "--min-mod-rev=2", "--max-mod-rev=4"], { minModRevision: 2n, maxModRevision: 4n }],
     [["k", "--min-create-rev=9"], { minCreateRevision: 9n, maxCreateRevision: 0n }],
-  ])("%j asks for the right range", (words, request) => {
+  ])("builds the range request for %j", (words, request) => {
     expect(readable(get(...words))).toMatchObject(request);
   });
 
@@ -75,25 +75,25 @@ describe("get", () => {
     [["a", "--consistency=S"], 'unknown consistency flag "S"', 4],
     [["a", "--min-mod-rev=9", "--max-mod-rev=3"], "getMinModRev(=9) > getMaxModRev(=3)", 4],
     [["a", "--min-create-rev=9", "--max-create-rev=3"], "getMinCreateRev(=9) > getMaxCreateRev(=3)", 4],
-  ])("%j is refused", (words, message, exitCode) => {
+  ])("rejects %j", (words, message, exitCode) => {
     expect(() => get(...words)).toThrow(failsWith(message, exitCode));
   });
 });
 
 describe("put", () => {
-  it("takes the value from the arguments, or else all of stdin, byte for byte", async () => {
+  it("takes the value from the arguments, or else from all of stdin, byte for byte", async () => {
     await expect(put(["k", "v", "ignored"], "stdin")).resolves.toMatchObject({ value: "v" });
     await expect(put(["k", ""], "stdin")).resolves.toMatchObject({ value: "" });
     await expect(put(["k"], "line\n")).resolves.toMatchObject({ value: "line\n" });
   });
 
-  it("does not read stdin when the value is to be kept", async () => {
+  it("does not read stdin with --ignore-value", async () => {
     const given = valuesOf(putFlags, new Map([["ignore-value", true]]));
     const request = putRequest(["k"], given, () => Promise.reject(new Error(`stdin was read, ${given.lease}`)));
     await expect(request).resolves.toMatchObject({ ignoreValue: true });
   });
 
-  it("reads the lease in hex", async () => {
+  it("parses the lease ID as hex", async () => {
     await expect(put(["k", "v", "--lease=1f"])).resolves.toMatchObject({ lease: 0x1fn });
     await expect(put(["k", "v", "--lease=-1"])).resolves.toMatchObject({ lease: -1n });
   });
@@ -103,13 +103,13 @@ describe("put", () => {
     [["k"], "put command needs 1 argument and input from stdin or 2 arguments"],
     [["k", "v", "--ignore-value"], "put command needs only 1 argument when 'ignore-value' is set"],
     [["k", "v", "--lease=xyz"], 'bad lease ID (strconv.ParseInt: parsing "xyz": invalid syntax), expecting ID in Hex'],
-  ])("%j is refused", async (words, message) => {
+  ])("rejects %j", async (words, message) => {
     await expect(put(words)).rejects.toMatchObject({ message, exitCode: 128 });
   });
 });
 
 describe("del", () => {
-  it("warns of a range unless --range confirms it", () => {
+  it("warns about a range unless --range confirms it", () => {
     expect(del("k").warning).toBeUndefined();
     expect(del("k", "--prefix").warning).toBeUndefined();
     expect(del("a", "c", "--range").warning).toBeUndefined();
@@ -124,12 +124,12 @@ describe("del", () => {
     [["a", "b", "c"], "del command needs one argument as key and an optional argument as range_end"],
     [["a", "b", "--from-key"], "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"],
     [["a", "--prefix", "--from-key"], "`--prefix` and `--from-key` cannot be set at the same time, choose one"],
-  ])("%j is refused", (words, message) => {
+  ])("rejects %j", (words, message) => {
     expect(() => del(...words)).toThrow(failsWith(message, 128));
   });
 });
 
-describe("the end of a prefix", () => {
+describe("prefixEnd", () => {
   it.each([
     [[0x61], [0x62]],
     [[0x61, 0xff], [0x62]],
@@ -139,13 +139,13 @@ describe("the end of a prefix", () => {
     ],
     [[0xff, 0xff], [0]],
     [[], [0]],
-  ])("%j is %j", (prefix, end) => {
+  ])("of %j is %j", (prefix, end) => {
     expect([...prefixEnd(Uint8Array.from(prefix))]).toEqual(end);
   });
 });
 
-describe("ids", () => {
-  it("are hex, and each command has its own words for a bad one", () => {
+describe("IDs", () => {
+  it("are hex, and each command has its own error for an invalid ID", () => {
     expect(leaseIdArgument("1f")).toBe(0x1fn);
     expect(memberIdArgument(singleMember(["ffffffffffffffff"]))).toBe(2n ** 64n - 1n);
     const syntax = 'parsing "xyz": invalid syntax';
@@ -161,7 +161,7 @@ describe("ids", () => {
 });
 
 describe("peer URLs", () => {
-  it("are split at commas and kept as written", () => {
+  it("are split at commas and otherwise unchanged", () => {
     expect(peerUrls("http://a:1,https://[::1]:2,unix://x")).toEqual(["http://a:1", "https://[::1]:2", "unix://x"]);
   });
 
@@ -176,11 +176,11 @@ describe("peer URLs", () => {
     ["http://a:b", 'parse "http://a:b": invalid port ":b" after host'],
     ["http://a b:1", 'parse "http://a b:1": invalid character " " in host name'],
     ["%zz", 'parse "%zz": invalid URL escape "%zz"'],
-  ])("do not include %s", (url, message) => {
+  ])("are rejected for %s", (url, message) => {
     expect(() => peerUrls(url)).toThrow(failsWith(message, 1));
   });
 
-  it("must be given", () => {
+  it("are required", () => {
     expect(() => peerUrls("")).toThrow(failsWith("member peer urls not provided", 128));
   });
 });
@@ -194,7 +194,7 @@ describe("a permission", () => {
     [["a"], { ...one, "from-key": true }, "a", "\0"],
     [[""], { ...one, prefix: true }, "\0", "\0"],
     [[""], one, "\0", ""],
-  ])("of %j with %j covers %j to %j", (args, flags, key, end) => {
+  ])("for %j with %j covers %j to %j", (args, flags, key, end) => {
     const range = permissionRange(args, flags);
     expect([Buffer.from(range.key).toString(), Buffer.from(range.rangeEnd).toString()]).toEqual([key, end]);
   });
@@ -203,7 +203,7 @@ describe("a permission", () => {
     [["a", "b"], { ...one, prefix: true }, "unexpected endkey argument with --prefix flag"],
     [["a", "b"], { ...one, "from-key": true }, "unexpected endkey argument with --from-key flag"],
     [["a"], { prefix: true, "from-key": true }, "--from-key and --prefix flags are mutually exclusive"],
-  ])("of %j with %j is refused", (args, flags, message) => {
+  ])("is rejected for %j with %j", (args, flags, message) => {
     expect(() => permissionRange(args, flags)).toThrow(failsWith(message, 128));
   });
 });
@@ -213,7 +213,7 @@ describe("a downgrade target", () => {
     [[], "TARGET_VERSION not provided"],
     [["3.6", "3.5"], "too many arguments"],
     [[""], "target version not provided"],
-  ])("%j is refused", (args, message) => {
+  ])("is rejected for %j", (args, message) => {
     expect(() => downgradeTarget(args)).toThrow(failsWith(message, 128));
   });
 });

@@ -1,12 +1,12 @@
-/** ETCDCTL_* variables. */
+/** Tests how ETCDCTL_* environment variables set flags. */
 import { describe, expect, it } from "vitest";
 import { endpointGroupFlags, globalFlags } from "../../../src/cli/command-line/flags.js";
 import { readEnvironment } from "../../../src/cli/command-line/parse.js";
 
 const none = new Map();
 
-describe("the environment", () => {
-  it("gives values to inherited flags", () => {
+describe("environment variables", () => {
+  it("set inherited flags", () => {
     const env = {
       ETCDCTL_ENDPOINTS: "a:1,b:2",
       ETCDCTL_WRITE_OUT: "json",
@@ -23,12 +23,12 @@ describe("the environment", () => {
     expect([conflicts, unknown]).toEqual([[], []]);
   });
 
-  it("does not count when it is empty or cannot be parsed", () => {
+  it("are ignored if empty or unparsable", () => {
     const env = { ETCDCTL_WRITE_OUT: "", ETCDCTL_COMMAND_TIMEOUT: "abc", ETCDCTL_INSECURE_TRANSPORT: "" };
     expect(readEnvironment(env, globalFlags, none).values.size).toBe(0);
   });
 
-  it("says no where it says neither yes nor no", () => {
+  it("set a boolean flag to false if the value is not a valid boolean", () => {
     const env = { ETCDCTL_INSECURE_TRANSPORT: "no", ETCDCTL_HEX: "yes", ETCDCTL_DEBUG: "T" };
     expect(Object.fromEntries(readEnvironment(env, globalFlags, none).values)).toEqual({
       "insecure-transport": false,
@@ -37,12 +37,12 @@ describe("the environment", () => {
     });
   });
 
-  it("conflicts with a flag that the line gives, even with an equal value", () => {
+  it("conflict with a flag on the command line, even if the values are equal", () => {
     const given = new Map([["write-out", "json"]]);
     expect(readEnvironment({ ETCDCTL_WRITE_OUT: "json" }, globalFlags, given).conflicts).toEqual(["ETCDCTL_WRITE_OUT"]);
   });
 
-  it("names what it does not know, without its value, and passes over the special variables", () => {
+  it("are reported by name only if unknown, except for the special variables", () => {
     const env = { ETCDCTL_PASSWRD: "secret", ETCDCTL_API: "3", ETCDCTL_WATCH_KEY: "k", ETCD_NAME: "m1", PATH: "/bin" };
     expect(readEnvironment(env, globalFlags, none).unknown).toEqual(["ETCDCTL_PASSWRD"]);
   });

@@ -1,4 +1,4 @@
-/** Which command a line means. */
+/** Tests how a command line is resolved to a command. */
 import { describe, expect, it } from "vitest";
 import type { Group, HelpNode, Leaf, Root } from "../../../src/cli/command-line/command-nodes.js";
 import { type CommandNode, resolveCommand } from "../../../src/cli/command-line/find-command.js";
@@ -29,16 +29,16 @@ describe("a command name", () => {
     expect(resolved(...argv)).toEqual({ path, words });
   });
 
-  it("may be the value of a flag without being meant", () => {
+  it("is skipped if it is the value of a flag", () => {
     expect(resolved("--user", "get", "put", "k")).toEqual({ path: "put", words: ["--user", "get", "k"] });
   });
 
-  it("is not found behind an unknown flag, which is taken to have a value", () => {
+  it("is not found after an unknown flag, which is assumed to take a value", () => {
     expect(() => resolved("--nosuch", "get", "foo")).toThrow('unknown command "foo" for "etcdctl"');
   });
 });
 
-it("a command that gives way leaves older ones their prefixes, and is no suggestion", () => {
+it("resolves an ambiguous prefix to the etcdctl command, and does not suggest litectl's own commands", () => {
   const children: Record<string, CommandNode> = { txn: {}, tree: { givesWay: true }, top: { givesWay: true } };
   const found = (name: string) => resolveCommand<CommandNode>({ children }, [name]).path;
   expect(found("t")).toEqual(["txn"]);
@@ -49,23 +49,23 @@ it("a command that gives way leaves older ones their prefixes, and is no suggest
 });
 
 describe("an unknown command", () => {
-  it("draws names that are near", () => {
+  it("gets similar names as suggestions", () => {
     expect(() => resolved("gett", "foo")).toThrow(
       'unknown command "gett" for "etcdctl"\n\nDid you mean this?\n\tget\n',
     );
   });
 
-  it("that is an ambiguous prefix draws all it could be", () => {
+  it("gets all matches as suggestions if it is an ambiguous prefix", () => {
     expect(() => resolved("l")).toThrow("\n\nDid you mean this?\n\tdel\n\tlease\n\tlock\n");
   });
 
-  it("never draws the name of another program's tree, which no prefix stands for either", () => {
+  it("never gets utl as a suggestion, and no prefix resolves to utl", () => {
     expect(() => resolved("utll")).toThrow(/^unknown command "utll" for "etcdctl"$/);
     expect(resolved("u").path).toBe("user");
     expect(resolved("utl", "version").path).toBe("utl version");
   });
 
-  it("draws nothing when nothing is near", () => {
+  it("gets no suggestion if no name is similar", () => {
     expect(() => resolved("nosuch")).toThrow(/^unknown command "nosuch" for "etcdctl"$/);
   });
 });

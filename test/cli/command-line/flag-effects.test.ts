@@ -1,4 +1,4 @@
-/** Flags whose effect no other test would miss: limits, keep-alives, the other cluster of `diff`, and a question not asked. */
+/** Tests flags that no other test covers: size limits, keep-alives, the destination flags of `diff`, and `del --yes`. */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -23,7 +23,7 @@ afterAll(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-/** The path of a file with this text. */
+/** Writes a file and returns its path. */
 async function written(name: string, text = ""): Promise<string> {
   const path = join(directory, name);
   await writeFile(path, text);
@@ -38,7 +38,7 @@ const keepAliveOf = async (...argv: readonly string[]) => {
   return (await openConnection(valuesOf(globalFlags, given), given)).options.keepAlive;
 };
 
-/** Compares what is under a/ here with what is under b/ there. */
+/** Compares a/ on the test server with b/ at `destination`. */
 const diff = (destination: string, ...flags: readonly string[]): Promise<Captured> =>
   at(["diff", destination, "--prefix=a/", "--dest-prefix=b/", "--dial-timeout=2s", ...flags]);
 
@@ -48,7 +48,7 @@ describe("--max-recv-bytes", () => {
   );
   const refused = { exitCode: 1, stdout: "", stderr: tooLarge };
 
-  it("is the size of the largest answer that is taken, as a flag and as a variable", async () => {
+  it("limits the response size, as a flag or an environment variable", async () => {
     await at(["put", "large", "x".repeat(300)]);
     await at(["put", "small", "x"]);
     expect(await at(["get", "large", "--max-recv-bytes=200"])).toEqual(refused);
@@ -56,7 +56,7 @@ describe("--max-recv-bytes", () => {
     expect(await at(["get", "small", "--max-recv-bytes=200"])).toMatchObject({ stdout: "small\nx\n" });
   });
 
-  it("holds for what a watch is sent, too", async () => {
+  it("also applies to watch responses", async () => {
     await at(["put", "large", "x".repeat(300)]);
     const { exitCode, stderr } = await at(["watch", "large", "--rev=1", "--max-recv-bytes=200"]);
     expect([exitCode, stderr]).toEqual([1, expect.stringContaining("received message larger than max")]);
@@ -64,7 +64,7 @@ describe("--max-recv-bytes", () => {
 });
 
 describe("--max-request-bytes", () => {
-  it("is the size of the largest request that is sent", async () => {
+  it("limits the request size", async () => {
     expect(await at(["put", "k", "x".repeat(300), "--max-request-bytes=200"])).toMatchObject({
       exitCode: 1,
       stderr: expect.stringContaining("trying to send message larger than max (306 vs. 200)"),
@@ -73,14 +73,14 @@ describe("--max-request-bytes", () => {
   });
 });
 
-it.each(["0", "-1"])("a limit of %s is the default", async (limit) => {
+it.each(["0", "-1"])("uses the default for a limit of %s", async (limit) => {
   const flags = [`--max-request-bytes=${limit}`, `--max-recv-bytes=${limit}`];
   expect(await at(["put", "k", "x".repeat(300), "--prev-kv", ...flags])).toMatchObject({ stdout: "OK\n" });
   expect(await at(["get", "k", "--print-value-only", ...flags])).toMatchObject({ stdout: `${"x".repeat(300)}\n` });
 });
 
 describe("keep-alives", () => {
-  it("follow --keepalive-time, which servers want to be 10 s at least, and --keepalive-timeout", async () => {
+  it("use --keepalive-timeout and --keepalive-time, raised to the 10 s minimum that servers require", async () => {
     expect(await keepAliveOf()).toEqual({ timeMs: 10_000, timeoutMs: 6_000 });
     expect(await keepAliveOf("--keepalive-time=15s", "--keepalive-timeout=3s")).toEqual({
       timeMs: 15_000,
@@ -90,9 +90,9 @@ describe("keep-alives", () => {
 });
 
 describe("diff", () => {
-  const same = { exitCode: 0, stdout: "1 key compared, all the same\n" };
+  const same = { exitCode: 0, stdout: "1 key compared, all identical\n" };
 
-  it("looks at keys with --prefix alone, and at leases if --leases says so", async () => {
+  it("compares only keys with --prefix, and compares leases only with --leases", async () => {
     await using client = server.client();
     for (const key of ["a/1", "b/1"]) {
       await client.put(key, "x", { lease: await client.leases.grant(600, { keepAlive: false }) });
@@ -102,13 +102,13 @@ describe("diff", () => {
     expect(await diff(server.endpoint, "--leases")).toMatchObject({ exitCode: 1, stdout: /^~ a\/1\n/ });
   });
 
-  it("speaks TLS with the destination if --dest-insecure-transport=false", async () => {
+  it("uses TLS for the destination with --dest-insecure-transport=false", async () => {
     await at(["put", "a/1", "x"]);
     await at(["put", "b/1", "x"]);
     expect(await diff(server.endpoint, "--dest-insecure-transport=false")).toMatchObject({ exitCode: 2, stdout: "" });
   });
 
-  it("is at the destination who the flags for it say", async () => {
+  it("authenticates at the destination with the --dest-* flags", async () => {
     await using secured = await startTestServer({ tls: "mutual", auth: true });
     await at(["put", "a/1", "x"]);
     await secured.client().put("b/1", "x");
@@ -129,11 +129,11 @@ describe("diff", () => {
 });
 
 describe("del --yes", () => {
-  it("answers what a shell would ask a person", async () => {
+  it("skips the confirmation prompt in the shell", async () => {
     await at(["put", "k", "x"]);
     const argv = [program.command, ...program.args, "shell", `--endpoints=${server.endpoint}`];
     const typings: Typing[] = [[`${server.endpoint}> `, "del --prefix k --yes\rexit\r"]];
-    const output = expect.stringContaining(`Deleted 1 key of ${server.endpoint}`);
+    const output = expect.stringContaining(`Deleted 1 key from ${server.endpoint}`);
     expect(await onTerminal(argv, { typings })).toMatchObject({ exitCode: 0, output });
   });
 });

@@ -1,4 +1,4 @@
-/** The flag grammar of etcdctl. */
+/** Tests the flag parser against etcdctl's flag syntax. */
 import { describe, expect, it } from "vitest";
 import {
   boolean,
@@ -26,7 +26,7 @@ function parse(...words: string[]) {
   return { given: Object.fromEntries(given), args, ...rest };
 }
 
-it("takes a time in seconds with its unit and without", () => {
+it("accepts a number of seconds with or without a unit", () => {
   const times = { ttl: integer("", { counts: "seconds" }), age: duration("", 0n, { counts: "seconds" }) };
   for (const typed of ["90", "1m30s"]) {
     const { given } = parseCommandLine([`--ttl=${typed}`, `--age=${typed}`], times);
@@ -46,30 +46,30 @@ it("accepts days only for flags that etcd does not have", () => {
   expect(() => parseCommandLine(["--theirs=1d"], times)).toThrow('time: unknown unit "d" in duration "1d"');
 });
 
-describe("a line", () => {
-  it("mixes flags and arguments in any order", () => {
+describe("a command line", () => {
+  it("may mix flags and arguments in any order", () => {
     const { given, args } = parse("a", "--limit", "3", "b", "-w", "json", "c");
     expect(args).toEqual(["a", "b", "c"]);
     expect(given).toEqual({ limit: 3n, "write-out": "json" });
   });
 
-  it("takes everything after -- as arguments, and says where that was", () => {
+  it("treats everything after -- as arguments, and records the position of --", () => {
     const { args, argsBeforeDashes, given } = parse("k", "--", "--limit", "-x", "--");
     expect(args).toEqual(["k", "--limit", "-x", "--"]);
     expect(argsBeforeDashes).toBe(1);
     expect(given).toEqual({});
   });
 
-  it("takes a lone dash and an empty word as arguments", () => {
+  it("treats a lone dash and an empty string as arguments", () => {
     expect(parse("-", "").args).toEqual(["-", ""]);
   });
 
-  it("lets the last of repeated flags win, but collects lists", () => {
+  it("uses the last value of a repeated flag, but concatenates lists", () => {
     const { given } = parse("--limit=1", "--limit=2", "--endpoints=a,b", "--endpoints", "c");
     expect(given).toEqual({ limit: 2n, endpoints: ["a", "b", "c"] });
   });
 
-  it("notices a wish for help", () => {
+  it("requests help with -h or --help", () => {
     expect(parse("k", "-h").wantsHelp).toBe(true);
     expect(parse("k", "--help").wantsHelp).toBe(true);
     expect(parse("k", "--help=false").wantsHelp).toBe(false);
@@ -85,13 +85,13 @@ describe("a short flag", () => {
     [["-iwjson"], { interactive: true, "write-out": "json" }],
     [["-i=false"], { interactive: false }],
     [["-w="], { "write-out": "=" }],
-  ])("is read in %j", (words, given) => {
+  ])("is parsed in %j", (words, given) => {
     expect(parse(...words).given).toEqual(given);
   });
 });
 
 describe("a boolean flag", () => {
-  it("never takes the next word", () => {
+  it("never consumes the next argument", () => {
     const { given, args } = parse("--hex", "false");
     expect(given).toEqual({ hex: true });
     expect(args).toEqual(["false"]);
@@ -102,7 +102,7 @@ describe("a boolean flag", () => {
   });
 });
 
-describe("a wrong line", () => {
+describe("an invalid command line", () => {
   it.each([
     [["--nosuch"], "unknown flag: --nosuch"],
     [["--toString"], "unknown flag: --toString"],
@@ -121,13 +121,13 @@ describe("a wrong line", () => {
       ["--endpoints", 'a"b'],
       'invalid argument "a\\"b" for "--endpoints" flag: parse error on line 1, column 2: bare " in non-quoted-field',
     ],
-  ])("%j is told why", (words, message) => {
+  ])("%j is rejected with pflag's error", (words, message) => {
     expect(() => parse(...words)).toThrow(message);
   });
 });
 
-describe("values", () => {
-  it("are what was given, or the default", () => {
+describe("flag values", () => {
+  it("come from the command line or the default", () => {
     const { given } = parseCommandLine(["--limit=7"], table);
     expect(valuesOf(table, given)).toEqual({
       endpoints: ["default"],
@@ -139,7 +139,7 @@ describe("values", () => {
     });
   });
 
-  it("of the global table are etcdctl's defaults", () => {
+  it("default to etcdctl's values for the global flags", () => {
     const values = valuesOf(globalFlags, new Map());
     expect(Object.keys(values)).toHaveLength(21);
     expect(values).toMatchObject({
@@ -155,7 +155,7 @@ describe("values", () => {
   });
 });
 
-describe("a comma separated record", () => {
+describe("a comma-separated record", () => {
   it.each([
     ["", []],
     ["a", ["a"]],
@@ -164,7 +164,7 @@ describe("a comma separated record", () => {
     [",", ["", ""]],
     ['"a,b",c', ["a,b", "c"]],
     ['"say ""hi"""', ['say "hi"']],
-  ])("%j has the fields Go finds", (line, fields) => {
+  ])("%j is split into the same fields as in Go", (line, fields) => {
     expect(parseRecord(line)).toEqual(fields);
   });
 
@@ -172,7 +172,7 @@ describe("a comma separated record", () => {
     ['a"b', 'parse error on line 1, column 2: bare " in non-quoted-field'],
     ['"ab', 'parse error on line 1, column 4: extraneous or missing " in quoted-field'],
     ['"a"b', 'parse error on line 1, column 3: extraneous or missing " in quoted-field'],
-  ])("%j is told why it is none", (line, message) => {
+  ])("%j is rejected with Go's error", (line, message) => {
     expect(() => parseRecord(line)).toThrow(message);
   });
 });

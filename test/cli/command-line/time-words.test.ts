@@ -1,4 +1,4 @@
-/** The times that `--at` accepts and refuses. */
+/** Tests the time formats that `--at` accepts and rejects. */
 import { afterAll, expect, it, vi } from "vitest";
 import { parseTime } from "../../../src/cli/command-line/time-words.js";
 import { exactTimeText, shortTimeText, timeText } from "../../../src/cli/output/times.js";
@@ -73,17 +73,17 @@ it.each([
   "1 Ma 14:00",
   "Tue Dec 21 14:00:30 UTC 2026",
   "@99999999999999999",
-])("refuses %j", (words) => {
+])("rejects %j", (words) => {
   expect(() => parseTime(words, now)).toThrow("for --at: use 14:00, ");
 });
 
 it.each([
   ["25 October 02:30", "occurred twice; add +0200 for the first or +0100 for the second"],
-  ["2026-03-29T02:30", "the clocks skipped that local time"],
+  ["2026-03-29T02:30", "a clock change skipped that local time"],
   ["21 December 14:00 IST", "IST is not the local time zone"],
   ["21 December 14:00 +2500", "is not the local time zone"],
   ["18:00", "in the future; for the day before, use 'yesterday 18:00'"],
   ["2027-01-01T00:00", "it is in the future"],
-])("explains why it refuses %s", (words, reason) => {
+])("explains why it rejects %s", (words, reason) => {
   expect(() => parseTime(words, now)).toThrow(reason);
 });

@@ -1,4 +1,4 @@
-/** `check perf` and `check datascale` on servers: what is printed, what is left behind, and what an interrupt does. */
+/** Tests `check perf` and `check datascale` against servers: output, cleanup and interrupts. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { globalFlags } from "../../../src/cli/command-line/flags.js";
 import { valuesOf } from "../../../src/cli/command-line/parse.js";
@@ -38,7 +38,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     await member.dispose();
   });
 
-  it("perf writes at its rate, deletes, reclaims and reports", async () => {
+  it("perf writes at its rate, deletes the keys, compacts, defragments and reports", async () => {
     await using cli = await session(member.endpoint);
     const load = { writesPerSecond: 100, clients: 5, durationMs: 1_000 };
     const flags = flagsOf({ "auto-compact": true, "auto-defrag": true });
@@ -47,7 +47,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     const revision = Number(before) + 101;
     expect(stderr).toBe("");
     const lines = stdout.split("\n");
-    // A busy machine may write less, so the revision tells how many writes there were.
+    // A busy machine may complete fewer writes, so derive their number from the revision.
     const [, written = ""] = /^Compacting with revision (\d+)$/.exec(lines[0] ?? "") ?? [];
     expect(Number(written)).toBeLessThanOrEqual(revision);
     expect(Number(written)).toBeGreaterThan(Number(before) + 10);
@@ -63,7 +63,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     await expect(client.count({ prefix: "/check/" })).resolves.toBe(0);
   });
 
-  it("datascale says how much memory the pairs took, and deletes them", async () => {
+  it("datascale reports the memory that the keys used, and deletes them", async () => {
     await using cli = await session(member.endpoint);
     const { result, stdout, stderr } = await listening(() =>
       checkDatascale(cli, { pairs: 300, clients: 10 }, flagsOf()),
@@ -78,7 +78,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     await expect(client.count({ prefix: "/check/" })).resolves.toBe(0);
   });
 
-  it("datascale asks for the memory with the certificates of the flags", async () => {
+  it("datascale uses the TLS flags to fetch the memory metric", async () => {
     const authority = await Authority.create("house CA");
     try {
       const [served, alice] = [await authority.issue(), await authority.issue({ commonName: "alice" })];
@@ -96,7 +96,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
     }
   });
 
-  it("refuses a prefix with keys, which it would delete", async () => {
+  it("rejects a prefix that has keys, since they would be deleted", async () => {
     await client.put("/mine/1", "kept");
     const common = ["--prefix=/mine/", `--endpoints=${member.endpoint}`];
     await expect(litectl(["check", "perf", ...common])).resolves.toEqual({
@@ -115,7 +115,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
   it.each([
     ["perf", "SIGINT"],
     ["datascale", "SIGTERM"],
-  ] as const)("%s deletes its keys when %s comes", async (check, signal) => {
+  ] as const)("%s deletes its keys on %s", async (check, signal) => {
     const prefix = `/etcdctl-check-${check}/`;
     const tool = new Session(program, { endpoint: member.endpoint, directory: member.directory });
     try {
@@ -140,7 +140,7 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
 });
 
 describe("without a server", () => {
-  it.each(["perf", "datascale"])("%s knows no other load than its own", async (check) => {
+  it.each(["perf", "datascale"])("%s rejects an unknown --load", async (check) => {
     await expect(litectl(["check", check, "--load=nosuch"])).resolves.toEqual({
       exitCode: 4,
       stdout: "",
@@ -148,11 +148,14 @@ describe("without a server", () => {
     });
   });
 
-  it.each(["perf", "datascale"])("%s gives up after the dial timeout and says where nobody answers", async (check) => {
-    const argv = ["check", check, "--endpoints=127.0.0.1:1", "--dial-timeout=100ms"];
-    const { exitCode, stdout, stderr } = await litectl(argv);
-    const [error, log = ""] = stderr.split("\n");
-    expect([exitCode, stdout, error]).toEqual([1, "", "Error: context deadline exceeded"]);
-    expect(JSON.parse(log)).toMatchObject({ error: expect.stringContaining("127.0.0.1:1") });
-  });
+  it.each(["perf", "datascale"])(
+    "%s fails after the dial timeout and names the unreachable endpoint",
+    async (check) => {
+      const argv = ["check", check, "--endpoints=127.0.0.1:1", "--dial-timeout=100ms"];
+      const { exitCode, stdout, stderr } = await litectl(argv);
+      const [error, log = ""] = stderr.split("\n");
+      expect([exitCode, stdout, error]).toEqual([1, "", "Error: context deadline exceeded"]);
+      expect(JSON.parse(log)).toMatchObject({ error: expect.stringContaining("127.0.0.1:1") });
+    },
+  );
 });

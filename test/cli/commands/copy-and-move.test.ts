@@ -1,10 +1,10 @@
-/** `copy` and `move`: keys arrive whole, and nothing is overwritten that was not to be. */
+/** Tests that `copy` and `move` transfer keys intact and overwrite nothing unless requested. */
 import { expect, it } from "vitest";
 import { done, onServers } from "./on-servers.js";
 
 onServers((server) => {
   const { run, pairs } = server;
-  it("take a key, or all below a prefix, with value and lease", async () => {
+  it("copies and moves a key or a prefix with values and leases", async () => {
     await using lease = await server.client.leases.grant(60);
     await server.client.put("a/1", "one", { lease });
     await server.client.put("a/2", "two");
@@ -16,28 +16,31 @@ onServers((server) => {
     expect(leases).toEqual([lease.id, undefined, undefined, lease.id, undefined]);
   });
 
-  it.each(["copy", "move"])("%s nothing if a key would be overwritten, unless --overwrite says so", async (command) => {
-    await server.client.put("a/1", "one");
-    await server.client.put("a/2", "two");
-    await server.client.put("b/1", "one");
-    await server.client.put("b/2", "theirs");
-    const before = await pairs();
-    const refused = {
-      exitCode: 1,
-      stdout: "",
-      stderr: expect.stringContaining('"b/2" is there already and differs'),
-    };
-    await expect(run(command, "--prefix", "a/", "b/")).resolves.toEqual(refused);
-    await expect(run(command, "a/2", "b/2")).resolves.toEqual(refused);
-    const rehearsed = await run(command, "--prefix", "a/", "b/", "--overwrite", "--dry-run");
-    expect(rehearsed).toEqual(done(`Would ${command} 2 keys (replaced: 1; there already: 1)\n`));
-    expect(await pairs()).toEqual(before);
-    await expect(run(command, "--prefix", "a/", "b/", "--overwrite")).resolves.toMatchObject({ exitCode: 0 });
-    const after = ["b/1=one", "b/2=two"];
-    expect(await pairs()).toEqual(command === "move" ? after : ["a/1=one", "a/2=two", ...after]);
-  });
+  it.each(["copy", "move"])(
+    "%s writes nothing if a key would be overwritten, unless --overwrite is set",
+    async (command) => {
+      await server.client.put("a/1", "one");
+      await server.client.put("a/2", "two");
+      await server.client.put("b/1", "one");
+      await server.client.put("b/2", "theirs");
+      const before = await pairs();
+      const refused = {
+        exitCode: 1,
+        stdout: "",
+        stderr: expect.stringContaining('"b/2" already exists and differs'),
+      };
+      await expect(run(command, "--prefix", "a/", "b/")).resolves.toEqual(refused);
+      await expect(run(command, "a/2", "b/2")).resolves.toEqual(refused);
+      const rehearsed = await run(command, "--prefix", "a/", "b/", "--overwrite", "--dry-run");
+      expect(rehearsed).toEqual(done(`Would ${command} 2 keys (replaced: 1; unchanged: 1)\n`));
+      expect(await pairs()).toEqual(before);
+      await expect(run(command, "--prefix", "a/", "b/", "--overwrite")).resolves.toMatchObject({ exitCode: 0 });
+      const after = ["b/1=one", "b/2=two"];
+      expect(await pairs()).toEqual(command === "move" ? after : ["a/1=one", "a/2=two", ...after]);
+    },
+  );
 
-  it("go on where an interrupted run has stopped, with more keys than one transaction takes", async () => {
+  it("resumes an interrupted run that needs several transactions", async () => {
     const names = Array.from({ length: 150 }, (_, at) => `${1_000 + at}`);
     await Promise.all(names.map((name) => server.client.put(`from/${name}`, name)));
     await server.client.put("to/1000", "1000");
@@ -52,19 +55,19 @@ onServers((server) => {
     expect(await pairs()).toEqual(names.map((name) => `to/${name}=${name}`));
   });
 
-  it("take values that fill a request to its last bytes", async () => {
+  it("handles values that nearly fill the request size limit", async () => {
     const whole = "x".repeat(1.5 * 1024 * 1024 - 30);
     await server.client.put("a/1", whole);
     await server.client.put("a/2", "small");
     await expect(run("move", "--prefix", "a/", "b/")).resolves.toEqual(done("Moved 2 keys\n"));
     await expect(run("copy", "b/1", "c/1")).resolves.toEqual(done("Copied 1 key\n"));
     await server.client.put("c/1", "theirs");
-    const refused = { exitCode: 1, stderr: expect.stringContaining('"c/1" is there already') as string };
+    const refused = { exitCode: 1, stderr: expect.stringContaining('"c/1" already exists') as string };
     await expect(run("move", "b/1", "c/1")).resolves.toMatchObject(refused);
     expect(await pairs()).toEqual([`b/1=${whole}`, "b/2=small", "c/1=theirs"]);
   });
 
-  it("keep the slash after a name, and warn of a doubled one", async () => {
+  it("keeps the trailing slash of a prefix, and warns about a doubled slash", async () => {
     await server.client.put("dev/host", "pg");
     await expect(run("copy", "--prefix", "dev/", "old-")).resolves.toEqual(done("Copied 1 key\n"));
     await expect(run("copy", "--prefix", "dev/", "tést")).resolves.toEqual(done("Copied 1 key\n"));
@@ -74,7 +77,7 @@ onServers((server) => {
     expect(stderr).toBe('Warning: only one prefix ends in "/", so a key "qa/x" becomes "prod//x"\n');
   });
 
-  it("refuse places where keys would be taken twice", async () => {
+  it("rejects prefixes that overlap so that a key would be transferred twice", async () => {
     await server.client.put("a/a/a/1", "x");
     for (const [from = "", to = ""] of [
       ["a", "ab"],
@@ -85,19 +88,19 @@ onServers((server) => {
     const { exitCode, stderr } = await run("move", "--prefix", "a/a/", "a/", "--overwrite");
     expect([exitCode, stderr]).toEqual([
       1,
-      'Error: "a/a/a/1" would arrive at "a/a/1", which begins with "a/a/", too\n',
+      'Error: "a/a/a/1" would become "a/a/1", which also starts with the source prefix "a/a/"\n',
     ]);
     expect(await pairs()).toEqual(["a/a/a/1=x"]);
   });
 
-  it("say that --prefix was meant, if keys start with one that is not there", async () => {
+  it("suggests --prefix if the key does not exist but is a prefix of other keys", async () => {
     await server.client.put("a/1", "x");
-    const stderr = 'Error: there is no key "a/"; --prefix takes what starts with it, which is 1 key\n';
+    const stderr = 'Error: key "a/" not found; use --prefix to select the 1 key with this prefix\n';
     await expect(run("copy", "a/", "b/")).resolves.toEqual({ exitCode: 1, stdout: "", stderr });
-    await expect(run("copy", "c", "b")).resolves.toMatchObject({ stderr: 'Error: there is no key "c"\n' });
+    await expect(run("copy", "c", "b")).resolves.toMatchObject({ stderr: 'Error: key "c" not found\n' });
   });
 
-  it("leave move ID to move-leader, as etcdctl does", async () => {
+  it("treats 'move ID' as move-leader, as etcdctl does", async () => {
     const { stderr } = await run("move", "deadbeef");
     expect(stderr).toBe((await run("move-leader", "deadbeef")).stderr);
     expect(stderr).toContain("etcdserver: bad leader transferee");

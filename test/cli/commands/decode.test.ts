@@ -1,4 +1,4 @@
-/** `--decode`: how a pipe gets values. */
+/** Tests `--decode` with output to a pipe. */
 import { expect, it } from "vitest";
 import { configMap, zipped } from "../../explore/values/stored.js";
 import { onServers } from "./on-servers.js";
@@ -8,7 +8,7 @@ const [objectText, zippedText] = [configMap.toString(), zipped.toString()];
 
 onServers((server) => {
   const { run, said } = server;
-  it("says how a pipe gets values, which are as they are without it", async () => {
+  it("decodes values with --decode, and prints them raw without it", async () => {
     await server.client.raw.kv.put({ key: Buffer.from("values/object"), value: configMap });
     await server.client.raw.kv.put({ key: Buffer.from("values/zipped"), value: zipped });
     const values = ["get", "values/", "--prefix", "--print-value-only"];

@@ -1,4 +1,4 @@
-/** `doctor` on clusters that are well and on others that are not, of litecd and of a real etcd. */
+/** Tests `doctor` on healthy and unhealthy clusters of litecd and etcd. */
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createMute, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -18,7 +18,7 @@ interface Finding {
   readonly what: string;
 }
 
-/** Its exit code, and what it finds in JSON. */
+/** Runs `doctor -w json` and returns its exit code and parsed report. */
 async function doctor(endpoints: readonly string[], ...flags: readonly string[]) {
   const { exitCode, stdout } = await litectl(["doctor", "-w=json", "--endpoints", endpoints.join(","), ...flags]);
   const { findings, ...rest } = JSON.parse(stdout) as { findings: readonly Finding[]; unseen: readonly unknown[] };
@@ -33,12 +33,16 @@ describe.each(serverTargets)("on $name", ({ program }) => {
   });
   afterAll(() => cluster.dispose());
 
-  it("finds nothing wrong with three members, and says so", async () => {
+  it("reports no problems for three healthy members", async () => {
     const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", cluster.endpoints[0] ?? ""]);
-    expect({ exitCode, stdout, stderr }).toEqual({ exitCode: 0, stdout: "3 members: all is well.\n", stderr: "" });
+    expect({ exitCode, stdout, stderr }).toEqual({
+      exitCode: 0,
+      stdout: "3 members: no problems found.\n",
+      stderr: "",
+    });
   });
 
-  it("waits no longer than it was told for an endpoint that takes connections and says nothing", async () => {
+  it("applies --command-timeout to an endpoint that accepts connections but never responds", async () => {
     const held: Socket[] = [];
     const mute = createMute((socket) => void held.push(socket));
     await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
@@ -49,14 +53,14 @@ describe.each(serverTargets)("on $name", ({ program }) => {
         `--command-timeout=${waitedOutMs}ms`,
       );
       expect([exitCode, findings.map(({ name }) => name)]).toEqual([1, ["endpoint-silent"]]);
-      expect(findings[0]?.what).toContain("it takes connections but does not answer");
+      expect(findings[0]?.what).toContain("the server accepts connections but does not respond");
     } finally {
       for (const socket of held) socket.destroy();
       await new Promise((resolve) => mute.close(resolve));
     }
   });
 
-  it("tells of an alarm until it is disarmed", async () => {
+  it("reports an alarm until it is disarmed", async () => {
     await using client = createClient({ endpoints: cluster.endpoints });
     const memberID = (await client.raw.cluster.memberList({})).members.find(({ name }) => name === "m2")?.ID ?? 0n;
     await client.raw.maintenance.alarm({ action: 1, memberID, alarm: 1 });
@@ -66,11 +70,11 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     await expect(doctor(cluster.endpoints)).resolves.toMatchObject({ exitCode: 0, findings: [], well: true });
   });
 
-  it("tells which member is gone, then that there is no quorum, and is 2 when nobody is left", async () => {
+  it("reports a stopped member, then the lost quorum, and exits with 2 when all members are down", async () => {
     await cluster.member(3).stop();
     const one = await doctor(cluster.endpoints);
     expect(one).toMatchObject({ exitCode: 1, names: [["member-silent", "m3"]] });
-    expect(one.findings[0]?.what).toMatch(/^m3 does not answer at http:\S+: the connection was refused/);
+    expect(one.findings[0]?.what).toMatch(/^m3 is not responding at http:\S+: connection refused/);
     await cluster.member(2).stop();
     const two = await doctor(cluster.endpoints, `--command-timeout=${waitedOutMs}ms`);
     expect(two.names).toEqual([
@@ -82,11 +86,11 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", cluster.endpoints.join(",")]);
     expect([exitCode, stdout]).toEqual([2, ""]);
     expect(stderr).toMatch(
-      /^Error: no endpoint tells who the members are\n127\.0\.0\.1:\d+: the connection was refused/,
+      /^Error: failed to get the member list from any endpoint\n127\.0\.0\.1:\d+: connection refused/,
     );
   });
 
-  it("names the lost quorum although no login is possible, and so do other commands", async () => {
+  it("reports a lost quorum even though login fails, as do other commands", async () => {
     await using locked = await Cluster.start({
       program,
       size: 2,
@@ -112,7 +116,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     expect(JSON.parse(log)).toMatchObject({ error: expect.stringContaining(`No quorum: ${survivor} has no leader`) });
   });
 
-  it("finds a member whose URL leads nowhere, through the endpoint of the command line", async () => {
+  it("reports a member whose advertised URL is unreachable, using the endpoint from the command line", async () => {
     await using member = await Member.create(program, [
       `--advertise-client-urls=http://127.0.0.1:${await freePort()}`,
       "--unsafe-no-fsync",
@@ -121,7 +125,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     await expect(doctor([member.endpoint])).resolves.toMatchObject({ exitCode: 1, names: [["url-unreachable", "m1"]] });
   });
 
-  it("reads the certificates at the ports, and that of the command line", async () => {
+  it("checks the server certificates and the client certificate", async () => {
     const authority = await Authority.create("house CA");
     try {
       const [server, client] = await Promise.all([
@@ -134,7 +138,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
       const own = [`--cacert=${authority.caFile}`, `--cert=${client.certFile}`, `--key=${client.keyFile}`];
       const { exitCode, findings } = await doctor([`https://${member.endpoint}`], ...own);
       expect(exitCode).toBe(1);
-      expect(findings.map(({ what }) => what.replace(/: \d{4}-.*/, ""))).toEqual([
+      expect(findings.map(({ what }) => what.replace(/ on \d{4}-.*/, ""))).toEqual([
         'The certificate "ada" of --cert expires',
         `The certificate "server" at https://${member.endpoint} expires`,
       ]);
@@ -144,8 +148,8 @@ describe.each(serverTargets)("on $name", ({ program }) => {
   });
 });
 
-describe("a page", () => {
-  it("that is somewhere else is not looked for there", async () => {
+describe("readPage", () => {
+  it("does not follow redirects", async () => {
     const asked: (string | undefined)[] = [];
     const server = createServer(({ url }, response) => {
       asked.push(url);
@@ -154,19 +158,19 @@ describe("a page", () => {
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-      await expect(readPage({ url, tls: {} }, "/metrics", 5_000)).rejects.toThrow("the answer has the HTTP status 302");
+      await expect(readPage({ url, tls: {} }, "/metrics", 5_000)).rejects.toThrow("unexpected HTTP status 302");
       expect(asked).toEqual(["/metrics"]);
     } finally {
       await new Promise((resolve) => server.close(resolve));
     }
   });
 
-  it("that does not come in time is given up", async () => {
+  it("times out on an incomplete response", async () => {
     const server = createServer((_, response) => void response.write("half a page"));
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-      await expect(readPage({ url, tls: {} }, "/metrics", 100)).rejects.toThrow("no answer within 0.1 s");
+      await expect(readPage({ url, tls: {} }, "/metrics", 100)).rejects.toThrow("timed out after 0.1 s");
     } finally {
       server.closeAllConnections();
       await new Promise((resolve) => server.close(resolve));

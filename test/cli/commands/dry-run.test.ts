@@ -1,4 +1,4 @@
-/** `--dry-run` of the commands that put and delete keys: what it says comes true, and nothing changes. */
+/** Tests that `--dry-run` predicts the effect of puts and deletes correctly and changes nothing. */
 import { expect, it, vi } from "vitest";
 import { standardInput } from "../../../src/cli/terminal/streams.js";
 import type { Captured } from "../captured.js";
@@ -9,7 +9,7 @@ onServers((server) => {
   const rehearseTxn = (input: string, ...flags: string[]): Promise<Captured> =>
     typing(input, () => run("txn", "--dry-run", ...flags));
 
-  it("of put and del says what would happen, and changes nothing", async () => {
+  it("put and del report what would happen, and change nothing", async () => {
     await server.client.put("a/1", "one");
     await server.client.put("a/2", "two");
     const before = await pairs();
@@ -19,7 +19,7 @@ onServers((server) => {
     );
     await expect(run("put", "a/3", "x", "--dry-run")).resolves.toEqual(done("Would create a/3\n"));
     await expect(run("del", "--prefix", "a/", "--dry-run")).resolves.toEqual(
-      done(`Would delete 2 keys of ${server.endpoint}\n  a/1\n  a/2\n`),
+      done(`Would delete 2 keys from ${server.endpoint}\n  a/1\n  a/2\n`),
     );
     await expect(run("del", "", "--prefix", "--dry-run", "-w", "json")).resolves.toEqual(
       done(
@@ -29,12 +29,12 @@ onServers((server) => {
     expect(await pairs()).toEqual(before);
   });
 
-  it("of lease revoke names the keys that would go, and leaves them and the lease", async () => {
+  it("lease revoke lists the keys that would be deleted, and keeps the keys and the lease", async () => {
     await using lease = await server.client.leases.grant(60);
     for (const key of ["b", "a"]) await server.client.put(key, "v", { lease });
     const id = lease.id.toString(16).padStart(16, "0");
     await expect(run("lease", "revoke", id, "--dry-run")).resolves.toEqual(
-      done(`Would revoke lease ${id}\nWould delete 2 keys of ${server.endpoint}\n  a\n  b\n`),
+      done(`Would revoke lease ${id}\nWould delete 2 keys from ${server.endpoint}\n  a\n  b\n`),
     );
     const facts = `"lease":${lease.id},"deleted":2,"first_keys":[{"key":"a"},{"key":"b"}],"dry_run":true`;
     await expect(run("lease", "revoke", id, "--dry-run", "-w", "json")).resolves.toEqual(
@@ -44,15 +44,15 @@ onServers((server) => {
     expect(await run("lease", "revoke", "1", "--dry-run")).toEqual(await run("lease", "revoke", "1"));
   });
 
-  it("of txn compares as it would, and says what the requests would change whose turn it is", async () => {
+  it("txn evaluates the compares and reports what the selected branch would change", async () => {
     await server.client.put("a/1", "one");
     await server.client.put("a/2", "two");
     const [before, revision] = [await pairs(), await revisionOf("a/2")];
     await expect(rehearseTxn(choice("one"))).resolves.toEqual(
-      done(`SUCCESS: the compares hold\nWould replace a/2, which is at revision ${revision}\nWould create b\n`),
+      done(`SUCCESS: all compares are true\nWould replace a/2, which is at revision ${revision}\nWould create b\n`),
     );
     await expect(rehearseTxn(choice("two"))).resolves.toEqual(
-      done(`FAILURE: not all compares hold\nWould delete 2 keys of ${server.endpoint}\n  a/1\n  a/2\n`),
+      done(`FAILURE: at least one compare is false\nWould delete 2 keys from ${server.endpoint}\n  a/1\n  a/2\n`),
     );
     const changes = '[{"deleted":2,"first_keys":[{"key":"a/1"},{"key":"a/2"}]}]';
     await expect(rehearseTxn(choice("two"), "-w", "json")).resolves.toEqual(
@@ -63,12 +63,12 @@ onServers((server) => {
 
   it.each([
     ["a key twice", "put k x\nput k y"],
-    ["a key that it deletes, too", "del a z --range\nput k y"],
-    ["under a lease that is not there", "put k x --lease=7"],
-    ["with the value of a key that is not there", "put nosuch --ignore-value"],
+    ["a key that it also deletes", "del a z --range\nput k y"],
+    ["with a lease that does not exist", "put k x --lease=7"],
+    ["with --ignore-value on a missing key", "put nosuch --ignore-value"],
     ["with two leases", "put k x --lease=7 --ignore-lease"],
-    ["after a look into the future", "get k --rev 99999"],
-  ])("of a txn that puts %s fails as it would", async (_, requests) => {
+    ["after reading a future revision", "get k --rev 99999"],
+  ])("a txn that puts %s fails with the same error as without --dry-run", async (_, requests) => {
     await server.client.put("k", "v");
     const input = `\n${requests}\n\n\n`;
     const failed = await typing(input, () => run("txn"));
@@ -77,12 +77,12 @@ onServers((server) => {
   });
 });
 
-/** A transaction that goes one way if a/1 has the value, and the other way if not. */
+/** Returns the input of a transaction that branches on whether a/1 has `value`. */
 function choice(value: string): string {
   return `value("a/1") = "${value}"\n\nput a/2 x\nget a/1\nput b x\n\ndel a/ a0\n\n`;
 }
 
-/** Gives `work` lines to read from stdin. */
+/** Runs `work` with the lines of `input` as stdin. */
 async function typing<T>(input: string, work: () => Promise<T>): Promise<T> {
   const lines = input.split("\n");
   const spy = vi.spyOn(standardInput, "textLine").mockImplementation(() => Promise.resolve(lines.shift()));

@@ -1,4 +1,4 @@
-/** `edit` in an editor that types, alone and against others: what was typed, or written by somebody else, is never lost. */
+/** Tests `edit` with a scripted editor. Neither the user's edits nor concurrent writes may be lost. */
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -22,7 +22,7 @@ onServers((server) => {
     return litectl(["edit", ...argv, "--endpoints", server.endpoint], env);
   };
 
-  /** An editor that waits for its text, and a function that gives it one once it is open. */
+  /** Returns an editor that blocks, and a function that supplies its text once the editor has started. */
   function slowEditor(): { editor: string; type: (text: string, before: () => Promise<unknown>) => Promise<void> } {
     const pipe = join(folder, "typed");
     execFileSync("mkfifo", [pipe]);
@@ -30,7 +30,7 @@ onServers((server) => {
     return {
       editor: join(folder, "editor"),
       type: async (text, before) => {
-        const file = await open(pipe, "w"); // opens when the editor reads
+        const file = await open(pipe, "w"); // blocks until the editor opens the pipe
         await before();
         await file.writeFile(text);
         await file.close();
@@ -38,7 +38,7 @@ onServers((server) => {
     };
   }
 
-  it("shows and writes what the editor has changed, leaves the lease, and removes the file", async () => {
+  it("shows and writes the edit, keeps the lease, and removes the temporary file", async () => {
     await using lease = await server.client.leases.grant(60);
     await server.client.put("colour", "red\nround", { lease });
     const seen = join(folder, "modes");
@@ -50,7 +50,7 @@ onServers((server) => {
     expect([readFileSync(seen, "utf8"), readdirSync(folder)]).toEqual(["600\n700\n", ["modes"]]);
   });
 
-  it("writes nothing if nothing was changed, or only to be rehearsed", async () => {
+  it("writes nothing if the value is unchanged or with --dry-run", async () => {
     await server.client.put("colour", "red");
     const revision = await revisionOf("colour");
     await expect(edit("true", "colour")).resolves.toEqual(done("No change\n"));
@@ -59,14 +59,14 @@ onServers((server) => {
     const stdout = `{"key":"colour","outcome":"written","revision":${revision},"dry_run":true}\n`;
     expect(rehearsed).toMatchObject({ exitCode: 0, stdout });
     expect([await revisionOf("colour"), await pairs()]).toEqual([revision, ["colour=red"]]);
-    const [, path = ""] = /^Your text is in (\S+): /.exec(rehearsed.stderr) ?? [];
+    const [, path = ""] = /^Your text is saved in (\S+)\. /.exec(rehearsed.stderr) ?? [];
     expect([readFileSync(path, "utf8"), readdirSync(folder)]).toEqual(["blue", [basename(dirname(path))]]);
   });
 
   it.each([
-    ["a key that was there", "old"],
-    ["a key that was not", undefined],
-  ])("overwrites nothing that others have made of %s, and keeps both versions", async (_, old) => {
+    ["an existing key", "old"],
+    ["a new key", undefined],
+  ])("does not overwrite a concurrent write to %s, and keeps both versions", async (_, old) => {
     if (old !== undefined) await server.client.put("k", old);
     const { editor, type } = slowEditor();
     const editing = edit(editor, "k");
@@ -76,7 +76,7 @@ onServers((server) => {
     expect(stderr).toMatch(
       /^Theirs, at revision \d+:\n@@.*\n(-old\n)?\+theirs\nYours:\n@@.*\n(-old\n)?\+mine\nError: "k" /,
     );
-    const [, path = ""] = /Your text is in (\S+): /.exec(stderr) ?? [];
+    const [, path = ""] = /Your text is saved in (\S+)\. /.exec(stderr) ?? [];
     expect([dirname(dirname(path)), readFileSync(path, "utf8")]).toEqual([folder, "mine"]);
     expect(statSync(path).mode & 0o777).toBe(0o600);
   });
@@ -84,21 +84,21 @@ onServers((server) => {
   it.each([
     ["JSON", '{"a": 1}', "s/1/}/", "j.json"],
     ["YAML", "a: 1\nb: 2\n", "s/1/[/", "j.yaml"],
-  ])("refuses what is no %s any more, and keeps the text", async (syntax, value, change, file) => {
+  ])("rejects an edit that makes %s invalid, and keeps the text", async (syntax, value, change, file) => {
     await server.client.put("etc/j", value);
     const { exitCode, stderr } = await edit(`sed -i '${change}'`, "etc/j");
     expect([exitCode, await pairs()]).toEqual([3, [`etc/j=${value}`]]);
-    expect(stderr).toContain(`This is no ${syntax}, which the value was: `);
-    const [, path = ""] = /Your text is in (\S+): /.exec(stderr) ?? [];
+    expect(stderr).toContain(`The value was ${syntax}, but the edited text is not valid ${syntax}: `);
+    const [, path = ""] = /Your text is saved in (\S+)\. /.exec(stderr) ?? [];
     expect(path.endsWith(`/${file}`) && existsSync(path)).toBe(true);
     await expect(edit(`sed -i '${change}'`, "etc/j", "--skip-syntax-check")).resolves.toMatchObject({ exitCode: 0 });
     expect(await pairs()).not.toEqual([`etc/j=${value}`]);
   });
 
-  it("refuses values that are no text, and tells of an editor that fails", async () => {
+  it("rejects binary values, and reports a failed editor", async () => {
     await server.client.raw.kv.put({ key: Buffer.from("bytes"), value: Uint8Array.of(0xff, 0) });
     const refused = await edit("true", "bytes");
-    expect([refused.exitCode, refused.stderr]).toEqual([4, expect.stringContaining("is no text. Take its bytes with")]);
+    expect([refused.exitCode, refused.stderr]).toEqual([4, expect.stringContaining("is not text. Save it with")]);
     await server.client.put("k", "v");
     await expect(edit("false", "k")).resolves.toEqual({
       exitCode: 1,

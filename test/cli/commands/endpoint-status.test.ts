@@ -1,4 +1,4 @@
-/** `endpoint status --litecd-version`. */
+/** Tests `endpoint status --litecd-version`. */
 import { describe, expect, it } from "vitest";
 import { litecdVersion } from "../../../src/base/versions.js";
 import { startTestServer } from "../../../src/server/testing/index.js";

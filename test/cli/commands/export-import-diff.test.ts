@@ -1,4 +1,4 @@
-/** `export`, `import` and `diff` between a litecd and a real etcd, in both directions: what arrives, and what is refused. */
+/** Tests `export`, `import` and `diff` between litecd and etcd, in both directions. */
 import { execFile } from "node:child_process";
 import { mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -26,7 +26,7 @@ afterAll(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-/** Runs a program whose stdin is `input`. */
+/** Runs litectl as a child process with `input` as stdin. */
 function piped(argv: readonly string[], input: string | Buffer): Promise<Captured> {
   return new Promise((resolve) => {
     const child = execFile(program.command, [...program.args, ...argv], (error, stdout, stderr) => {
@@ -80,16 +80,16 @@ describe.each(directions)("$name", ({ endpoints }) => {
     expect((await imported("--prefix=dev/", "--dest-prefix=qa")).stderr).toContain('"dev/x" becomes "qax"');
   });
 
-  it("takes what get -w json has printed", async () => {
+  it("imports the output of get -w json", async () => {
     await source.as(bytes).put(Uint8Array.of(0xff, 0, 1), Uint8Array.of(0x80, 0x0a));
     await source.put("a", "");
     const { stdout } = await litectl(["get", "", "--prefix", "-w=json", from]);
     await writeFile(file(), stdout);
     await expect(imported()).resolves.toEqual({ exitCode: 0, stdout: "Imported 2 keys\n", stderr: "" });
-    await expect(compared()).resolves.toMatchObject({ stdout: "2 keys compared, all the same\n" });
+    await expect(compared()).resolves.toMatchObject({ stdout: "2 keys compared, all identical\n" });
   });
 
-  it("moves keys of any bytes, leases, users and roles, and finds both sides equal", async () => {
+  it("transfers binary keys, leases, users and roles, after which diff finds no differences", async () => {
     const lease = await source.leases.grant(600, { keepAlive: false });
     const idle = await source.leases.grant(500, { keepAlive: false });
     await source.as(bytes).put(Uint8Array.of(0xff, 0, 1), Uint8Array.of(0x80, 0x0a));
@@ -109,7 +109,7 @@ describe.each(directions)("$name", ({ endpoints }) => {
       stdout: "Imported 153 keys, 2 leases, 2 users and roles\n",
       stderr: "",
     });
-    const same = { exitCode: 0, stdout: "153 keys compared, all the same\n", stderr: "" };
+    const same = { exitCode: 0, stdout: "153 keys compared, all identical\n", stderr: "" };
     await expect(compared("--leases")).resolves.toEqual(same);
     const found = await destination.leases.timeToLive(lease.id, { keys: true });
     expect(found).toMatchObject({ grantedTtl: 600, keys: [new TextEncoder().encode("session")] });
@@ -118,7 +118,7 @@ describe.each(directions)("$name", ({ endpoints }) => {
     await expect(destination.auth.roles.get("reader")).resolves.toEqual(await source.auth.roles.get("reader"));
   });
 
-  it("writes nothing when it is repeated, and goes on where it was interrupted", async () => {
+  it("rejects a truncated export, resumes a partial import, and writes nothing when repeated", async () => {
     for (const name of ["a", "b", "c", "d"]) await source.put(name, name);
     await exported();
     const text = await readFile(file(), "utf8");
@@ -126,22 +126,26 @@ describe.each(directions)("$name", ({ endpoints }) => {
     await expect(piped(["import", to, "--max-txn-ops=1"], `${cut}\n`)).resolves.toEqual({
       exitCode: 3,
       stdout: "",
-      stderr: "Error: this export cannot be used: it is cut off after line 3: its last line is missing\n",
+      stderr: "Error: invalid export: it is truncated after line 3: its last line is missing\n",
     });
     expect(await destination.count({ all: true })).toBe(0);
     await destination.put("a", "a");
-    await expect(imported()).resolves.toMatchObject({ stdout: "Imported 4 keys (there already: 1)\n" });
+    await expect(imported()).resolves.toMatchObject({ stdout: "Imported 4 keys (unchanged: 1)\n" });
     const { header } = await destination.list({ all: true });
-    await expect(imported()).resolves.toMatchObject({ stdout: "Imported 4 keys (there already: 4)\n" });
+    await expect(imported()).resolves.toMatchObject({ stdout: "Imported 4 keys (unchanged: 4)\n" });
     expect((await destination.list({ all: true })).header.revision).toBe(header.revision);
   });
 
-  it("refuses, keeps or replaces keys that are there and differ", async () => {
+  it("refuses, skips or overwrites existing keys that differ, according to --existing", async () => {
     await source.put("a", "new");
     await source.put("b", "new");
     await destination.put("b", "old");
     await exported();
-    const refused = { exitCode: 1, stdout: "", stderr: 'Error: key "b" is at the destination already and differs\n' };
+    const refused = {
+      exitCode: 1,
+      stdout: "",
+      stderr: 'Error: key "b" already exists at the destination and differs\n',
+    };
     await expect(imported()).resolves.toEqual(refused);
     await expect(imported("--dry-run")).resolves.toEqual(refused);
     await expect(destination.get("a")).resolves.toBeUndefined();
@@ -149,21 +153,21 @@ describe.each(directions)("$name", ({ endpoints }) => {
       stdout: '{"written":1,"unchanged":0,"replaced":1,"kept":0,"expired":0,"auth":0,"leases":0}\n',
     });
     await expect(imported("--existing=skip")).resolves.toMatchObject({
-      stdout: "Imported 1 key (different and kept: 1)\n",
+      stdout: "Imported 1 key (skipped because they differ: 1)\n",
     });
     await expect(destination.get("b")).resolves.toMatchObject({ value: "old" });
     await expect(compared()).resolves.toEqual({
       exitCode: 1,
-      stdout: "~ b\n2 keys compared: 1 the same, 0 missing, 0 surplus, 1 changed\n",
+      stdout: "~ b\n2 keys compared: 1 identical, 0 missing, 0 surplus, 1 changed\n",
       stderr: "",
     });
     await expect(imported("--existing=overwrite")).resolves.toMatchObject({
-      stdout: "Imported 2 keys (replaced: 1; there already: 1)\n",
+      stdout: "Imported 2 keys (replaced: 1; unchanged: 1)\n",
     });
     await expect(compared()).resolves.toMatchObject({ exitCode: 0 });
   });
 
-  it("moves one prefix to another", async () => {
+  it("maps one prefix to another", async () => {
     await source.put("app/a", "1");
     await source.put("app/b", "2");
     await source.put("apple", "3");
@@ -175,13 +179,13 @@ describe.each(directions)("$name", ({ endpoints }) => {
     expect(kvs.map(({ key, value }) => `${key}=${value}`)).toEqual(["copy/a=1", "copy/b=2", "copy/c=4"]);
     await expect(compared(...move)).resolves.toMatchObject({
       exitCode: 1,
-      stdout: "+ copy/c\n3 keys compared: 2 the same, 0 missing, 1 surplus, 0 changed\n",
+      stdout: "+ copy/c\n3 keys compared: 2 identical, 0 missing, 1 surplus, 0 changed\n",
     });
     await expect(imported("--prefix=app/", "--no-dest-prefix")).resolves.toMatchObject({ exitCode: 0 });
     await expect(destination.get("a")).resolves.toMatchObject({ value: "1" });
   });
 
-  it("gives a lease another id where its own is taken, and the same one again when it is repeated", async () => {
+  it("assigns a new lease ID if the original is in use, and reuses that ID when the import is repeated", async () => {
     const lease = await source.leases.grant(600, { keepAlive: false });
     await source.put("a", "1", { lease });
     await destination.leases.grant(60, { id: lease.id, keepAlive: false });
@@ -190,24 +194,24 @@ describe.each(directions)("$name", ({ endpoints }) => {
     const bound = (await destination.get("a"))?.lease ?? 0n;
     expect(bound).not.toBe(lease.id);
     await expect(destination.leases.timeToLive(bound)).resolves.toMatchObject({ grantedTtl: 600 });
-    await expect(imported()).resolves.toMatchObject({ stdout: "Imported 1 key, 1 lease (there already: 1)\n" });
+    await expect(imported()).resolves.toMatchObject({ stdout: "Imported 1 key, 1 lease (unchanged: 1)\n" });
     await expect(destination.leases.list()).resolves.toHaveLength(2);
   });
 
-  it("leaves out keys whose leases have ended, or takes keys without their leases", async () => {
+  it("skips keys whose leases have ended, unless --no-leases is set", async () => {
     const lease = await source.leases.grant(600, { keepAlive: false });
     await source.put("a", "1", { lease });
     const { header } = await source.put("b", "2");
     await source.leases.revoke(lease.id);
     await exported(`--rev=${header.revision}`);
     await expect(imported()).resolves.toMatchObject({
-      stdout: "Imported 1 key (left out, as their leases had ended: 1)\n",
+      stdout: "Imported 1 key (skipped because their leases expired: 1)\n",
     });
-    await expect(imported("--no-leases")).resolves.toMatchObject({ stdout: "Imported 2 keys (there already: 1)\n" });
+    await expect(imported("--no-leases")).resolves.toMatchObject({ stdout: "Imported 2 keys (unchanged: 1)\n" });
     expect((await destination.get("a"))?.lease).toBeUndefined();
   });
 
-  it("gives leases the time that they had left, if that is wanted", async () => {
+  it("grants leases with their remaining TTL with --remaining-ttl", async () => {
     const id = 0x77n;
     await writeFile(
       file(),
@@ -222,19 +226,19 @@ describe.each(directions)("$name", ({ endpoints }) => {
     await expect(imported("--remaining-ttl")).resolves.toEqual({
       exitCode: 0,
       stdout: "Imported 1 key, 1 lease\n",
-      stderr: `Warning: ${file()} was edited after it was exported: its hash is of other lines\n`,
+      stderr: `Warning: ${file()} was edited after it was exported: its content does not match its hash\n`,
     });
     await expect(destination.leases.timeToLive(id)).resolves.toMatchObject({ grantedTtl: 100 });
   });
 });
 
-/** Imports these lines from a file. */
+/** Writes `lines` to a file and imports it. */
 async function importedLines(lines: string, ...flags: readonly string[]): Promise<Captured> {
   await writeFile(file(), lines);
   return litectl(["import", `--endpoints=${ours.endpoint}`, file(), ...flags]);
 }
 
-describe("lines by hand", () => {
+describe("handwritten lines", () => {
   let client: EtcdClient;
   beforeAll(() => {
     client = createClient({ endpoints: ours.endpoint });
@@ -244,18 +248,18 @@ describe("lines by hand", () => {
   });
   afterAll(() => client.close());
 
-  it("are imported, from a file and from stdin", async () => {
+  it("are imported from a file and from stdin", async () => {
     const lines = '\ufeff{"key":"b","value":"1"}\r\n\r\n{"value":"2","key":"a"}';
     await expect(importedLines(lines)).resolves.toEqual({ exitCode: 0, stdout: "Imported 2 keys\n", stderr: "" });
     const piping = piped(["import", `--endpoints=${ours.endpoint}`], Buffer.from(lines, "utf16le"));
     await expect(piping).resolves.toEqual({
       exitCode: 0,
-      stdout: "Imported 2 keys (there already: 2)\n",
+      stdout: "Imported 2 keys (unchanged: 2)\n",
       stderr: "",
     });
   });
 
-  it("are checked to their end before anything is written, also from a pipe that is buffered on disk", async () => {
+  it("are fully validated before any write, also from a pipe that is buffered on disk", async () => {
     const padding = `${" ".repeat(1024 * 1024)}\n`.repeat(33);
     const lines = `{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n${padding}{"key":"c","value":"3","comment":"x"`;
     const argv = ["import", `--endpoints=${ours.endpoint}`, "--max-txn-ops=1"];
@@ -268,13 +272,13 @@ describe("lines by hand", () => {
     });
   });
 
-  it("report how many keys were written if the server refuses one", async () => {
+  it("report how many keys were written if the server rejects one", async () => {
     const lines = `{"key":"a","value":"1"}\n{"key":"b","value":"${"x".repeat(1_600_000)}"}`;
     const { stderr } = await importedLines(lines, "--max-txn-ops=1");
-    expect(stderr).toContain("The import is not complete: 1 key had been written when it failed.");
+    expect(stderr).toContain("The import is incomplete: 1 key had been written when it failed.");
   });
 
-  it("that give a key two values are refused before anything is written, unless it is said which one counts", async () => {
+  it("that give a key two values are rejected before any write, unless --existing=overwrite is set", async () => {
     const lines = ["b=1", "a=1", "b=1", "a=2"].map((line) => {
       const [key, value] = line.split("=");
       return JSON.stringify({ key, value });
@@ -284,18 +288,19 @@ describe("lines by hand", () => {
       exitCode: 3,
       stdout: "",
       stderr:
-        'Error: this export cannot be used: line 4 gives "a" another value than line 2 (--existing=overwrite takes the last)\n',
+        'Error: invalid export: line 4 sets "a" to a different value than line 2 ' +
+        "(use --existing=overwrite to take the last value)\n",
     });
     await expect(client.count({ all: true })).resolves.toBe(0);
     await expect(importedLines(text, "--existing=overwrite")).resolves.toMatchObject({
-      stdout: "Imported 4 keys (replaced: 1; there already: 1)\n",
+      stdout: "Imported 4 keys (replaced: 1; unchanged: 1)\n",
     });
     await expect(client.get("a")).resolves.toMatchObject({ value: "2" });
   });
 });
 
-describe("an export into a file", () => {
-  it("that fails leaves the file as it was, and nothing beside it", async () => {
+describe("a failed export", () => {
+  it("leaves the existing file unchanged and no temporary file", async () => {
     const home = await mkdtemp(join(directory, "failed-"));
     const path = join(home, "backup.jsonl");
     await writeFile(path, "before");
@@ -306,8 +311,8 @@ describe("an export into a file", () => {
   });
 });
 
-describe("a comparison that cannot be made", () => {
-  it("does not end as one that has found differences", async () => {
+describe("a failed diff", () => {
+  it("does not exit with 1, which means that there are differences", async () => {
     const line = ["diff", `--endpoints=${ours.endpoint}`, "--dial-timeout=1s"];
     await expect(litectl([...line, "127.0.0.1:1"])).resolves.toMatchObject({ exitCode: 2, stdout: "" });
     await expect(litectl([...line, "--nosuch", "127.0.0.1:1"])).resolves.toMatchObject({ exitCode: 2, stdout: "" });
@@ -315,32 +320,32 @@ describe("a comparison that cannot be made", () => {
   });
 });
 
-describe("the arguments", () => {
+describe("invalid arguments", () => {
   it.each([
-    [["export", "a", "b"], 128, "export takes one file name at most"],
-    [["export", "--rev=-1"], 128, "--rev is a revision, and those are above 0"],
-    [["import", "a", "b"], 128, "import takes one file name at most"],
-    [["import", "a", "--existing=ask"], 4, "unknown policy for existing keys ask"],
-    [["import", "a", "--max-txn-ops=0"], 128, "--max-txn-ops is 1 or more"],
+    [["export", "a", "b"], 128, "export takes at most one file name"],
+    [["export", "--rev=-1"], 128, "--rev must not be negative"],
+    [["import", "a", "b"], 128, "import takes at most one file name"],
+    [["import", "a", "--existing=ask"], 4, "unknown --existing policy ask"],
+    [["import", "a", "--max-txn-ops=0"], 128, "--max-txn-ops must be at least 1"],
     [
       ["import", "a", "--no-leases", "--remaining-ttl"],
       128,
-      "--no-leases leaves no leases for --remaining-ttl, choose one",
+      "--no-leases and --remaining-ttl cannot be set at the same time, choose one",
     ],
     [
       ["import", "a", "--auth", "--dest-prefix=x"],
       128,
-      "--auth cannot move permissions to another prefix: import keys and users one after the other",
+      "--auth cannot move permissions to another prefix: import keys and users separately",
     ],
     [["import", "/nowhere"], 1, "open /nowhere: no such file or directory"],
     [["import", "/"], 1, "open /: is a directory"],
-    [["diff"], 128, "diff takes one destination argument, or --at or --rev to compare a cluster with its past"],
+    [["diff"], 128, "diff takes one destination argument, or --at or --rev to compare with an earlier revision"],
     [
       ["diff", "a", "--dest-prefix=x", "--no-dest-prefix"],
       128,
       "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
     ],
-  ])("%j are refused", async (argv, exitCode, message) => {
+  ])("%j are rejected", async (argv, exitCode, message) => {
     await expect(litectl(argv)).resolves.toEqual({ exitCode, stdout: "", stderr: `Error: ${message}\n` });
   });
 });

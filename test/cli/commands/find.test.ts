@@ -1,11 +1,11 @@
-/** `find` in a pipe: keys by their names and by what their values say. */
+/** Tests `find` with output to a pipe: matching by key pattern and by value. */
 import { expect, it } from "vitest";
 import { onServers } from "./on-servers.js";
 import { openShop } from "./shop.js";
 
 onServers((server) => {
   const { run, said, data } = server;
-  it("prints the keys that fit, all of them or some", async () => {
+  it("prints the matching keys, up to --limit", async () => {
     expect(await said("find", "app/*")).toBe("app/db\napp/name\napp/old\n");
     expect(await said("find", "n*", "app/")).toBe("app/name\n");
     expect(await said("find", "app/db")).toBe("app/db\n");
@@ -13,7 +13,7 @@ onServers((server) => {
     expect(await said("find", "**", "--limit", "2")).toBe("app/db\napp/name\n");
   });
 
-  it("shows where values fit", async () => {
+  it("shows the matching line of each value with --value", async () => {
     expect(await said("find", "**", "--value", "db\\d")).toBe(
       'app/db: {"host": "db1.local", "port": 5432}\napp/name: host: db2.local\n',
     );
@@ -22,11 +22,11 @@ onServers((server) => {
     ]);
   });
 
-  it("ends with 1 if there is none, and with another code if it cannot say so", async () => {
+  it("exits with 1 if nothing matches, and with another code on error", async () => {
     expect(await run("find", "nosuch*")).toEqual({ exitCode: 1, stdout: "", stderr: "" });
     expect(await run("find", "app/*", "--value", "(")).toMatchObject({
       exitCode: 128,
-      stderr: expect.stringContaining("--value is no regular expression: Invalid regular expression"),
+      stderr: expect.stringContaining("invalid --value: Invalid regular expression"),
     });
     expect((await run("find", "app/*", "--nosuch")).exitCode).toBe(2);
     expect(await run("find", "--help")).toMatchObject({ exitCode: 0 });

@@ -1,4 +1,4 @@
-/** `get` of large ranges: read and printed in parts, with the same text as one response of one revision. */
+/** Tests that `get` reads and prints large ranges in pages, with the same output as a single response at one revision. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
@@ -51,7 +51,7 @@ describe("a range printed in parts", () => {
   const kvs = ["a", "b", "c", "d", "e"].map((key) => pair(key, `${key}\n`));
   const whole: RangeResponse = { header, kvs, more: true, count: 7n };
 
-  it.each(formats)("has the text of the whole in the %s format", async (format) => {
+  it.each(formats)("matches the output of a single response in the %s format", async (format) => {
     const expected = await printed(format, [{ place: "whole", response: whole }]);
     for (const cuts of [
       [1, 5],
@@ -72,13 +72,13 @@ describe("a range printed in parts", () => {
   });
 });
 
-/** Reports a write as done once `first` resolves. */
+/** Calls the write callback `done` once `first` resolves. */
 async function settle(first: Promise<unknown>, done: unknown): Promise<void> {
   await first;
   (done as () => void)();
 }
 
-/** Puts pairs, many at a time, with values of the given lengths. */
+/** Puts `values` under numbered keys, 100 per transaction. */
 async function fill(client: EtcdClient, prefix: string, values: readonly string[]): Promise<void> {
   const width = 6;
   for (let from = 0; from < values.length; from += 100) {
@@ -133,7 +133,7 @@ describe.each(targets)("on $name", ({ start, streams }) => {
       ],
     ),
     [["nothing/", "--prefix"], { key: Buffer.from("nothing/"), rangeEnd: Buffer.from("nothing0") }],
-  ])("get %j is the text of one response", async (args, request) => {
+  ])("get %j prints the same output as a single response", async (args, request) => {
     const response = await client.raw.kv.range(RangeRequest.fromPartial(request));
     for (const format of formats) {
       const expected = await printed(format, [{ place: "whole", response }]);
@@ -141,19 +141,19 @@ describe.each(targets)("on $name", ({ start, streams }) => {
     }
     const values = await printed("simple", [{ place: "whole", response, valueOnly: true }]);
     expect((await get(...args, "--print-value-only")).stdout).toBe(values);
-    // A stream takes neither a named order nor a filter. A target without an order is sorted by all the same.
+    // RangeStream supports neither an explicit order nor a filter. A sort target without an order is still applied.
     const isStreamed = streams && request.sortOrder === undefined && request.minModRevision === undefined;
     if (!isStreamed && request.sortTarget === undefined) return;
     const json = await printed("json", [{ place: "whole", response }]);
     expect(await get(...args, "--stream", "-w", "json")).toEqual({ exitCode: 0, stdout: json, stderr: "" });
   });
 
-  it("counts without reading", async () => {
+  it("counts keys without returning them", async () => {
     const { stdout } = await get("k/", "--prefix", "--count-only", "-w", "fields");
     expect(stdout.split("\n").slice(-3)).toEqual(['"More" : false', `"Count" : ${keys}`, ""]);
   });
 
-  it("refuses --stream where the server does, in its words", async () => {
+  it("reports the server's error if the server rejects --stream", async () => {
     const args = streams ? ["k/", "--prefix", "--order=DESCEND"] : ["k/", "--prefix"];
     const text = streams
       ? "RangeStream does not support custom sort orders"
@@ -162,7 +162,7 @@ describe.each(targets)("on $name", ({ start, streams }) => {
     expect([exitCode, stdout, stderr]).toEqual([1, "", `Error: rpc error: code = Unimplemented desc = ${text}\n`]);
   });
 
-  /** Runs `meanwhile` while the first part is being written, which is when the others are still to be read. */
+  /** Runs `meanwhile` while the first page is being printed, before the remaining pages are read. */
   async function interrupted(args: readonly string[], meanwhile: () => Promise<unknown>) {
     const texts = { stdout: "", stderr: "" };
     let first: Promise<unknown> | undefined;
@@ -186,7 +186,7 @@ describe.each(targets)("on $name", ({ start, streams }) => {
     }
   }
 
-  it("shows nothing of what is written meanwhile", async () => {
+  it("does not show concurrent writes", async () => {
     const before = await get("k/", "--prefix", "-w", "json");
     const after = await interrupted(["k/", "--prefix", "-w", "json"], async () => {
       await client.put("k/000650", "changed");
@@ -197,8 +197,8 @@ describe.each(targets)("on $name", ({ start, streams }) => {
     expect((await get("k/", "--prefix", "-w", "json")).stdout).not.toBe(before.stdout);
   });
 
-  it("says so when its revision is compacted meanwhile, and fails", async () => {
-    // More than all buffers on the way hold, so that the server is still sending when the first part is written.
+  it("fails if its revision is compacted during the read", async () => {
+    // Exceed all buffers between server and client, so that the server is still sending when the first page is printed.
     await fill(
       client,
       "big/",
@@ -219,7 +219,7 @@ describe.skipIf(!existsSync("/proc/self/status"))("a large range", () => {
   let server: Running;
   const valueBytes = 64 * 1024;
   const values = 1_000;
-  /** For these 62 MiB, one response takes 230 MiB and more. */
+  /** Reading these 62 MiB in a single response takes at least 230 MiB. */
   const growthMax = 140 * 1024 * 1024;
 
   beforeAll(async () => {
@@ -236,9 +236,9 @@ describe.skipIf(!existsSync("/proc/self/status"))("a large range", () => {
     await bundled[Symbol.asyncDispose]();
   });
 
-  /** Peak memory of a `get`, in bytes. Its reader takes a while for every 64 KiB if it is `slow`. */
+  /** Returns the peak memory of a `get`, in bytes. A `slow` reader yields after every 64 KiB. */
   async function peak(args: readonly string[], reader: "fast" | "slow"): Promise<{ peakBytes: number; read: number }> {
-    // getrusage counts the memory of the parent, too.
+    // getrusage would include the parent's memory.
     const status = 'require("node:fs").readFileSync("/proc/self/status", "utf8")';
     const report = `process.on("exit", () => process.stderr.write(/VmHWM:\\s+(\\d+)/.exec(${status})[1]))`;
     const preload = join(bundled.directory, "report.cjs");
@@ -260,7 +260,7 @@ describe.skipIf(!existsSync("/proc/self/status"))("a large range", () => {
     return { peakBytes: Number(stderr) * 1024, read };
   }
 
-  it.each(["fast", "slow"] as const)("takes a bounded amount of memory with a %s reader", async (reader) => {
+  it.each(["fast", "slow"] as const)("uses bounded memory with a %s reader", async (reader) => {
     const { peakBytes: least } = await peak(["nothing"], "fast");
     const all = await peak(["v/", "--prefix"], reader);
     expect(all.read).toBeGreaterThan(values * valueBytes);

@@ -1,11 +1,11 @@
-/** `history` in a pipe: every revision that is left, and differences. */
+/** Tests `history` with output to a pipe: uncompacted revisions and diffs. */
 import { expect, it } from "vitest";
 import { onServers } from "./on-servers.js";
 import { openShop } from "./shop.js";
 
 onServers((server) => {
   const { run, said, data } = server;
-  it("shows every revision that compaction has left, and ends, also for a key that is gone", async () => {
+  it("prints every uncompacted revision and exits, also for a deleted key", async () => {
     const revisions: bigint[] = [];
     for (const value of ['{"a":1,"b":2}', '{"a":1,"b":3}']) {
       revisions.push((await server.client.put("story", value)).header.revision);
@@ -36,7 +36,7 @@ onServers((server) => {
     expect(await said("history", "story")).toBe(`compacted at revision ${second + 1n}: earlier changes are gone\n`);
   });
 
-  it("takes one key, and shows differences and decoded values as text only", async () => {
+  it("requires one key, and accepts --diff and --decode only with the simple format", async () => {
     expect(await run("history")).toMatchObject({ exitCode: 128, stderr: "Error: history takes one key\n" });
     for (const flag of ["--diff", "--decode=json"]) {
       const [name] = flag.split("=");

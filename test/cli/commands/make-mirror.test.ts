@@ -1,4 +1,4 @@
-/** `make-mirror` from one server to another: what arrives, in which revisions, and how it ends. */
+/** Tests `make-mirror` between two servers: the copied keys, their grouping into revisions, and how the command exits. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from "vitest";
 import { Mirror } from "../../../src/cli/transfer/mirror.js";
 import { createClient, type EtcdClient, op } from "../../../src/client/index.js";
@@ -12,7 +12,7 @@ import { callsOf } from "../transfer/cluster-calls.js";
 
 const callMsMax = 60_000;
 
-describe("the arguments", () => {
+describe("invalid arguments", () => {
   it.each([
     [["make-mirror"], "make-mirror takes one destination argument"],
     [["make-mirror", "a", "b"], "make-mirror takes one destination argument"],
@@ -22,11 +22,11 @@ describe("the arguments", () => {
     ],
     [
       ["make-mirror", "a", "--leases", "--dry-run"],
-      "--dry-run compares keys only: leave out --auth, --leases and --until",
+      "--dry-run only compares keys: remove --auth, --leases and --until",
     ],
     [
       ["make-mirror", "a", "--leases", "--dest-prefix=x"],
-      "--auth and --leases cannot be used with another prefix at the destination",
+      "--auth and --leases cannot be used with a different destination prefix",
     ],
     [
       ["make-mirror", "a", "--prefix=p/", "--until=end"],
@@ -34,11 +34,11 @@ describe("the arguments", () => {
     ],
     [["make-mirror", "a", "--dest-key=/nowhere"], "KeyFile and CertFile must both be present[key: /nowhere, cert: ]"],
     [["make-mirror", "a", "--dest-cacert=/nowhere"], "open /nowhere: no such file or directory"],
-  ])("%j are refused", async (argv, message) => {
+  ])("%j are rejected", async (argv, message) => {
     await expect(litectl(argv)).resolves.toEqual({ exitCode: 128, stdout: "", stderr: `Error: ${message}\n` });
   });
 
-  it("have a number of operations without a sign", async () => {
+  it("include a negative --max-txn-ops", async () => {
     const { exitCode, stderr } = await litectl(["make-mirror", "a", "--max-txn-ops=-1"]);
     expect(exitCode).toBe(1);
     expect(stderr.split("\n")[0]).toBe(
@@ -47,7 +47,7 @@ describe("the arguments", () => {
   });
 });
 
-describe.each(serverTargets)("between two of $name", ({ program: server }) => {
+describe.each(serverTargets)("between two $name servers", ({ program: server }) => {
   let members: readonly [Member, Member];
   let source: EtcdClient;
   let copy: EtcdClient;
@@ -74,7 +74,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     return tool.start(["make-mirror", members[1].endpoint, ...flags]);
   }
 
-  /** Resolves to the key when it is at the destination with this value. */
+  /** Resolves to the key-value pair once the destination has `key` with `value`. */
   async function arrived(key: string, value: string) {
     await using watch = copy.watch(key, { from: 1n });
     for await (const { events } of watch) {
@@ -83,7 +83,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     throw new Error(`${key} never became ${value}`);
   }
 
-  it("copies existing keys in one transaction, and then every revision as one", async () => {
+  it("copies existing keys in one transaction, then each revision in its own", async () => {
     await source.put("base/1", "a");
     await source.put("base/2", "b");
     await source.put("other", "c");
@@ -102,7 +102,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(keys).toEqual(["base/2", "base/3", "base/4"]);
   });
 
-  it("splits a revision that has more operations than a transaction may", async () => {
+  it("splits a revision that exceeds --max-txn-ops", async () => {
     start("--prefix=split/", "--dest-prefix=halves/", "--max-txn-ops=2");
     const names = ["1", "2", "3", "4", "5"];
     await source.put("split/0", "ready");
@@ -114,7 +114,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(revisions.map((revision) => revision - start0)).toEqual([0n, 0n, 1n, 1n, 2n]);
   });
 
-  it("splits a revision that longer names make too large for one request", async () => {
+  it("splits a revision that exceeds the request size limit because of a longer destination prefix", async () => {
     start("--prefix=full/", `--dest-prefix=${"longer".repeat(1_000)}/`);
     await source.put("full/0", "ready");
     await arrived(`${"longer".repeat(1_000)}/0`, "ready");
@@ -123,7 +123,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     await arrived(`${"longer".repeat(1_000)}/2`, value);
   });
 
-  it("keeps the prefix when it begins at a revision, and copies nothing older", async () => {
+  it("keeps the prefix with --rev, and copies nothing older", async () => {
     await source.put("rev/old", "1");
     const { header } = await source.put("rev/new", "2");
     await source.put("rev/newer", "3");
@@ -139,7 +139,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     await arrived("me", "1");
   });
 
-  it("is rehearsed with --dry-run, which compares and changes nothing", async () => {
+  it("compares both sides and changes nothing with --dry-run", async () => {
     const { header } = await source.put("try/old", "1");
     for (const key of ["try/new", "try/other", "try/gone"]) await source.put(key, "1");
     await source.delete("try/gone");
@@ -156,7 +156,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     };
     const move = ["--prefix=try/", "--dest-prefix=tried/"];
     expect(await rehearse(...move)).toBe(
-      `Would write 3 keys to ${there} (replaced: 1; there already: 1)\nWould delete 0 keys of ${there}\n`,
+      `Would write 3 keys to ${there} (replaced: 1; unchanged: 1)\nWould delete 0 keys from ${there}\n`,
     );
     const counts = '"written":2,"replaced":1,"unchanged":0,"deleted":1,"dry_run":true';
     const since = await rehearse(...move, `--rev=${header.revision + 1n}`, "-w", "json");
@@ -165,7 +165,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect((await copy.list({ all: true })).header.revision).toBe(before);
   });
 
-  it("ends when the history that it needs is compacted", async () => {
+  it("fails if the start revision is compacted", async () => {
     const { header } = await source.put("compact/1", "x");
     await source.compact(header.revision);
     const mirror = start("--rev=2");
@@ -175,7 +175,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     ]);
   });
 
-  it("waits for a destination that is away, and misses nothing of what comes meanwhile", async () => {
+  it("waits while the destination is down, and misses no changes", async () => {
     await source.put("away/1", "before");
     start("--prefix=away/");
     await arrived("away/1", "before");
@@ -189,7 +189,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect(keys).toEqual(["away/2", "away/3"]);
   });
 
-  it("refuses to copy keys onto themselves, under any name of the cluster, and leaves no lease behind", async () => {
+  it("refuses to copy keys onto themselves, even through another address, and leaves no lease behind", async () => {
     const { header } = await source.put("self/1", "x");
     const itself = members[0].endpoint.replace("127.0.0.1", "localhost");
     for (const more of [[], ["--dest-prefix=self/copy/"]]) {
@@ -209,7 +209,7 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     expect([(await source.list("self/1")).header.revision, await source.leases.list()]).toEqual([header.revision, []]);
   });
 
-  it("warns that the key of --until exists already", async () => {
+  it("warns if the --until key already exists", async () => {
     await source.put("until/end", "earlier");
     await source.put("until/1", "x");
     const ended = litectl([
@@ -224,11 +224,11 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
     await source.put("until/end", "now");
     expect(await ended).toMatchObject({
       exitCode: 0,
-      stderr: expect.stringContaining('"until/end" exists already') as string,
+      stderr: expect.stringContaining('"until/end" already exists') as string,
     });
   });
 
-  it("ends with the error of the destination", async () => {
+  it("exits with the destination's error", async () => {
     await source.put("whole", "x");
     const mirror = start("--prefix=whole", "--no-dest-prefix");
     await tool.end(mirror);
@@ -238,8 +238,8 @@ describe.each(serverTargets)("between two of $name", ({ program: server }) => {
   });
 });
 
-describe("a destination that says nothing", () => {
-  it("is written to again when it has taken a write, of existing keys and of changes", async () => {
+describe("an unresponsive destination", () => {
+  it("gets a write again if the connection is lost, both for existing keys and for changes", async () => {
     await using server = await startTestServer();
     await using source = createClient({ endpoints: server.endpoint });
     const { header } = await source.put("lost/1", "x");
@@ -262,7 +262,7 @@ describe("a destination that says nothing", () => {
     }
   });
 
-  it("names the side that does not answer, after the dial timeout", async () => {
+  it("is named in the error after the dial timeout", async () => {
     await using server = await startTestServer();
     const { exitCode, stdout, stderr } = await litectl([
       "make-mirror",

@@ -1,4 +1,4 @@
-/** The manual pages: every command has one, which agrees with its help and which troff reads without warnings. */
+/** Tests the manual pages: every command has a page that matches its help and that troff formats without warnings. */
 import { execFile } from "node:child_process";
 import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -17,8 +17,8 @@ const run = promisify(execFile);
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 const pages = await manPages();
 
-describe("the folder of manual pages", () => {
-  it("holds what npm run man writes, and package.json lists it", async () => {
+describe("the man directory", () => {
+  it("matches the output of npm run man and the list in package.json", async () => {
     expect((await readdir(join(root, "man"))).toSorted()).toEqual([...pages.keys()].toSorted());
     for (const [file, text] of pages) expect(await readFile(join(root, "man", file), "utf8"), file).toBe(text);
     const manifest = JSON.parse(await readFile(join(root, "package.json"), "utf8")) as { man?: string[] };
@@ -36,40 +36,40 @@ describe("the folder of manual pages", () => {
 });
 
 describe("a page", () => {
-  it("of a command has its options and examples", () => {
+  it("for a command has its options and examples", () => {
     const page = pages.get("litectl-get.1") ?? "";
     expect(page).toContain("litectl\\-get \\- Gets the key or a range of keys");
     expect(page).toContain("\\fB\\-\\-print\\-value\\-only\\fR\n");
     expect(page).toContain("litectl get \\-\\-prefix /config/ \\-w json\n");
   });
 
-  it("of a group's command has what the group hands down", () => {
+  it("for a subcommand includes the flags of its group", () => {
     expect(pages.get("litectl-endpoint-health.1")).toContain("\\fB\\-\\-cluster\\fR\n");
   });
 
-  it("of litecd has every flag", () => {
+  it("for litecd has every flag", () => {
     const page = pages.get("litecd.8") ?? "";
     for (const name of Object.keys(flags)) expect(page).toContain(`\\fB${plain(`--${name}`)}\\fR`);
   });
 
-  it("is made of text that no request can hide in", () => {
+  it("escapes text so that troff cannot read it as a request", () => {
     expect(plain(".so /etc/passwd\n'nr a\\b")).toBe("\\&.so /etc/passwd\n\\(aqnr a\\(rsb");
     expect(plain("1 µs")).toBe("1 \\[u00B5]s");
   });
 });
 
-/** What troff says of pages on a terminal of the usual width. */
+/** Returns troff's warnings for these pages at 80 columns. */
 async function warnings(files: readonly string[]): Promise<string> {
   const env = { PATH: process.env["PATH"], LC_ALL: "C.UTF-8", MANWIDTH: "80", MANPAGER: "cat" };
   return (await run("man", ["--warnings", "-l", ...files], { env, maxBuffer: 2 ** 26 })).stderr;
 }
 
 describe.skipIf(!isInstalled("man"))("man --warnings", () => {
-  it("finds nothing wrong with any page", async () => {
+  it("reports no warnings for any page", async () => {
     expect(await warnings([...pages.keys()].map((file) => join(root, "man", file)))).toBe("");
   });
 
-  it("would find something", async () => {
+  it("reports a warning for an invalid page", async () => {
     const directory = await mkdtemp(join(tmpdir(), "litectl-man-"));
     try {
       const file = join(directory, "wrong.1");
@@ -92,18 +92,18 @@ describe("litectl man", () => {
     expect((await shown(["litecd"])).stdout).toMatch(/^LITECD\(8\)/m);
   });
 
-  it("says what to do where there is no page, or no man", async () => {
-    const unknown = "Error: there is no manual page for 'gett': 'litectl help' lists the commands";
+  it("suggests an alternative if the page or the man program is missing", async () => {
+    const unknown = "Error: no manual page for 'gett': list the commands with 'litectl help'";
     await expect(shown(["gett"])).rejects.toMatchObject({ code: 128, stderr: expect.stringContaining(unknown) });
-    const advice = `exec: "man": executable file not found in $PATH: 'litectl get --help' says the same`;
+    const advice = `exec: "man": executable file not found in $PATH: use 'litectl get --help' instead`;
     const failure = { code: 1, stderr: expect.stringContaining(advice) };
     await expect(shown(["get"], { PATH: "/nowhere" })).rejects.toMatchObject(failure);
   });
 
-  it("writes all pages where man looks for them, and says why it cannot", async () => {
+  it("installs all pages with --to, and reports an unusable directory", async () => {
     const directory = await mkdtemp(join(tmpdir(), "litectl-man-"));
     try {
-      expect((await shown(["--to", directory])).stdout).toBe(`${pages.size} pages written below ${directory}\n`);
+      expect((await shown(["--to", directory])).stdout).toBe(`${pages.size} pages written to ${directory}\n`);
       expect(await readdir(join(directory, "man8"))).toEqual(["litecd.8"]);
       expect(await readFile(join(directory, "man1/litectl-get.1"), "utf8")).toBe(pages.get("litectl-get.1"));
       const beneath = join(directory, "man8/litecd.8");

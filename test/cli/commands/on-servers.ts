@@ -1,4 +1,4 @@
-/** Runs command lines in this process against litecd and against a real etcd, and looks at the keys that they leave. */
+/** Test harness that runs litectl in-process against litecd and etcd, and inspects the resulting keys. */
 import { afterAll, beforeAll, beforeEach, describe, expect } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { Member } from "../../support/member.js";
@@ -9,15 +9,15 @@ export interface OnServer {
   readonly endpoint: string;
   readonly client: EtcdClient;
   readonly run: (...argv: string[]) => Promise<Captured>;
-  /** What a command prints that has to succeed and to say nothing on stderr. */
+  /** Runs a command, asserts that it succeeds with an empty stderr, and returns its stdout. */
   readonly said: (...argv: string[]) => Promise<string>;
-  /** The same from `-w json`, an object a line. */
+  /** Like `said`, but adds `-w json` and parses each line. */
   readonly data: (...argv: string[]) => Promise<unknown[]>;
   readonly pairs: () => Promise<string[]>;
   readonly revisionOf: (key: string) => Promise<bigint | undefined>;
 }
 
-/** `fill` puts keys that all tests look at. Without it, each begins with an empty store. */
+/** Runs `tests` against each server. `fill` seeds keys for all tests; without it, each test starts with an empty store. */
 export function onServers(tests: (server: OnServer) => void, fill?: (client: EtcdClient) => Promise<void>): void {
   describe.each(serverTargets)("with $name", ({ program }) => {
     let member: Member;
@@ -64,7 +64,7 @@ export function onServers(tests: (server: OnServer) => void, fill?: (client: Etc
   });
 }
 
-/** What a command leaves that has printed this, and nothing else. */
+/** Returns the expected result of a successful command that prints only `stdout`. */
 export function done(stdout: string): Captured {
   return { exitCode: 0, stdout, stderr: "" };
 }

@@ -1,4 +1,4 @@
-/** What was: `--at` and `--rev`, comparing a cluster with its past, and a whole prefix that goes back. */
+/** Tests historical reads and reverts: `--at`, `--rev`, `diff` against an earlier revision, and `revert --prefix`. */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -23,7 +23,7 @@ onServers((server) => {
       () => true,
       () => false,
     );
-  /** Of the store before anything was changed. */
+  /** The store's revision before the changes. */
   let then: string;
   beforeEach(async () => {
     await server.client.put("app/image", "a:1");
@@ -34,24 +34,24 @@ onServers((server) => {
     await server.client.put("app/new", "y");
   });
 
-  it("is compared with the present, key by key", async () => {
+  it("diff --rev compares an earlier revision with the current one, key by key", async () => {
     const told = await run("diff", "--rev", then, "--prefix", "app/");
     expect(told).toEqual({
       exitCode: 1,
-      stdout: "- app/image\n+ app/new\n~ app/replicas\n3 keys compared: 0 the same, 1 missing, 1 surplus, 1 changed\n",
+      stdout: "- app/image\n+ app/new\n~ app/replicas\n3 keys compared: 0 identical, 1 missing, 1 surplus, 1 changed\n",
       stderr: "",
     });
   });
 
-  it("is looked at level by level, and searched", async () => {
+  it("tree and find read at --rev", async () => {
     expect(await said("tree", "app/", "--rev", then)).toBe("1  app/image\n1  app/replicas\n");
     expect(await said("find", "app/*", "--rev", then)).toBe("app/image\napp/replicas\n");
   });
 
-  it("comes back for a prefix, in a rehearsal first, and what is new goes only if that is wanted", async () => {
+  it("revert --prefix supports --dry-run, restores the keys, and deletes newer keys only with --delete-new", async () => {
     expect(await said("revert", "--prefix", "app/", "--to", then, "--dry-run")).toBe(
-      "app/image\n+a:1\napp/new: created since, and left alone (--delete-new deletes it)\napp/replicas\n-99\n+7\n" +
-        `Would leave 2 keys as at revision ${then}, and 0 keys deleted\n`,
+      "app/image\n+a:1\napp/new: kept, because it was created later (--delete-new deletes it)\n" +
+        `app/replicas\n-99\n+7\nDry run: 2 keys restored to revision ${then}, and 0 keys deleted\n`,
     );
     expect(await pairs()).toEqual(["app/new=y", "app/replicas=99", "other=x"]);
     expect(await data("revert", "--prefix", "app/", "--to", then)).toMatchObject([
@@ -63,23 +63,23 @@ onServers((server) => {
     const [image, replicas] = await Promise.all([server.revisionOf("app/image"), server.revisionOf("app/replicas")]);
     expect(image).toBe(replicas);
     expect(await said("revert", "--prefix", "app/", "--to", then, "--delete-new")).toBe(
-      `app/new\n-y\nOK, 0 keys as at revision ${then}, and 1 key deleted\n`,
+      `app/new\n-y\nOK, 0 keys restored to revision ${then}, and 1 key deleted\n`,
     );
     expect(await said("revert", "--prefix", "app/", "--to", then)).toBe("No change\n");
   });
 
-  it("comes back in batches where there are more keys than a transaction takes", async () => {
+  it("revert --prefix uses batches if the keys do not fit in one transaction", async () => {
     const names = Array.from({ length: 150 }, (_, at) => `many/${String(at).padStart(3, "0")}`);
     for (const name of names) await server.client.put(name, "old");
     const full = (await server.client.get("many/149"))?.modRevision ?? 0n;
     await server.client.delete({ prefix: "many/" });
     const told = await said("revert", "--prefix", "many/", "--to", `${full}`);
-    expect(told).toMatch(/\nOK, 150 keys as at revision \d+, and 0 keys deleted\n$/);
+    expect(told).toMatch(/\nOK, 150 keys restored to revision \d+, and 0 keys deleted\n$/);
     const { kvs } = await server.client.list({ prefix: "many/" });
     expect([kvs.length, new Set(kvs.map(({ modRevision }) => modRevision)).size]).toEqual([150, 2]);
   });
 
-  it("is found by a time, or it is said why not", async () => {
+  it("--at finds the revision for a time, or explains why it cannot", async () => {
     const at = (await timeBetweenWrites()).toISOString();
     await server.client.put("app/replicas", "100");
     const get = await run("get", "app/replicas", "--at", at);
@@ -89,14 +89,16 @@ onServers((server) => {
       expect((await server.client.get("app/replicas"))?.value).toBe("99");
       const early = await run("get", "app/replicas", "--at", "2020-01-01");
       expect(early).toMatchObject({ exitCode: 1, stdout: "" });
-      expect(early.stderr).toMatch(/^Error: the keys as of 1 January 2020 00:00:00 are not known: the earliest is /);
+      expect(early.stderr).toMatch(
+        /^Error: no revision found for 1 January 2020 00:00:00: the earliest available time is /,
+      );
     } else {
-      const why = "this server does not keep the times of its revisions, as litecd does: give the revision with --rev";
+      const why = "this server does not record revision timestamps (litecd does): give a revision with --rev";
       expect(get).toEqual({ exitCode: 1, stdout: "", stderr: `Error: ${why}\n` });
     }
   });
 
-  it("is told of events: by the server, or else as what was seen, and of older ones not at all", async () => {
+  it("watch events get the server's timestamp, or else the arrival time if they are newer than the watch", async () => {
     const made = async (key: string) => {
       const { revision } = (await server.client.put(key, "z")).header;
       return {
@@ -113,7 +115,7 @@ onServers((server) => {
     expect(moments).toEqual((await keepsTimes()) ? [{ time }, { time }] : [{}, { time, seen: true }]);
   });
 
-  it("goes into an export if that is wanted, which can be imported again", async () => {
+  it("export --times includes timestamps, and the file can be imported", async () => {
     const plain = await said("export", "--prefix", "app/");
     expect(plain).toMatch(/^\{"format":"litectl-export","format_version":1,/);
     expect(plain).not.toContain("mod_time");
@@ -121,7 +123,7 @@ onServers((server) => {
     if (!(await keepsTimes())) {
       expect(dated).toMatchObject({
         exitCode: 1,
-        stderr: expect.stringContaining("does not keep the times") as string,
+        stderr: expect.stringContaining("does not record revision timestamps") as string,
       });
       return;
     }
@@ -132,7 +134,7 @@ onServers((server) => {
     expect(await said("import", path)).toContain("2 keys");
   });
 
-  it("needs one time or one revision, and a time that was", async () => {
+  it("rejects conflicting, invalid or missing --at, --rev and --to values", async () => {
     const both = "`--at` and `--rev` cannot be set at the same time, choose one";
     expect(await run("get", "k", "--at", "10m", "--rev", "3")).toMatchObject({
       exitCode: 128,
@@ -145,7 +147,7 @@ onServers((server) => {
     expect((await run("get", "k", "--at", "")).stderr).toBe("Warning: --at is empty and is ignored\n");
     expect(await run("revert", "k")).toMatchObject({
       exitCode: 128,
-      stderr: expect.stringMatching(/--to says which revision .* --at which time/) as string,
+      stderr: expect.stringMatching(/revert needs a revision of 1 or more in --to, or a time in --at/) as string,
     });
     expect(await run("revert", "k", "--to", "2", "--delete-new")).toMatchObject({ exitCode: 128 });
   });

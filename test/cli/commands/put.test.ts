@@ -1,10 +1,10 @@
-/** `put --ttl`: a key with a lease of its own. */
+/** Tests `put --ttl`, which creates a lease for the key. */
 import { expect, it } from "vitest";
 import { done, onServers } from "./on-servers.js";
 
 onServers((server) => {
   const { run, pairs } = server;
-  it("gives the key a lease of its own, and leaves none if the put fails", async () => {
+  it("creates a lease for the key, and leaves no lease if the put fails", async () => {
     await expect(run("put", "k", "v", "--ttl", "90s")).resolves.toEqual(done("OK\n"));
     const { lease = 0n } = (await server.client.get("k")) ?? {};
     expect(await server.client.leases.timeToLive(lease)).toMatchObject({ grantedTtl: 90 });

@@ -1,4 +1,4 @@
-/** `revert --prefix` against servers with other limits than the default ones, and its failures halfway. */
+/** Tests `revert --prefix` against servers with non-default limits, and its partial failures. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
@@ -11,7 +11,7 @@ import { serverTargets } from "../servers.js";
 
 const keyName = (at: number): string => `k/${String(at).padStart(3, "0")}`;
 
-/** Puts keys and deletes them; resolves with the revision at which they existed. */
+/** Puts keys and deletes them. Resolves to the last revision at which they existed. */
 async function deletedKeys(client: EtcdClient, count: number, value = "old"): Promise<bigint> {
   await Promise.all(Array.from({ length: count }, (_, at) => client.put(keyName(at), value)));
   return (await client.delete({ prefix: "k/" })).header.revision - 1n;
@@ -32,7 +32,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     expect([await client.count({ prefix: "k/" }), await transactions(client)]).toEqual([300, 1]);
   });
 
-  it("fits its batches to the server, skips conflicts, and reports how far it got", async () => {
+  it("fits its batches to the server's limits, skips conflicts, and reports its progress on failure", async () => {
     await using member = await Member.create(program);
     await member.start(["--max-txn-ops=40"]);
     await using client = createClient({ endpoints: member.endpoint });
@@ -64,11 +64,11 @@ describe.each(serverTargets)("with $name", ({ program }) => {
   });
 });
 
-it.each(["SIGINT", "a closed stdout"])("says how to finish after %s", async (cause) => {
+it.each(["SIGINT", "a closed stdout"])("explains how to finish after %s", async (cause) => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   await using client = createClient({ endpoints: member.endpoint });
-  // The listing exceeds a pipe's buffer, so the command cannot finish while nobody reads.
+  // The output exceeds the pipe buffer, so the command cannot finish until the test reads it.
   const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
   const child = spawn(built.command, [
     ...built.args,

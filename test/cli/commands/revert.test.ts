@@ -1,4 +1,4 @@
-/** `revert`: a key goes back to what it was at a revision. */
+/** Tests `revert`, which restores keys to their values at an earlier revision. */
 import { expect, it } from "vitest";
 import { lock } from "../../../src/client/concurrency/index.js";
 import { revertKeys } from "../../../src/explore/keys/revert.js";
@@ -6,7 +6,7 @@ import { done, onServers } from "./on-servers.js";
 
 onServers((server) => {
   const { run, pairs, revisionOf } = server;
-  it("puts the value of an earlier revision, and deletes a key that was not there", async () => {
+  it("restores the value of an earlier revision, and deletes a key that did not exist then", async () => {
     const { header } = await server.client.put("other", "x");
     await server.client.put("k", "one");
     const first = await revisionOf("k");
@@ -23,7 +23,7 @@ onServers((server) => {
     expect(await pairs()).toEqual(["other=x"]);
   });
 
-  /** Deletes or changes keys with every kind of lease. Returns the revision before that, and the lease that is still alive. */
+  /** Deletes or changes keys with every kind of lease. Returns the revision before the changes, and the lease that is still active. */
   async function leasedKeys() {
     const { client } = server;
     const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
@@ -56,11 +56,11 @@ onServers((server) => {
     expect(await pairs()).toEqual(["app/plain=p"]);
   });
 
-  it("refuses a single key whose lease has ended, unless --no-leases is given", async () => {
+  it("rejects a single key whose lease has ended, unless --no-leases is given", async () => {
     const { then, alive } = await leasedKeys();
     expect(await run("revert", "app/ended", "--to", then)).toMatchObject({
       exitCode: 1,
-      stderr: expect.stringMatching(/its lease has ended: --no-leases/) as string,
+      stderr: expect.stringMatching(/its lease has ended: use --no-leases/) as string,
     });
     await server.said("revert", "app/alive", "--to", then);
     await server.said("revert", "app/ended", "--to", then, "--no-leases");
@@ -98,12 +98,12 @@ onServers((server) => {
     ]);
     expect(await run("revert", held.key, "--to", then, ...more)).toMatchObject({
       exitCode: 1,
-      stderr: expect.stringMatching(/is using it: del deletes it anyway/) as string,
+      stderr: expect.stringMatching(/is using it: use del to delete it anyway/) as string,
     });
     expect(await client.get(held.key)).toBeDefined();
   });
 
-  it.each([1, 130])("skips a key whose lease ends after it was checked, beside %i other keys", async (others) => {
+  it.each([1, 130])("skips a key whose lease ends after it was checked, with %i other keys", async (others) => {
     const { client } = server;
     const lease = await client.leases.grant(600);
     await client.put("b/leased", "x", { lease });
@@ -122,7 +122,7 @@ onServers((server) => {
     expect(await client.count({ prefix: "c/" })).toBe(others);
   });
 
-  it("says that a revision is gone, or yet to come", async () => {
+  it("reports a future or compacted revision", async () => {
     const { header } = await server.client.put("k", "one");
     const future = await run("revert", "k", "--to", `${header.revision + 9n}`);
     expect(future).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("future revision") as string });

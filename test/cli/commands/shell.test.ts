@@ -1,4 +1,4 @@
-/** `litectl shell`: how it splits lines, what it remembers, and how it gets on with people and pipes. */
+/** Tests `litectl shell`: line splitting, history, and input from a terminal or a pipe. */
 import { execFile } from "node:child_process";
 import { mkdtemp, readFile, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -27,7 +27,7 @@ describe("a line", () => {
     ["put price 5$", ["put", "price", "5$"]],
     ["put ü '$HOME | `x`'", ["put", "ü", "$HOME | `x`"]],
     ["# nothing", []],
-  ])("%j has the words that a shell makes of it", (line, words) => {
+  ])("%j is split as in a POSIX shell", (line, words) => {
     expect(wordsOf(line, "/users/ada")).toEqual(words);
   });
 
@@ -42,11 +42,11 @@ describe("a line", () => {
     "get 'a",
     'get "a',
     "get a\\",
-  ])("%j, which would mean something else in a shell, is refused", (line) =>
-    expect(() => wordsOf(line)).toThrow(/real shell|not closed|backslash/),
+  ])("%j is rejected as unsupported or incomplete shell syntax", (line) =>
+    expect(() => wordsOf(line)).toThrow(/shell syntax . is not supported|unclosed quote|backslash/),
   );
 
-  it("can be completed at its last word, which is typed as a shell wants it", () => {
+  it("exposes its last word for completion, and completed words are quoted correctly", () => {
     expect(splitLine("get it\\'s 'a b")).toMatchObject({ words: ["get", "it's", "a b"], lastStart: 10, open: "'" });
     expect(splitLine("get a ")).toMatchObject({ words: ["get", "a"], lastStart: 6 });
     for (const word of ["it's $HOME", "a|b;c", "#x", "~", "/app/db", "", "ü", 'say "hi"']) {
@@ -57,7 +57,7 @@ describe("a line", () => {
 
 describe("the history", () => {
   it.each(["get a", "put k v", "user add bob", "lease grant 60", "put a:b c", "get a --endpoints http://a:1"])(
-    "keeps %j",
+    "saves %j",
     (line) => {
       expect(mayBeKept(commandTree, line)).toBe(true);
     },
@@ -69,13 +69,13 @@ describe("the history", () => {
       ["get a --password hunter2", "put db/password hunter2", "get a --auth-jwt-token x", "put API_SECRET x"],
       ["hunter2", " get a", "put 'a", "usr add bob:hunter2", "make-mirror x --dest-user a:hunter2", ""],
     ].flat(),
-  )("does not keep %j, which may hold a password", (line) => {
+  )("does not save %j, which may contain a password", (line) => {
     expect(mayBeKept(commandTree, line)).toBe(false);
   });
 });
 
-describe("a command that was ended", () => {
-  it("asks nothing any more, although its code may run on for a while", async () => {
+describe("an interrupted command", () => {
+  it("cannot prompt, even if its code is still running", async () => {
     const running = new RunningCommand({ flags: new Map(), ask: undefined, input: undefined }, new Connections());
     running.end("SIGINT");
     for (const ask of [() => confirm("Delete it?", { patienceMs: 1 }), () => askPassword("Password: ")]) {
@@ -114,7 +114,7 @@ describe.each(serverTargets)("a shell on $name", ({ program }) => {
       );
     }
 
-    it("runs the lines of a pipe without a word of its own, up to the first that fails", async () => {
+    it("runs piped lines without prompts, and stops at the first failure", async () => {
       const good =
         'put a "x y"\n\n# remark\nlitectl get a\ntxn\nmod("a") > "0"\n\nget a --keys-only\n\n\ndel a\nput b\nall\nthe rest\n';
       expect(await fed(good)).toEqual({ code: 0, stdout: "OK\na\nx y\nSUCCESS\n\na\n\n1\nOK\n", stderr: "" });
@@ -128,21 +128,21 @@ describe.each(serverTargets)("a shell on $name", ({ program }) => {
       expect(await fed("get c")).toEqual({ code: 0, stdout: "", stderr: "" });
     });
 
-    it("leaves the terminal as it was when a signal ends it", async () => {
+    it("restores the terminal when it is killed by a signal", async () => {
       const env = { HOME: home, ETCDCTL_ENDPOINTS: server.endpoint };
       const typings: Typing[] = [[`${server.endpoint}> `, "SIGTERM"]];
       const ended = await onTerminal([bundled.litectl, "shell"], { env, typings });
       expect(ended).toMatchObject({ exitCode: 143, isSane: true });
     });
 
-    it("talks with a person: Ctrl-C ends commands, del asks, and Ctrl-D ends it", async () => {
+    it("works on a terminal: Ctrl-C stops a command, del asks for confirmation, and Ctrl-D exits", async () => {
       const ready = `${server.endpoint}> `;
       const beginsToRead = "\u001b[0J \u001b[1G"; // a line without a prompt
       const typings: Typing[] = [
         [ready, "put dir/sub/key 1\r"],
         [ready, "watch dir/ --prefix --rev 1\r"],
         ["revision", "\u0003"],
-        [ready, "watch nosuch\r\u0003"], // at once
+        [ready, "watch nosuch\r\u0003"], // Ctrl-C immediately after Enter
         [ready, "top --interval 100ms\r"],
         ["MEMBER", "q"],
         [ready, "get\r"],

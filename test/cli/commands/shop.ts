@@ -1,4 +1,4 @@
-/** Keys for commands that look around: some of a shop, many pods, and one that is no text. */
+/** Sample keys for the commands that browse the keyspace: application settings, many pods, and one binary key. */
 import { type EtcdClient, op } from "../../../src/client/index.js";
 
 export const pods = Array.from({ length: 1_500 }, (_, at) => `registry/pods/${at}`);

@@ -1,4 +1,4 @@
-/** `snapshot agent` and `snapshot verify` as an operator runs them. Needs `dist`. */
+/** Tests `snapshot agent` and `snapshot verify` end to end. Needs `dist`. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -34,7 +34,7 @@ const once = (directory: string, ...flags: string[]) =>
 const at = (...endpoints: string[]) => ["--endpoints", endpoints.join(",")];
 const nobody = "127.0.0.1:1";
 
-/** Files that look like snapshots of these hours of an old day. */
+/** Creates a directory with empty snapshot files named for these hours of 1 January 2020. */
 async function shelfWith(name: string, hours: readonly string[]): Promise<string> {
   const directory = source.path(name);
   await mkdir(directory);
@@ -43,7 +43,7 @@ async function shelfWith(name: string, hours: readonly string[]): Promise<string
 }
 
 describe("snapshot agent --once", () => {
-  it("saves a snapshot that can be restored, then removes what is too many, and says so", async () => {
+  it("saves a restorable snapshot, removes those beyond --keep, and logs both", async () => {
     const directory = await shelfWith("count", ["01", "02", "03"]);
     const { exitCode, stdout, stderr } = await once(directory, "--keep=2", ...at(nobody, source.member.endpoint));
     expect([exitCode, stderr]).toEqual([0, ""]);
@@ -60,7 +60,7 @@ describe("snapshot agent --once", () => {
     await run("snapshot", "restore", path, "--data-dir", source.path("from-agent"));
   });
 
-  it("removes what is older than --keep-for, however few there are", async () => {
+  it("removes snapshots older than --keep-for, regardless of their number", async () => {
     const directory = await shelfWith("age", ["01", "02"]);
     const { stdout } = await once(directory, "--keep=0", "--keep-for=24h", ...at(source.member.endpoint));
     expect(eventsIn(stdout).map(({ msg, reason }) => [msg, reason])).toEqual([
@@ -70,7 +70,7 @@ describe("snapshot agent --once", () => {
     ]);
   });
 
-  it("removes nothing when it has got nothing, and ends with 5", async () => {
+  it("removes nothing and exits with 5 if the snapshot fails", async () => {
     const directory = await shelfWith("nothing", ["01", "02"]);
     const { exitCode, stdout } = await once(directory, "--keep=1", `--command-timeout=${waitedOutMs}ms`, ...at(nobody));
     expect(exitCode).toBe(5);
@@ -80,7 +80,7 @@ describe("snapshot agent --once", () => {
     expect(await readdir(directory)).toHaveLength(2);
   });
 
-  it("gives the file to a command, and fails if that fails or does not end, but keeps the snapshot", async () => {
+  it("passes the file to --after-save, and fails but keeps the snapshot if that command fails or times out", async () => {
     const directory = source.path("after");
     const copy = source.path("copied");
     const after = (command: string, ...flags: string[]) =>
@@ -94,18 +94,18 @@ describe("snapshot agent --once", () => {
       5,
       [
         { msg: "snapshot saved" },
-        { level: "warn", msg: "after-save failed", error: "the command has ended with exit code 7" },
+        { level: "warn", msg: "after-save failed", error: "the command failed with exit code 7" },
       ],
     ]);
     const hung = await after("sleep 60 & wait", "--after-save-timeout=200ms");
     expect([hung.exitCode, eventsIn(hung.stdout)[1]]).toMatchObject([
       5,
-      { msg: "after-save failed", error: "the command has not ended within 0.2 s" },
+      { msg: "after-save failed", error: "the command timed out after 0.2 s" },
     ]);
     expect(await readdir(directory)).not.toHaveLength(0);
   });
 
-  it("ends what a command that hangs has started, also if that outlives its shell", async () => {
+  it("kills the children of a hung --after-save command, even if they outlive its shell", async () => {
     const noted = source.path("stubborn.pid");
     const command = `sh -c 'trap "" TERM; echo $$ > ${noted}; exec sleep 60' > /dev/null 2>&1 & wait`;
     await once(
@@ -119,7 +119,7 @@ describe("snapshot agent --once", () => {
     await expect.poll(() => readFile(state, "utf8").catch(() => ") Z")).toContain(") Z");
   });
 
-  it("takes the password from the context's command, and durations in days", async () => {
+  it("gets the password from the context's command, and accepts durations in days", async () => {
     await using server = await startTestServer({ auth: true });
     const env = { XDG_CONFIG_HOME: source.path("config") };
     const login = ["--user=root", "--password-command=echo root"];
@@ -131,7 +131,7 @@ describe("snapshot agent --once", () => {
     expect(await litectl(argv, env)).toMatchObject({ exitCode: 0, stderr: "" });
   });
 
-  it("checks its arguments before anything else", async () => {
+  it("validates its arguments first", async () => {
     const refusals = [
       [[], "snapshot agent expects one argument <directory>"],
       [["d", "--interval=0s"], "--interval must be longer than 0s"],
@@ -143,13 +143,10 @@ describe("snapshot agent --once", () => {
     }
     await writeFile(source.path("file"), "");
     const { exitCode, stderr } = await litectl(["snapshot", "agent", source.path("file")]);
-    expect([exitCode, stderr]).toEqual([
-      1,
-      expect.stringContaining(`Error: cannot write into ${source.path("file")}: `),
-    ]);
+    expect([exitCode, stderr]).toEqual([1, expect.stringContaining(`Error: cannot write to ${source.path("file")}: `)]);
   });
 
-  it("backs up an etcd, too", async () => {
+  it("also backs up etcd", async () => {
     await using etcd = await startRealEtcd();
     await etcd.etcdctl(["put", "k", "v"]);
     const { exitCode, stdout } = await once(source.path("of-etcd"), ...at(etcd.endpoint));
@@ -183,7 +180,7 @@ describe("snapshot agent", () => {
     }
   }
 
-  it("outlives a server that is away, goes on by itself, and ends with 0 when it is told to", async () => {
+  it("survives a server outage, resumes automatically, and exits with 0 on SIGTERM", async () => {
     const { member } = source;
     await member.end("SIGTERM");
     const directory = source.path("schedule");
@@ -203,7 +200,7 @@ describe("snapshot agent", () => {
     expect(await readdir(directory)).not.toHaveLength(0);
   });
 
-  it("tries a command again that has failed, for each snapshot", async () => {
+  it("retries a failed --after-save command for every snapshot", async () => {
     const [directory, sent, open] = [source.path("sending"), source.path("sent"), source.path("open")];
     const command = `[ -e '${open}' ] && basename "$1" >> '${sent}'`;
     const flags = ["--interval=1s", "--after-save", command, ...at(source.member.endpoint)];
@@ -218,7 +215,7 @@ describe("snapshot agent", () => {
     expect(names).toEqual((await readdir(directory)).toSorted().slice(0, names.length));
   });
 
-  it("waits for its turn if there is a snapshot already, however often it is started", async () => {
+  it("waits for the next interval on startup if a recent snapshot exists", async () => {
     const directory = source.path("restarted");
     await once(directory, ...at(source.member.endpoint));
     await using agent = new Agent(...at(source.member.endpoint), directory);
@@ -230,11 +227,11 @@ describe("snapshot agent", () => {
 });
 
 describe("snapshot verify", () => {
-  it("of a directory looks at the newest snapshot, and at its age", async () => {
+  it("checks the newest snapshot of a directory, and its age", async () => {
     const directory = source.path("watched");
     await mkdir(directory);
     const verify = (...flags: string[]) => litectl(["snapshot", "verify", directory, ...flags]);
-    expect(await verify()).toMatchObject({ exitCode: 1, stderr: `Error: there is no snapshot in ${directory}\n` });
+    expect(await verify()).toMatchObject({ exitCode: 1, stderr: `Error: no snapshot found in ${directory}\n` });
     await copyFile(source.snapshot, join(directory, "by-hand.db"));
     await writeFile(join(directory, "snapshot-2020-01-01T01-00-00Z.db"), "spoilt");
     expect(await verify("--max-age", "2h")).toMatchObject({ exitCode: 0, stderr: "" });
@@ -242,12 +239,12 @@ describe("snapshot verify", () => {
     const old = await verify("--max-age", "2h");
     expect(old).toMatchObject({
       exitCode: 1,
-      stderr: expect.stringMatching(/by-hand\.db is 2h5m\ds old, and may be 2h0m0s\n$/),
+      stderr: expect.stringMatching(/by-hand\.db is 2h5m\ds old, which exceeds --max-age 2h0m0s\n$/),
     });
     expect(await verify()).toMatchObject({ exitCode: 0 });
   });
 
-  it("finds a bit that has changed where status sees none", async () => {
+  it("detects a flipped bit that snapshot status misses", async () => {
     expect(await run("snapshot", "verify", source.snapshot)).toBe(
       await run("utl", "snapshot", "status", source.snapshot),
     );

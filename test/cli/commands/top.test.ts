@@ -1,4 +1,4 @@
-/** `top` on servers: what it measures, and how it leaves a terminal. And the table of endpoints that a person gets there. */
+/** Tests `top` against servers: its measurements and terminal cleanup. Also tests the endpoint status table on a terminal. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { Member, residentLitecd } from "../../support/member.js";
@@ -23,7 +23,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
   });
   afterAll(() => member.dispose());
 
-  it("counts calls, revisions and the keys that are written", async () => {
+  it("counts calls, revisions and written keys", async () => {
     await using client = createClient({ endpoints: member.endpoint });
     const measured = new AbortController();
     const writes = (async () => {
@@ -42,7 +42,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
   });
 });
 
-describe("a terminal", () => {
+describe("on a terminal", () => {
   let member: Member;
 
   beforeAll(async () => {
@@ -55,16 +55,16 @@ describe("a terminal", () => {
     ["q", "q", 0],
     ["Ctrl-C", "\u0003", 0],
     ["a signal", "SIGTERM", 143],
-  ])("shows a screen of its own, and is as it was after %s", async (_, typed, exitCode) => {
+  ])("uses the alternate screen, and restores the terminal after %s", async (_, typed, exitCode) => {
     const argv = [bundled.litectl, "top", "--interval=100ms", "--endpoints", member.endpoint];
-    const { output, ...rest } = await onTerminal(argv, { typings: [["m1 leads", typed]] });
+    const { output, ...rest } = await onTerminal(argv, { typings: [["leader m1", typed]] });
     expect(rest).toEqual({ exitCode, isSane: true });
     expect(output.startsWith("\u001b[?1049h\u001b[?25l")).toBe(true);
     expect(output.endsWith("\u001b[?25h\u001b[?1049l")).toBe(true);
     expect(output).toMatch(/MEMBER {2}ROLE/);
   });
 
-  it("has the names of members in the table of endpoint status", async () => {
+  it("shows member names in the endpoint status table", async () => {
     const argv = [bundled.litectl, "endpoint", "status", "-w", "table", "--endpoints", member.endpoint];
     const { output } = await onTerminal(argv);
     const [, , , row] = Buffer.from(output, "latin1").toString().split("\n");
@@ -75,9 +75,9 @@ describe("a terminal", () => {
 describe("without a server", () => {
   it.each([
     [["top", "now"], "top takes no arguments"],
-    [["top", "--interval", "10ms"], "--interval is at least 100ms"],
+    [["top", "--interval", "10ms"], "--interval must be at least 100ms"],
     [["doctor", "now"], "doctor takes no arguments"],
-  ])("%j is refused", async (line, message) => {
+  ])("%j is rejected", async (line, message) => {
     const { exitCode, stderr } = await litectl(line);
     expect([exitCode, stderr]).toEqual([128, expect.stringContaining(`Error: ${message}`)]);
   });

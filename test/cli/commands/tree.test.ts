@@ -1,11 +1,11 @@
-/** `tree` in a pipe: levels, sums, sizes and orders. */
+/** Tests `tree` with output to a pipe: levels, counts, sizes and sort orders. */
 import { expect, it } from "vitest";
 import { onServers } from "./on-servers.js";
 import { openShop } from "./shop.js";
 
 onServers((server) => {
   const { run, said, data } = server;
-  it("shows a level with its keys, and more levels and sizes where they are asked for", async () => {
+  it("shows one level with key counts, and more levels or sizes on request", async () => {
     expect((await run("tree", "--depth", "2", "--separator", "/")).stdout.split("\n").slice(0, 6)).toEqual([
       "   3  app/",
       "   1  app/db",
@@ -20,7 +20,7 @@ onServers((server) => {
     expect(await said("tree", "nosuch")).toBe("");
   });
 
-  it("has an object a line as JSON, and keys that are no text in base64", async () => {
+  it("prints one JSON object per line, with binary keys in base64", async () => {
     expect(await data("tree", "--sizes")).toEqual([
       { prefix: "app/", keys: 3, bytes: 1_077, largest_key: "app/old", largest_bytes: 1_007 },
       expect.objectContaining({ prefix: "registry/", keys: 1_500, largest_key: "registry/pods/1000" }),
@@ -29,7 +29,7 @@ onServers((server) => {
     expect(await data("tree", "registry/")).toEqual([{ prefix: "registry/pods/", keys: 1_500 }]);
   });
 
-  it("finds what fills the space by old values, and not by the largest value", async () => {
+  it("ranks keys by the size of their history with --sort history, not by their current size", async () => {
     for (let at = 0; at < 20; at++) await run("put", "history/often", "x".repeat(200));
     await run("put", "history/large", "x".repeat(3_000));
     const args = ["history/", "--sort", "history"];
@@ -42,11 +42,11 @@ onServers((server) => {
   });
 
   it.each([
-    [["--depth", "0"], 128, "Error: --depth is a number of levels, 1 or more"],
-    [["--separator", ""], 128, "Error: --separator is empty: give what separates the levels, such as / or ."],
+    [["--depth", "0"], 128, "Error: --depth must be at least 1"],
+    [["--separator", ""], 128, "Error: --separator must not be empty: use a separator such as / or ."],
     [["--sort", "age"], 4, 'Error: unknown --sort "age": expected name, count, size or history'],
-    [["a", "b"], 128, "Error: tree takes one prefix at most"],
-  ])("refuses %j", async (args, exitCode, error) => {
+    [["a", "b"], 128, "Error: tree takes at most one prefix"],
+  ])("rejects %j", async (args, exitCode, error) => {
     expect(await run("tree", ...args)).toEqual({ exitCode, stdout: "", stderr: `${error}\n` });
   });
 }, openShop);

@@ -1,4 +1,4 @@
-/** The txn language, line by line. */
+/** Tests the parser of `txn` input lines. */
 import { describe, expect, it } from "vitest";
 import { splitWords } from "../../../src/cli/command-line/find-command.js";
 import { parseCompare, parseRequest } from "../../../src/cli/commands/txn.js";
@@ -8,7 +8,7 @@ async function parsed(line: string): Promise<unknown> {
   return readable(await parseRequest(line));
 }
 
-describe("words", () => {
+describe("splitWords", () => {
   it.each([
     ["put key value", ["put", "key", "value"]],
     ["put \"a b\" 'c\\n d'", ["put", "a b", "c\\n d"]],
@@ -17,11 +17,11 @@ describe("words", () => {
     ['put a "bc', ["put", "a", "bc"]],
     ["put a 'bc", ["put", "a", "bc"]],
     ["   ", []],
-  ])("of %s are split as etcdctl splits them", (line, words) => {
+  ])("splits %s as etcdctl does", (line, words) => {
     expect(splitWords(line)).toEqual(words);
   });
 
-  it("with a bad escape are refused", () => {
+  it("rejects an invalid escape", () => {
     expect(() => splitWords('put a "\\q"')).toThrow(
       expect.objectContaining({ message: "invalid syntax", exitCode: 3 }),
     );
@@ -39,11 +39,11 @@ describe("a compare", () => {
     ['val("k") = "v" and more', { target: 3, result: 0, targetUnion: { $case: "value", value: "v" } }],
     ["value(`k`) = `v`", { target: 3, result: 0, targetUnion: { $case: "value", value: "v" } }],
     ['lease("k") = "1f"', { target: 4, result: 0, targetUnion: { $case: "lease", value: 0x1fn } }],
-  ])("%s is understood", (line, compare) => {
+  ])("%s is parsed", (line, compare) => {
     expect(readable(parseCompare(line))).toEqual({ ...compare, key: "k", rangeEnd: "" });
   });
 
-  it("keeps keys and values that are no UTF-8", () => {
+  it("preserves non-UTF-8 keys and values", () => {
     const { key, targetUnion } = parseCompare('val("a\\xff") = "\\x00\\377"');
     expect(Buffer.from(key).toString("hex")).toBe("61ff");
     expect(targetUnion).toEqual({ $case: "value", value: Buffer.of(0, 0xff) });
@@ -61,13 +61,13 @@ describe("a compare", () => {
     ['ver("k") = "x"', 'invalid txn compare request: ver("k") = "x"'],
     ['lease("k") = "0x1"', 'invalid txn compare request: lease("k") = "0x1"'],
     ['ver("k") ~ "1"', 'malformed comparison: ver("k") ~ "1" (unknown operator ~)'],
-  ])("%s is told why it is none", (line, message) => {
+  ])("%s is rejected with a reason", (line, message) => {
     expect(() => parseCompare(line)).toThrow(expect.objectContaining({ message, exitCode: 3 }));
   });
 });
 
 describe("a request", () => {
-  it("is a put, a get or a del with their own flags, and their names may be shortened", async () => {
+  it("is a put, get or del with its flags, and the command name may be abbreviated", async () => {
     await expect(parsed('pu "a b" c --prev-kv')).resolves.toMatchObject({
       op: { request: { $case: "requestPut", value: { key: "a b", value: "c", prevKv: true } } },
     });
@@ -80,7 +80,7 @@ describe("a request", () => {
     });
   });
 
-  it("that deletes a range without --range comes with the warning", async () => {
+  it("has a warning if it deletes a range without --range", async () => {
     const { warning } = await parseRequest("del a b");
     expect(warning).toMatch(/^Warning: Keys between "a" and "b" will be deleted\./);
   });
@@ -93,7 +93,7 @@ describe("a request", () => {
     ["get --help k", "invalid txn request: get --help k", 3],
     ["put k", "put command needs 1 argument and input from stdin or 2 arguments", 128],
     ["get k --order=UP", "bad sort order UP", 4],
-  ])("%s is refused", async (line, message, exitCode) => {
+  ])("%s is rejected", async (line, message, exitCode) => {
     await expect(parseRequest(line)).rejects.toMatchObject({ message, exitCode });
   });
 });

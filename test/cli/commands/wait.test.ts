@@ -1,4 +1,4 @@
-/** `wait`: the condition that holds for a moment is not missed, and none is waited for longer than allowed. */
+/** Tests that `wait` does not miss a condition that holds only briefly, and respects its timeout. */
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { expect, it } from "vitest";
@@ -10,7 +10,7 @@ import { done, onServers } from "./on-servers.js";
 
 onServers((server) => {
   const { run } = server;
-  it("ends at once if the condition holds, and with 124 if it does not in time", async () => {
+  it("exits immediately if the condition holds, and with 124 on timeout", async () => {
     await server.client.put("k", "v");
     await expect(run("wait", "k", "--for", "exists")).resolves.toEqual(done("k\nv\n"));
     await expect(run("wait", "k", "--for", "value=v")).resolves.toEqual(done("k\nv\n"));
@@ -22,17 +22,17 @@ onServers((server) => {
     });
   });
 
-  it("says so if the time was over before any server answered", async () => {
+  it("reports that no server responded before the timeout", async () => {
     const silent = createServer().listen(0, "127.0.0.1");
     await once(silent, "listening");
     const { port } = silent.address() as AddressInfo;
     const waited = await litectl(["wait", "k", "--for=exists", "--timeout=50ms", `--endpoints=127.0.0.1:${port}`]);
     silent.close();
-    expect(waited).toMatchObject({ exitCode: 124, stderr: "Error: no server has answered within 50ms\n" });
+    expect(waited).toMatchObject({ exitCode: 124, stderr: "Error: no server responded within 50ms\n" });
   });
 
   it.each<Condition>([{ kind: "exists" }, { kind: "value", value: Buffer.from("passing") }, { kind: "changed" }])(
-    "for $kind misses nothing that happens between its look and its watch",
+    "for $kind, sees a change between the initial read and the watch",
     async (wanted) => {
       const change = async (): Promise<void> => {
         await server.client.put("k", "passing");
@@ -49,7 +49,7 @@ async function print({ text }: { readonly text: Uint8Array }): Promise<void> {
   process.stdout.write(text);
 }
 
-/** A session whose first look at a key is followed by a change before anybody hears of it. */
+/** Returns a fake session that runs `change` after the initial read, before the caller receives the result. */
 function lookingBefore(change: () => Promise<void>, client: EtcdClient): Session {
   const store = client.as(bytes);
   const follow: typeof store.follow = async function* (range, options) {

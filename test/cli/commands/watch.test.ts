@@ -1,4 +1,4 @@
-/** What to watch: arguments, environment, interactive lines. */
+/** Tests how `watch` parses arguments, environment variables and interactive lines. */
 import { describe, expect, it } from "vitest";
 import { parseCommandLine, valuesOf } from "../../../src/cli/command-line/parse.js";
 import { parseWatchLine, watchEnvironment, watchFlags, watchOrder } from "../../../src/cli/commands/watch.js";
@@ -29,11 +29,11 @@ describe("a watch", () => {
     [["k", "--progress-notify"], { prevKv: false, progressNotify: true }],
     [["k", "--", "sh", "-c", "echo"], { key: "k", command: ["sh", "-c", "echo"] }],
     [["a", "b", "--", "env"], { key: "a", end: "b", command: ["env"] }],
-  ])("of %j is understood", (words, expected) => {
+  ])("is parsed from %j", (words, expected) => {
     expect(order(words)).toMatchObject(expected);
   });
 
-  it("of three keys watches the first alone, as the real tool does", () => {
+  it("uses only the first of three keys, as etcdctl does", () => {
     expect(order(["a", "b", "c"])).toMatchObject({ key: "a", end: "" });
   });
 
@@ -48,11 +48,11 @@ describe("a watch", () => {
     [["k", "--"], noEnvironment, "bad number of arguments (found separator --, but no commands)"],
     [["k"], { key: "e", rangeEnd: "" }, "bad number of arguments (found conflicting environment key)"],
     [["a", "b", "--prefix"], noEnvironment, "`range_end` and `--prefix` are mutually exclusive"],
-  ])("of %j in %j is refused", (words, env, message) => {
+  ])("is rejected for %j with the environment %j", (words, env, message) => {
     expect(() => order(words, env)).toThrow(expect.objectContaining({ message, exitCode: 128 }));
   });
 
-  it("needs the key variable for the end variable", () => {
+  it("requires ETCDCTL_WATCH_KEY if ETCDCTL_WATCH_RANGE_END is set", () => {
     expect(watchEnvironment({ ETCDCTL_WATCH_KEY: "k", ETCDCTL_WATCH_RANGE_END: "m" })).toEqual({
       key: "k",
       rangeEnd: "m",
@@ -71,7 +71,7 @@ describe("an interactive line", () => {
     });
   });
 
-  it("may ask for progress", () => {
+  it("may request progress", () => {
     expect(parseWatchLine(" progress ", noEnvironment)).toEqual({ kind: "progress" });
   });
 
@@ -81,7 +81,7 @@ describe("an interactive line", () => {
     ["watch -- echo", "Invalid command watch -- echo (bad number of arguments)"],
     ["watch", "Invalid command watch (command type or key is not provided)"],
     ["watch a b --prefix", "Invalid command watch a b --prefix (`range_end` and `--prefix` are mutually exclusive)"],
-  ])("%j is wrong but harmless", (line, message) => {
+  ])("%j is invalid but not fatal", (line, message) => {
     expect(parseWatchLine(line, noEnvironment)).toEqual({ kind: "wrong", message });
   });
 
@@ -90,7 +90,7 @@ describe("an interactive line", () => {
     ["watch --rev=2", noEnvironment, "bad number of arguments"],
     ["watch k --nosuch", noEnvironment, "unknown flag: --nosuch"],
     ["watch k", { key: "e", rangeEnd: "" }, "bad number of arguments (found conflicting environment key)"],
-  ])("%j ends the command", (line, env, message) => {
+  ])("%j is fatal", (line, env, message) => {
     expect(() => parseWatchLine(line, env)).toThrow(expect.objectContaining({ message, exitCode: 128 }));
   });
 

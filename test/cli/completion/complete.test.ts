@@ -1,4 +1,4 @@
-/** What `__complete` offers at the cursor, and what `completion SHELL` prints. */
+/** Tests the completion candidates that `__complete` prints. */
 import { createServer, type Server } from "node:net";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import type { CommandClass, Group, HelpNode, Leaf, Root } from "../../../src/cli/command-line/command-nodes.js";
@@ -8,7 +8,7 @@ import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { litectl } from "../captured.js";
 
-/** What is offered without asking a cluster. */
+/** Returns the candidates, with cluster lookups disabled. */
 async function offered(...words: readonly string[]): Promise<string[]> {
   const { stdout, stderr, exitCode } = await litectl(["__complete", ...words], { LITECTL_COMPLETION_TIMEOUT: "0" });
   expect([exitCode, stderr]).toEqual([0, ""]);
@@ -17,7 +17,7 @@ async function offered(...words: readonly string[]): Promise<string[]> {
 const wordsOf = (lines: readonly string[]): string[] => lines.map((line) => line.split("\t")[0] ?? "");
 
 describe("a command line", () => {
-  it("begins with a command, which is offered with what it does", async () => {
+  it("starts with a command, which is offered with its summary", async () => {
     const lines = await offered("");
     expect(wordsOf(lines)).toEqual([...Object.keys(commandTree.children), ":4"]);
     expect(lines).toContain("get\tGets the key or a range of keys");
@@ -96,17 +96,17 @@ describe("a command line", () => {
     [["--cacert", ""], [":0"]],
     [["watch", "k", "--", ""], [":0"]],
     [["role", "add", ""], [":4"]],
-  ])("%j goes on with %j", async (words, expected) => {
+  ])("%j is completed with %j", async (words, expected) => {
     expect(wordsOf(await offered(...words))).toEqual(expected);
   });
 
-  it("is completed without remarks for shells that show none", async () => {
+  it("is completed without descriptions by __completeNoDesc", async () => {
     const { stdout } = await litectl(["__completeNoDesc", "memb"]);
     expect(stdout).toBe("member\n:4\n");
   });
 });
 
-describe("the cluster", () => {
+describe("completion from the cluster", () => {
   let server: TestServer;
   let client: EtcdClient;
   beforeAll(async () => {
@@ -173,12 +173,12 @@ describe("the cluster", () => {
     expect(wordsOf(await ask(words))).toEqual(expected);
   });
 
-  it("is not told keys that no command line can hold", async () => {
+  it("omits keys that cannot be typed on a command line", async () => {
     expect(wordsOf(await ask(["get", ""]))).toEqual(["/", "with space", ":38"]);
   });
 
-  it("tells the next level of keys, however many there are in the one before it", async () => {
-    // So many that the rest is asked about in parts.
+  it("lists every entry of a level, however many keys each contains", async () => {
+    // Enough keys that the remaining range is queried in several parts.
     for (const part of ["a/x", "a/y", "b/x", "c/x"]) {
       const keys = Array.from({ length: 2_600 }, (_, at) => Buffer.from(`many/${part}/${at}`));
       const puts = keys.map((key) => ({
@@ -193,7 +193,7 @@ describe("the cluster", () => {
     await client.delete({ prefix: "many/" });
   });
 
-  it("knows its members by id, name and address, and its leases", async () => {
+  it("completes member IDs, described by name and address, and lease IDs", async () => {
     const { members } = await client.raw.cluster.memberList({});
     const id = members[0]?.ID.toString(16);
     expect(await ask(["member", "remove", ""])).toEqual([expect.stringMatching(`^${id}\t.*http://`), ":36"]);
@@ -204,19 +204,19 @@ describe("the cluster", () => {
     expect(await ask(["put", "k", "v", "--lease="])).toEqual([`--lease=${lease}`, ":36"]);
   });
 
-  it("takes the endpoint from the line rather than from the environment, and minds no variable of the wrong kind", async () => {
+  it("prefers --endpoints to the environment, and ignores invalid variables", async () => {
     const words = ["get", "--endpoints", server.endpoint, "/app/n"];
     const env = { ETCDCTL_ENDPOINTS: "127.0.0.1:1", ETCDCTL_NOSUCH: "x", ETCDCTL_HEX: "maybe" };
     expect(await ask(words, env)).toEqual(["/app/name", ":36"]);
   });
 
-  it("is not asked when a password would have to be typed, and answers a wrong one with nothing", async () => {
+  it("offers nothing if a password prompt would be needed or a flag value is invalid", async () => {
     expect(await ask(["get", "/app/n"], { ETCDCTL_USER: "alice" })).toEqual([":36"]);
     expect(await ask(["get", "--command-timeout", "abc", "/app/n"])).toEqual([":4"]);
   });
 });
 
-describe("a server that says nothing", () => {
+describe("completion from an unresponsive server", () => {
   let silent: Server;
   let port: number;
   beforeAll(async () => {
@@ -226,27 +226,30 @@ describe("a server that says nothing", () => {
   });
   afterAll(() => void silent.close());
 
-  it.each(["half a second", "0"])("is waited for %s and no longer, which is told", async (limit) => {
-    // The limit counts from the start of the process, and this one has run for long.
-    const elapsed = limit === "0" ? limit : `${Math.ceil(performance.now()) + 500}ms`;
-    const { exitCode, stdout, stderr } = await litectl(["__complete", "get", "a"], {
-      ETCDCTL_ENDPOINTS: `127.0.0.1:${port}`,
-      LITECTL_COMPLETION_TIMEOUT: elapsed,
-    });
-    expect({ exitCode, stdout, stderr }).toMatchObject({ exitCode: 0, stderr: "" });
-    const remark = `_activeHelp_ 127.0.0.1:${port}: no answer in time\n`;
-    expect(stdout).toBe(`${limit === "0" ? "" : remark}:36\n`);
-  });
+  it.each(["half a second", "0"])(
+    "waits at most the limit (%s), and reports a timeout unless lookups are disabled",
+    async (limit) => {
+      // The limit counts from the start of the process, and the test process has been running for a while.
+      const elapsed = limit === "0" ? limit : `${Math.ceil(performance.now()) + 500}ms`;
+      const { exitCode, stdout, stderr } = await litectl(["__complete", "get", "a"], {
+        ETCDCTL_ENDPOINTS: `127.0.0.1:${port}`,
+        LITECTL_COMPLETION_TIMEOUT: elapsed,
+      });
+      expect({ exitCode, stdout, stderr }).toMatchObject({ exitCode: 0, stderr: "" });
+      const remark = `_activeHelp_ 127.0.0.1:${port}: timed out\n`;
+      expect(stdout).toBe(`${limit === "0" ? "" : remark}:36\n`);
+    },
+  );
 
   it.each([
-    ["has what is left of 900 ms since the start of the process", 100, 800],
-    ["has half a second where the start alone took longer, as on a busy machine", 2_000, 500],
+    ["waits until 900 ms after the process started", 100, 800],
+    ["waits 500 ms if startup alone took longer, as on a busy machine", 2_000, 500],
   ])("%s", async (_, sinceStartMs, waitMs) => {
     const clock = vi.spyOn(performance, "now").mockReturnValue(sinceStartMs);
     const timers = vi.spyOn(globalThis, "setTimeout");
     try {
       const { stdout } = await litectl(["__complete", "get", "a"], { ETCDCTL_ENDPOINTS: `127.0.0.1:${port}` });
-      expect(stdout).toMatch(/^_activeHelp_ .*no answer in time\n:36\n$/);
+      expect(stdout).toMatch(/^_activeHelp_ .*: timed out\n:36\n$/);
       const waits = timers.mock.calls.map(([, ms]) => ms ?? 0);
       expect(waits).toContain(waitMs);
     } finally {
@@ -256,7 +259,7 @@ describe("a server that says nothing", () => {
   });
 });
 
-/** Every command with its class, at any depth. */
+/** Returns every command, including subcommands, with its class. */
 async function commands(
   node: Root | Group | Leaf | HelpNode,
   path: readonly string[] = [],
@@ -267,7 +270,7 @@ async function commands(
   return (await Promise.all(below)).flat();
 }
 
-/** Names of arguments without candidates: new names, free text, and the arguments of other programs. */
+/** Argument names that have no candidates: new names, free text, and arguments of other programs. */
 const free = new Set([
   "TARGET_VERSION",
   "arguments...",
@@ -284,8 +287,8 @@ const free = new Set([
   "value",
 ]);
 
-describe("the usage of every command", () => {
-  it("names its arguments with words that completion knows", async () => {
+describe("argument and flag kinds", () => {
+  it("are known for every argument in every usage line", async () => {
     const all = await commands(commandTree);
     expect(all.length).toBeGreaterThan(45);
     const unknown = all.flatMap(([path, { usage }]) =>
@@ -299,7 +302,7 @@ describe("the usage of every command", () => {
     expect(unknown).toEqual([]);
   });
 
-  it("has flags whose values are files where they are named so", () => {
+  it("are files or directories for flags with such names", () => {
     expect(valueKind("cert", false)).toEqual({ kind: "files" });
     expect(valueKind("dest-cacert", false)).toEqual({ kind: "files" });
     expect(valueKind("data-dir", false)).toEqual({ kind: "directories" });

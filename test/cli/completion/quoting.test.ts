@@ -1,4 +1,4 @@
-/** Tab and Enter in each shell pass exactly the completed key to litectl, whichever quote is open, and run nothing else. */
+/** Tests that in each shell, Tab and Enter pass exactly the completed key to litectl and run nothing else, whichever quote is open. */
 import { execFile } from "node:child_process";
 import { mkdtemp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ const keys = {
   smartQuote: "g’x",
 };
 
-/** What is typed before Tab, and the key that it completes to. */
+/** The text typed before Tab, and the key that it completes to. */
 type Case = readonly [typed: string, key: string];
 
 const inEveryQuote: readonly Case[] = ["", '"', "'"].flatMap((quote) =>
@@ -30,7 +30,7 @@ const inEveryQuote: readonly Case[] = ["", '"', "'"].flatMap((quote) =>
     .filter((key) => key !== keys.tilde || quote !== "")
     .map((key): Case => [quote + key.charAt(0), key]),
 );
-/** The quote opens inside the word, or what was typed already contains quoting. */
+/** Cases where the quote opens inside the word, or the typed text already contains quoting. */
 const partlyQuoted: readonly Case[] = [
   ['a"', keys.mixed],
   ["b'", keys.singleQuotes],
@@ -60,7 +60,7 @@ afterAll(async () => {
   await bundled[Symbol.asyncDispose]();
 });
 
-/** Calls `type` with a litectl that completes as usual but only records the arguments of `get`, and checks what it recorded. */
+/** Calls `type` with a litectl wrapper that completes as usual but only records the arguments of `get`, then checks those arguments. */
 async function expectKeys(
   cases: readonly Case[],
   type: (env: Record<string, string>) => Promise<unknown>,
@@ -108,7 +108,7 @@ describe("a completed key reaches litectl unchanged", () => {
     await expectKeys(posix, typeInto(["fish", "--no-config", "-i"], setup, posix.map(tabAndEnter)));
   });
 
-  // Debian has no package of PowerShell; CI installs it only if it has micromamba.
+  // Debian has no PowerShell package, so CI installs it only if micromamba is available.
   it.skipIf(!isInPath("pwsh"))("in PowerShell", async () => {
     const cases = [...inEveryQuote, ...partlyQuoted];
     // TabExpansion2 is the function that the Tab key calls.

@@ -1,4 +1,4 @@
-/** The scripts of `completion SHELL`, run by their shells. bash has to be installed; zsh and fish are skipped if they are not. */
+/** Runs the scripts of `completion SHELL` in their shells. bash is required; zsh and fish are skipped if not installed. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -22,7 +22,7 @@ afterAll(async () => {
   await bundled[Symbol.asyncDispose]();
 });
 
-/** Runs a shell's script with litectl in its PATH and resolves with the lines that it prints. */
+/** Runs a shell script with litectl on the PATH and resolves to its output lines. */
 async function lines(shell: string, args: readonly string[], limit = "60s"): Promise<string[]> {
   const env = {
     PATH: `${bundled.directory}:${process.env["PATH"]}`,
@@ -64,7 +64,7 @@ describe("bash", () => {
     expect(await completeInBash(line, replaced)).toEqual(expected);
   });
 
-  it("completes etcdutl, which stands for litectl utl", async () => {
+  it("completes etcdutl as an alias of litectl utl", async () => {
     const script = `
       source <(litectl utl completion bash)
       COMP_LINE="etcdutl snapshot st" COMP_POINT=19
@@ -73,22 +73,22 @@ describe("bash", () => {
     expect(await lines("bash", ["--norc", "--noprofile", "-c", script])).toEqual(["status"]);
   });
 
-  it("evaluates nothing that stands on the line", async () => {
+  it("does not evaluate anything on the line", async () => {
     const line = 'litectl get "$(echo surprise >&2)" `echo surprise >&2` ';
     expect(await completeInBash(line, "")).toEqual([]);
   });
 
-  it("says above the line that there was no answer, and shows the line again", async () => {
+  it("reports a timeout above the line, and redraws the line", async () => {
     const script = `
       source <(litectl completion bash)
       PS1="ready> " COMP_LINE="litectl get a" COMP_POINT=13
       __litectl_complete litectl a
       echo "\${#COMPREPLY[@]}"`;
     const shown = await lines("bash", ["--norc", "--noprofile", "-c", script], "1ms");
-    expect(shown).toEqual([`${server.endpoint}: no answer in time`, "ready> litectl get a0"]);
+    expect(shown).toEqual([`${server.endpoint}: timed out`, "ready> litectl get a0"]);
   });
 
-  it("is told how to complete litectl, and an alias of it", async () => {
+  it("registers completion for litectl and its aliases", async () => {
     const script = "shopt -s expand_aliases\nalias etcdctl=litectl\nsource <(litectl completion bash)\ncomplete -p";
     expect(await lines("bash", ["--norc", "--noprofile", "-c", script])).toEqual([
       "complete -o default -F __litectl_complete etcdctl",
@@ -118,17 +118,17 @@ describe.skipIf(!isInstalled("zsh"))("zsh", () => {
     expect([shown?.replace(/ {2}-- .*/, ""), ...rest]).toEqual(expected.map((line) => line.replace(/ {2}-- .*/, "")));
   });
 
-  it("says that there was no answer", async () => {
+  it("reports a timeout", async () => {
     const script = `
       compdef() { :; }; _files() { print files; }; compadd() { print -rl -- "$@"; }
       source <(litectl completion zsh)
       words=(litectl get a); CURRENT=3; PREFIX=a
       _litectl`;
     const shown = await lines("zsh", ["-f", "-c", script], "1ms");
-    expect(shown).toEqual(["-x", `${server.endpoint}: no answer in time`]);
+    expect(shown).toEqual(["-x", `${server.endpoint}: timed out`]);
   });
 
-  it("offers files where files are wanted", async () => {
+  it("offers files for a file argument", async () => {
     const script = `
       compdef() { print -- "$@"; }; _files() { print files "$@"; }
       source <(litectl completion zsh)
@@ -152,7 +152,7 @@ describe.skipIf(!isInstalled("fish"))("fish", () => {
 });
 
 describe("PowerShell", () => {
-  it("is given a script whose brackets close, which calls the helper with the words", async () => {
+  it("gets a script that has balanced brackets and calls __complete with the typed words", async () => {
     const { stdout } = await litectl(["completion", "powershell"]);
     expect(stdout).toMatch(/^Register-ArgumentCompleter -Native -CommandName 'litectl' -ScriptBlock \{$/m);
     expect(stdout).toContain('litectl __complete @typed "$current" 2>$null');
@@ -160,7 +160,7 @@ describe("PowerShell", () => {
   });
 });
 
-/** The brackets that are not closed at the end of a script, without those in comments and quotes. */
+/** Returns the unclosed brackets of a script, ignoring comments and quoted strings. */
 function unclosed(script: string): string {
   const code = script.replace(/^\s*#.*$/gm, "").replace(/"(?:`.|[^"`])*"|'[^']*'/g, "");
   let open = "";

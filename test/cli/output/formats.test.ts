@@ -1,4 +1,4 @@
-/** Every kind of result in each of the five formats: the texts that scripts parse. */
+/** Tests the output of every result kind in every format, which scripts parse. */
 import { describe, expect, it } from "vitest";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { type Format, formatOf, formats, printerOf, ResultPrinter } from "../../../src/cli/output/formats.js";
@@ -13,7 +13,7 @@ async function printed(format: Format, result: Result, hex = false): Promise<str
 
 const kinds = Object.keys(samples) as ResultKind[];
 
-describe("which format knows which result", () => {
+describe("format support", () => {
   const tabular: readonly ResultKind[] = [
     "endpointHash",
     "endpointHealth",
@@ -23,7 +23,7 @@ describe("which format knows which result", () => {
     "snapshotStatus",
     "report",
   ];
-  /** Of commands that etcdctl does not have. */
+  /** Results of commands that etcdctl does not have. */
   const own: readonly ResultKind[] = ["summary", "difference", "event", "report"];
   const unsupported: Partial<Record<Format, readonly ResultKind[]>> = {
     fields: ["memberAdd", "memberChange", "moveLeader", "userGet", "userList", "authStatus", "downgrade", ...own],
@@ -32,7 +32,7 @@ describe("which format knows which result", () => {
     wide: kinds.filter((kind) => !tabular.includes(kind)),
   };
 
-  it.each(formats)("is etcdctl's table for %s", async (format) => {
+  it.each(formats)("matches etcdctl's for %s", async (format) => {
     const printer = new ResultPrinter(format, await printerOf(format), { hex: false });
     const refused = kinds.filter((kind) => {
       try {
@@ -46,14 +46,14 @@ describe("which format knows which result", () => {
     expect(refused.toSorted()).toEqual([...(unsupported[format] ?? [])].toSorted());
   });
 
-  it("is no question for a name that is no format", () => {
+  it("rejects an unknown format", () => {
     expect(() => formatOf("yaml")).toThrow(
       expect.objectContaining({ message: "unsupported output format", exitCode: 4 }),
     );
   });
 });
 
-/** Every sample that the format can print, each under its kind; bytes that are no plain text are spelt out. */
+/** Returns every sample that the format supports, each under its kind, with non-printable bytes escaped. */
 async function gallery(format: Format, hex: boolean): Promise<string> {
   const printer = await printerOf(format);
   const shown = kinds.filter((kind) => printer[kind] !== undefined);
@@ -69,13 +69,13 @@ function visible(character: string): string {
   return isPlain ? character : `\\x${code.toString(16).padStart(2, "0")}`;
 }
 
-describe("what is printed", () => {
-  it.each(["simple", "fields", "json", "table"] as const)("in the %s format is as expected", async (format) => {
+describe("the output", () => {
+  it.each(["simple", "fields", "json", "table"] as const)("matches the snapshot in the %s format", async (format) => {
     await expect(await gallery(format, false)).toMatchFileSnapshot(`expected/${format}.txt`);
   });
 
   it.each(["simple", "fields", "json", "table"] as const)(
-    "with --hex in the %s format is as expected",
+    "matches the snapshot with --hex in the %s format",
     async (format) => {
       await expect(await gallery(format, true)).toMatchFileSnapshot(`expected/${format}-hex.txt`);
     },
@@ -83,26 +83,26 @@ describe("what is printed", () => {
 });
 
 describe("the simple format", () => {
-  it("gives values alone, raw", async () => {
+  it("prints only the raw values with valueOnly", async () => {
     const response = { header, kvs: [pair("a", Uint8Array.of(0, 0xff)), pair("b", "x")], more: false, count: 2n };
     await expect(printed("simple", { kind: "range", response, valueOnly: true })).resolves.toBe("\x00\xff\nx\n");
   });
 
-  it("says that a lease is gone", async () => {
+  it("reports an expired lease", async () => {
     const response = { header, ID: 1n, TTL: -1n, grantedTTL: 0n, keys: [] };
     await expect(printed("simple", { kind: "leaseTimeToLive", response, withKeys: true })).resolves.toBe(
       "lease 0000000000000001 already expired\n",
     );
   });
 
-  it("says FAILURE for a transaction whose compares did not hold", async () => {
+  it("prints FAILURE for a transaction whose compares failed", async () => {
     const response = { header, succeeded: false, responses: [] };
     await expect(printed("simple", { kind: "txn", response })).resolves.toBe("FAILURE\n");
   });
 });
 
 describe("the json format", () => {
-  it("leaves out what is zero", async () => {
+  it("omits zero values", async () => {
     const response = { header, kvs: [], more: false, count: 0n };
     await expect(printed("json", { kind: "range", response })).resolves.toBe(
       '{"header":{"cluster_id":1311768467463790321,"member_id":14627392578371190787,"revision":9,"raft_term":2}}\n',
@@ -110,7 +110,7 @@ describe("the json format", () => {
     await expect(printed("json", { kind: "alarm", response: { header: undefined, alarms: [] } })).resolves.toBe("{}\n");
   });
 
-  it("has null for lists that Go never made", async () => {
+  it("prints null for lists that are nil in Go", async () => {
     await expect(printed("json", { kind: "endpointStatus", endpoints: [] })).resolves.toBe("null\n");
     await expect(
       printed("json", {
@@ -133,26 +133,26 @@ describe("the protobuf format", () => {
     expect(Buffer.from(back.kvs[1]?.value ?? [])).toEqual(Buffer.from([0, 0xff]));
   });
 
-  it("keeps of a watch response only what etcdctl keeps", async () => {
+  it("keeps only the fields of a watch response that etcdctl keeps", async () => {
     const back = rpc.WatchResponse.decode(Buffer.from(await printed("protobuf", samples.watch), "latin1"));
     expect(back).toMatchObject({ watchId: 0n, fragment: false, header });
     expect(back.events).toHaveLength(2);
   });
 
   it.each(["leaseGrant", "leaseTimeToLive", "leaseList", "leaseKeepAlive"] as const)(
-    "of %s is the header alone, as in etcdctl",
+    "is only the header for %s, as in etcdctl",
     async (kind) => {
       const bytes = Buffer.from(await printed("protobuf", samples[kind]), "latin1");
       expect(rpc.ResponseHeader.decode(bytes)).toEqual(header);
     },
   );
 
-  it("of a change has the header as its first field", async () => {
+  it("has the header as the first field for a change", async () => {
     const bytes = Buffer.from(await printed("protobuf", samples.change), "latin1");
     expect(rpc.AuthRoleAddResponse.decode(bytes)).toEqual({ header });
   });
 
-  it("of a change without a header is nothing at all", async () => {
+  it("is empty for a change without a header", async () => {
     await expect(printed("protobuf", samples.moveLeader)).resolves.toBe("");
   });
 });
@@ -164,7 +164,7 @@ describe("the table format", () => {
     );
   });
 
-  it("keeps control characters in a pipe, and lets none break the frame on a terminal", async () => {
+  it("keeps control characters in a pipe, and escapes them on a terminal", async () => {
     const endpoints = [{ endpoint: "a\u001b[31m\n", isHealthy: true, tookNs: 1n, error: "" }];
     const result = { kind: "endpointHealth", endpoints } as const;
     expect((await printed("table", result)).split("\n")[3]).toBe("│        a\u001b[31m │   true │  1ns │       │");

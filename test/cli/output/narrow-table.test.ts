@@ -1,4 +1,4 @@
-/** Tables of members and endpoints for a person's terminal: they fit, and lose nothing that matters. */
+/** Tests that member and endpoint tables fit the terminal without losing important information. */
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import type { Member } from "../../../proto/gen/etcd/rpc.js";
 import { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -51,7 +51,7 @@ function statuses(errors: readonly string[], names?: ReadonlyMap<bigint, string>
 }
 
 describe("-w table on a terminal", () => {
-  it("has the names and short headings of the members", async () => {
+  it("has member names and short headings", async () => {
     const text = await printed(statuses([], new Map([[1n, "m1"]])));
     expect(text).toBe(
       [
@@ -65,13 +65,13 @@ describe("-w table on a terminal", () => {
     );
   });
 
-  it("calls members by their endpoints if nobody tells their names", async () => {
+  it("identifies members by endpoint if their names are unknown", async () => {
     await expect(printed(statuses([]))).resolves.toMatch(
       / NAME .* ROLE  │ TERM │\n[^]*│ https:\/\/10\.0\.0\.1:2379 │  3\.5\.30 │/,
     );
   });
 
-  it("has more columns where there is room", async () => {
+  it("has more columns on a wider terminal", async () => {
     const narrow = await printed(members(member("m1", "10.0.0.1")));
     expect(narrow).not.toContain("PEER URLS");
     terminal(120);
@@ -83,8 +83,8 @@ describe("-w table on a terminal", () => {
       "errors",
       statuses(["etcdserver: no leader", "memberID:12672126907329166183 alarm:NOSPACE"], new Map([[1n, "m1"]])),
     ],
-    ["names of hosts", members(member("m1", `etcd-0.${"a-very-long-name.".repeat(4)}svc`), member("m2", "m2"))],
-  ])("continues long %s in the next line, and loses none of them", async (_, result) => {
+    ["host names", members(member("m1", `etcd-0.${"a-very-long-name.".repeat(4)}svc`), member("m2", "m2"))],
+  ])("wraps long %s without truncating them", async (_, result) => {
     const text = await printed(result);
     expect(widest(text)).toBe(80);
     const wide = await printed(result, "wide");
@@ -94,7 +94,7 @@ describe("-w table on a terminal", () => {
     expect(column.join("")).toContain(whole);
   });
 
-  it("fits where a terminal does not know its width, and keeps control characters out", async () => {
+  it("fits 80 columns if the terminal width is unknown, and escapes control characters", async () => {
     terminal(0);
     const text = await printed(members(member("m1\u001b[31m\n", "10.0.0.1")));
     expect(widest(text)).toBeLessThanOrEqual(80);
@@ -103,7 +103,7 @@ describe("-w table on a terminal", () => {
 });
 
 describe("the table with all columns", () => {
-  it("is that of -w wide on a terminal, and of both in a pipe", async () => {
+  it("is printed by -w wide on a terminal, and by both -w wide and -w table in a pipe", async () => {
     const result = members(member("m1", "10.0.0.1"));
     const onTerminal = await printed(result, "wide");
     Object.assign(process.stdout, { isTTY: false });

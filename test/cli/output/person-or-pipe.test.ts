@@ -1,4 +1,4 @@
-/** What a person at a terminal sees of keys, values and changes: readable, in colours, and nothing that controls the terminal. */
+/** Tests how keys, values and changes are shown on a terminal: formatted, in colour, and with control characters escaped. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
@@ -27,7 +27,7 @@ afterAll(async () => {
   await bundled[Symbol.asyncDispose]();
 });
 
-/** What appears, without colours unless they are asked for. */
+/** Returns the terminal output of a command line, without colours by default. */
 async function seen(line: string, { colours = false, typings = [] as readonly Typing[] } = {}): Promise<string> {
   const env = { ETCDCTL_ENDPOINTS: server.endpoint, ...(colours ? {} : { NO_COLOR: "1" }) };
   return (await onTerminal([bundled.litectl, ...line.split(" ")], { env, typings })).output;
@@ -35,29 +35,32 @@ async function seen(line: string, { colours = false, typings = [] as readonly Ty
 
 const object = `(binary, ${configMap.length} B, Kubernetes ConfigMap shop/web-1)`;
 
-describe("a person", () => {
-  it("sees the key, and a value that can be read", async () => {
+describe("on a terminal, litectl", () => {
+  it("shows each key with a readable value", async () => {
     expect(await seen("get a/ --prefix")).toBe(`a/json\n{\n  "n": 2\n}\na/object\n${object}\n`);
   });
 
   it.each(["get missing", "user list", "role list", "alarm list"])(
-    "sees nothing from an empty %s, as with etcdctl",
+    "prints nothing for an empty %s, as etcdctl does",
     async (line) => {
       expect(await seen(line)).toBe("");
     },
   );
 
-  it("is told which blank line a transaction script lacks", async () => {
+  it("reports which blank line is missing from the input of txn", async () => {
     const { exitCode, output } = await onTerminal(["sh", "-c", `printf '\\nput k v\\n' | "$0" txn`, bundled.litectl]);
     expect(exitCode).toBe(3);
     expect(output).toMatch(/^Error: EOF\n {2}Nothing was sent: .* blank line that closes the success requests/);
   });
 
-  it.each(["get a/json -w simple", "get a/json --decode none"])("gets the bytes of etcdctl from %s", async (line) => {
-    expect(await seen(line)).toBe('a/json\n{"n":2}\n');
-  });
+  it.each(["get a/json -w simple", "get a/json --decode none"])(
+    "prints the same bytes as etcdctl for %s",
+    async (line) => {
+      expect(await seen(line)).toBe('a/json\n{"n":2}\n');
+    },
+  );
 
-  it("sees when, at which revision and what was changed in a watch", async () => {
+  it("shows the time, revision and diff of each watch event", async () => {
     const typings = [["revision 6: created a/object", ctrlC]] as const;
     const output = await seen("watch a/ --prefix --rev 2 --prev-kv", { typings });
     const lines = output.replace("^C", "").trimEnd().split("\n");
@@ -79,13 +82,13 @@ TIME revision 6: created a/object
     );
   });
 
-  it("gets etcdctl's events from a watch with -w simple", async () => {
+  it("prints watch events as etcdctl does with -w simple", async () => {
     const typings = [["DELETE", ctrlC]] as const;
     const output = await seen("watch a/ --prefix --rev 2 -w simple", { typings });
     expect(output).toMatch(/^PUT\na\/json\n\{"n":1\}\nPUT\na\/json\n\{"n":2\}\nPUT\na\/object\nk8s\\x00/);
   });
 
-  it("sees colours unless NO_COLOR says that they are not wanted", async () => {
+  it("uses colours unless NO_COLOR is set", async () => {
     const escape = "\u001b[";
     const lines = ["tree --sizes", "find ** --value n", "history a/json --diff"];
     const coloured = await Promise.all(lines.map((line) => seen(line, { colours: true })));
@@ -93,7 +96,7 @@ TIME revision 6: created a/object
     expect(await seen("history a/json --diff")).not.toContain(escape);
   });
 
-  it("is safe from keys and values that would control the terminal", async () => {
+  it("escapes control characters in keys and values", async () => {
     const lines = ["tree danger", "find d* --value title", "get danger --prefix"];
     expect(await Promise.all(lines.map((line) => seen(line)))).toEqual([
       "1  danger\\x1b[31m\n1 key at revision 7\n",
@@ -102,8 +105,10 @@ TIME revision 6: created a/object
     ]);
   });
 
-  it("is told that nothing is there, where a pipe gets nothing", async () => {
+  it("reports an empty result, where a pipe gets no output", async () => {
     expect(await seen("tree nosuch")).toBe("0 keys at revision 7\n");
-    expect(await seen("history nosuch")).toBe("no revision of such a key is left\n");
+    expect(await seen("history nosuch")).toBe(
+      "the key has no history: it never existed, or was deleted and compacted\n",
+    );
   });
 });

@@ -1,8 +1,8 @@
-/** Results to print: one of each kind, small and with every field that a format shows. */
+/** One small sample of each result kind, with every field that any format prints. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { Result, ResultKind, ResultOf } from "../../../src/cli/output/results.js";
 
-/** Ids above 2^53, so that a conversion to `number` would show. */
+/** The IDs exceed 2^53, so that a conversion to `number` changes the output. */
 export const header = {
   clusterId: 0x1234_5678_9abc_def1n,
   memberId: 0xcafe_f00d_0000_0003n,

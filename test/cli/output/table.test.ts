@@ -1,4 +1,4 @@
-/** Tables of any size, and the width of text on a terminal. */
+/** Tests table rendering at any size, and the display width of text. */
 import { describe, expect, it } from "vitest";
 import { boxTable, libraryRowsMax, table } from "../../../src/cli/output/table.js";
 import { cellWidth, cutToWidth } from "../../../src/cli/terminal/width.js";
@@ -11,7 +11,7 @@ describe("a table", () => {
     ["no rows", []],
     ["one row", [["a", "b"]]],
     [
-      "cells of all lengths",
+      "cells of different lengths",
       [
         ["", "wider than its header"],
         ["x".repeat(300), ""],
@@ -19,7 +19,7 @@ describe("a table", () => {
       ],
     ],
     [
-      "letters that take two columns, or none",
+      "wide and zero-width characters",
       [
         ["日本語", "한국"],
         ["e\u0301", "ﾊﾝ"],
@@ -27,11 +27,11 @@ describe("a table", () => {
         ["ＦＵＬＬ", "—"],
       ],
     ],
-  ])("of %s is the same from the library and without it", (_, rows) => {
+  ])("with %s is rendered the same with and without the library", (_, rows) => {
     expect(withoutLibrary(["ID", "ODD"], rows)).toBe(table(["ID", "ODD"], rows));
   });
 
-  it("is etcdctl's, byte for byte", () => {
+  it("matches etcdctl's byte for byte", () => {
     // Recorded from etcdctl 3.5.30 with a member of this name.
     expect(
       withoutLibrary(["ID", "NAME", "IS LEARNER"], [["628170c800dbcee", "a\tb\u0007c\u001b[31md\ufffd", "false"]]),
@@ -52,7 +52,7 @@ describe("a table", () => {
     expect(lines.slice(3, 5)).toEqual(["│ one │ x │", "│ two │   │"]);
   });
 
-  it("of very many rows takes the time of its text", () => {
+  it("with 10,000 rows is rendered quickly and stays aligned", () => {
     const rows = Array.from({ length: 10_000 }, (_, at) => [`row ${at}`, "x".repeat(at % 7)]);
     expect(rows.length).toBeGreaterThan(libraryRowsMax);
     const lines = table(["A", "B"], rows).split("\n");
@@ -61,7 +61,7 @@ describe("a table", () => {
   });
 });
 
-describe("the width of text", () => {
+describe("display width", () => {
   it.each([
     ["plain", 5],
     ["日本", 4],
@@ -70,11 +70,11 @@ describe("the width of text", () => {
     ["❤\ufe0f", 2],
     ["\u001b[1;31mred\u001b[0m\u0007", 3],
     ["", 0],
-  ])("%j is %i", (text, width) => {
+  ])("of %j is %i", (text, width) => {
     expect(cellWidth(text)).toBe(width);
   });
 
-  it("cuts between characters and never inside one", () => {
+  it("is truncated between characters, never inside a character", () => {
     expect(cutToWidth("日本語", 5)).toBe("日本");
     expect(cutToWidth("a🎉b", 2)).toBe("a");
     expect(cutToWidth("e\u0301x", 1)).toBe("e\u0301");

@@ -1,4 +1,4 @@
-/** What `top` makes of its measurements: which keys belong together, and the lines and objects that it prints. */
+/** Tests how `top` groups keys by prefix and formats a measurement as lines or JSON. */
 import { describe, expect, it } from "vitest";
 import { linesOf, reportOf } from "../../../src/cli/output/top-lines.js";
 import { partOf } from "../../../src/explore/keys/write-counter.js";
@@ -51,7 +51,7 @@ function measured(change: Partial<Measurement> = {}): Measurement {
   return { ...rates, members: [leader, silent], parts, partsProblem: undefined, ...change };
 }
 
-describe("the part of the keys that a key belongs to", () => {
+describe("the prefix that groups a key", () => {
   it.each([
     ["/registry/pods/default/web", "/registry/pods/"],
     ["config/colour", "config/"],
@@ -65,9 +65,9 @@ describe("the part of the keys that a key belongs to", () => {
 });
 
 describe("a measurement", () => {
-  it("is a line for each member, and one for each part of the keys", () => {
+  it("has one line per member and one per prefix", () => {
     expect(linesOf(measured(), 9)).toEqual([
-      "12:00:00  2 members, m1 leads, revision 77, 80 revisions/s",
+      "12:00:00  2 members, leader m1, revision 77, 80 revisions/s",
       "",
       "MEMBER  ROLE    CALLS/S    READ  FSYNC    SIZE  IN USE   QUOTA",
       "m1      leader     1235  0.8 ms  12 ms  2.0 GB  900 MB  8.0 GB",
@@ -81,14 +81,14 @@ describe("a measurement", () => {
     ]);
   });
 
-  it("has no more parts than asked for, or says why there are none", () => {
+  it("shows at most the requested number of prefixes, or explains why there are none", () => {
     expect(linesOf(measured(), 1).at(-1)).toBe("      75  /registry/pods/");
-    expect(linesOf(measured({ parts: [] }), 9).at(-1)).toBe("No key was written.");
+    expect(linesOf(measured({ parts: [] }), 9).at(-1)).toBe("No keys were written.");
     const denied = measured({ parts: [], partsProblem: "etcdserver: permission denied" });
-    expect(linesOf(denied, 9).at(-1)).toBe("Written keys are not counted: etcdserver: permission denied");
+    expect(linesOf(denied, 9).at(-1)).toBe("Cannot count writes per prefix: etcdserver: permission denied");
   });
 
-  it("is an object of numbers, whole ones with all digits, and leaves out what is not known", () => {
+  it("is printed as JSON with exact integers and without unknown values", () => {
     expect(reportText(reportOf(measured()).data)).toBe(
       '{"time":"2026-06-01T12:00:00.000Z","seconds":2,"revision":77,"revisions_per_second":80.25,"members":[' +
         '{"id":9223372036854775809,"name":"m1","role":"leader","calls_per_second":1234.5,"read_ms":0.84,"fsync_ms":12.3,' +

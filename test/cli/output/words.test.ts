@@ -1,4 +1,4 @@
-/** Sizes, ids, JSON strings, permissions, help and error texts. */
+/** Tests the formatting of sizes, IDs, JSON strings, permissions, help and errors. */
 import { describe, expect, it } from "vitest";
 import { jsonBytes, jsonObject, jsonString } from "../../../src/base/go.js";
 import { hexId, humanSize, leaseId } from "../../../src/base/shown-numbers.js";
@@ -28,15 +28,15 @@ describe("a size", () => {
     expect(humanSize(size)).toBe(text);
   });
 
-  it("of which little is used shows how much is not", () => {
+  it("has a percentage that is not in use", () => {
     expect(percentNotInUse(20_480n, 16_384n)).toBe("20%");
     expect(percentNotInUse(24_576n, 24_576n)).toBe("0%");
     expect(percentNotInUse(0n, 0n)).toBe("0%");
   });
 });
 
-describe("ids", () => {
-  it("of members are bare hex, of leases 16 digits, with the sign of one below zero", () => {
+describe("IDs", () => {
+  it("are unpadded hex for members, and 16 characters including any sign for leases", () => {
     expect(hexId(0xabcn)).toBe("abc");
     expect(leaseId(0xabcn)).toBe("0000000000000abc");
     expect(leaseId(-1n)).toBe("-000000000000001");
@@ -54,13 +54,13 @@ describe("bytes", () => {
   });
 });
 
-describe("a JSON string", () => {
-  it("is escaped as Go does it", () => {
+describe("JSON encoding", () => {
+  it("escapes strings as Go does", () => {
     expect(jsonString('<a> & "b"\\')).toBe('"\\u003ca\\u003e \\u0026 \\"b\\"\\\\"');
     expect(jsonString("\b\f\n\r\t\x01\u2028\u2029é")).toBe('"\\b\\f\\n\\r\\t\\u0001\\u2028\\u2029é"');
   });
 
-  it("is not what a member without a value is", () => {
+  it("omits fields without a value", () => {
     expect(
       jsonObject([
         ["a", "1"],
@@ -76,7 +76,7 @@ function bytes(text: string): Uint8Array {
 }
 
 describe("a permission", () => {
-  it("is a prefix when its end says so, and open without a bracket at the end", () => {
+  it("shows a prefix range as a prefix, and an open range without a closing bracket", () => {
     const text = roleText("r", [
       { permType: 0, key: bytes("a"), rangeEnd: bytes("b") },
       { permType: 2, key: bytes("c"), rangeEnd: bytes("k") },
@@ -85,7 +85,7 @@ describe("a permission", () => {
     expect(text).toBe("Role r\nKV Read:\n\t[a, b) (prefix a)\n\t[c, k)\nKV Write:\n\t[c, k)\n\t[\0, <open ended>\n");
   });
 
-  it("is named when it is taken back", () => {
+  it("is named when it is revoked", () => {
     expect(revokedText("r", "k", new Uint8Array())).toBe("Permission of key k is revoked from role r");
     expect(revokedText("r", "a", bytes("b"))).toBe("Permission of range [a, b) is revoked from role r");
     expect(revokedText("r", "a", Uint8Array.of(0))).toBe("Permission of range [a, <open ended> is revoked from role r");
@@ -97,11 +97,11 @@ function failure(code: ConstructorParameters<typeof EtcdError>[1]["code"], grpcS
 }
 
 describe("an error", () => {
-  it("that etcd names is its text alone", () => {
+  it("that etcd defines is printed without a code", () => {
     expect(errorText(failure("KeyNotFound", 3, "etcdserver: key not found"))).toBe("etcdserver: key not found");
   });
 
-  it("that etcd does not name comes with its code", () => {
+  it("that etcd does not define is printed with its gRPC code", () => {
     expect(errorText(failure("Unsupported", 12, "unknown method RangeStream"))).toBe(
       "rpc error: code = Unimplemented desc = unknown method RangeStream",
     );
@@ -110,7 +110,7 @@ describe("an error", () => {
     );
   });
 
-  it("that is a deadline is Go's deadline, whichever side noticed it, and its cause can be told apart", () => {
+  it("for a client or server deadline uses Go's text, and its cause is available separately", () => {
     const late = failure("TimedOut", 4);
     expect(errorText(late)).toBe("context deadline exceeded");
     expect(errorText(failure("ConnectFailed", 4))).toBe("context deadline exceeded");
@@ -119,11 +119,11 @@ describe("an error", () => {
     expect(deadlineCause(failure("KeyNotFound", 3, "etcdserver: key not found"))).toBeUndefined();
   });
 
-  it("that is a cancellation is Go's cancellation", () => {
+  it("for a cancellation uses Go's text", () => {
     expect(errorText(failure("Aborted", 1))).toBe("context canceled");
   });
 
-  it("that the transport found is in the transport's words", () => {
+  it("from the transport uses the transport's message", () => {
     const cause = new Error("trying to send message larger than max (9 vs. 8)");
     const error = new EtcdError("a:1: trying", {
       code: "RequestTooLarge",
@@ -136,13 +136,13 @@ describe("an error", () => {
     );
   });
 
-  it("of another kind is its message", () => {
+  it("of any other kind is printed as its message", () => {
     expect(errorText(new TypeError("boom"))).toBe("boom");
   });
 });
 
 describe("help", () => {
-  it("starts the usage with the line that scripts cut at", () => {
+  it("starts the usage with the 'Usage:' line that scripts look for", () => {
     const text = commandHelp({ usage: "get <key>", text: "Gets", examples: [], flags: {}, part: "usage" });
     expect(text.split("\n")[0]).toBe("Usage:");
     expect(text).not.toContain("Gets");

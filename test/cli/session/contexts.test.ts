@@ -1,4 +1,4 @@
-/** Contexts: which one a command goes by, what its file may be like, who prints the password, and what a protected one lets pass. */
+/** Tests contexts: which context a command uses, the contexts file, password commands, and protected contexts. */
 import { execFile } from "node:child_process";
 import { chmod, mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -42,7 +42,7 @@ const litectl = (argv: readonly string[], env: Readonly<Record<string, string>> 
 const place = ["get", "place", "--print-value-only"];
 
 describe("a context", () => {
-  it("says where commands go when it is named or the usual one, and a nearer word goes before", async () => {
+  it("selects the cluster, with flags overriding environment variables and those overriding the default", async () => {
     await litectl(["context", "use", "here"]);
     const whereabouts = async (argv: readonly string[], env?: Readonly<Record<string, string>>) =>
       (await litectl([...place, ...argv], env)).stdout.trim();
@@ -54,19 +54,23 @@ describe("a context", () => {
     expect(await whereabouts(["--endpoints", here.endpoint], { LITECTL_CONTEXT: "there" })).toBe("here");
   });
 
-  it("and a variable of etcdctl that names another place are a contradiction", async () => {
+  it("given with --context conflicts with ETCDCTL_ENDPOINTS", async () => {
     const { exitCode, stderr } = await litectl([...place, "--context=here"], { ETCDCTL_ENDPOINTS: there.endpoint });
     expect(exitCode).toBe(1);
-    expect(stderr).toMatch(/^Error: --context and ETCDCTL_ENDPOINTS name two places: /);
+    expect(stderr).toMatch(/^Error: --context conflicts with ETCDCTL_ENDPOINTS: /);
   });
 
-  it("that nobody has added is an error that names the others", async () => {
-    const expected = { exitCode: 2, stdout: "", stderr: 'Error: no context is called "home": there are here, there\n' };
+  it("that does not exist causes an error that lists the available contexts", async () => {
+    const expected = {
+      exitCode: 2,
+      stdout: "",
+      stderr: 'Error: context "home" not found: available contexts: here, there\n',
+    };
     expect(await litectl(place, { LITECTL_CONTEXT: "home" })).toEqual(expected);
     expect(await litectl(["context", "use", "home"])).toEqual(expected);
   });
 
-  it("is listed with a star while it is used, and forgotten when it is removed", async () => {
+  it("is listed with a star while it is active, and is not listed after removal", async () => {
     await litectl(["context", "use", "there"]);
     const { stdout } = await litectl(["context", "list"]);
     expect(stdout).toBe(`  here   ${here.endpoint}\n* there  ${there.endpoint}  protected\n`);
@@ -76,7 +80,7 @@ describe("a context", () => {
     });
   });
 
-  it("is told in JSON when it is added, used and removed, also where a variable names another place", async () => {
+  it("can be added, used and removed with JSON output, even if ETCDCTL_ENDPOINTS is set", async () => {
     const env = { ETCDCTL_ENDPOINTS: there.endpoint };
     const told = async (...argv: string[]) => (await litectl(["context", ...argv, "-w", "json"], env)).stdout;
     expect(await told("add", "new", "--endpoints", "a:1")).toBe('{"context":"new","outcome":"added"}\n');
@@ -87,15 +91,18 @@ describe("a context", () => {
   it.each([
     [["bad name"], /letters, digits/],
     [["new"], /needs --endpoints/],
-    [["here", "--endpoints", "a:1"], /there is a context here/],
-    [["new", "--endpoints", "a:1", "--password", "x"], /keeps no password/],
-    [["new", "--endpoints", "a:1", "--user", "ada:x"], /keeps no password/],
+    [["here", "--endpoints", "a:1"], /context here already exists/],
+    [["new", "--endpoints", "a:1", "--password", "x"], /cannot store a password/],
+    [["new", "--endpoints", "a:1", "--user", "ada:x"], /cannot store a password/],
     [["new", "--endpoints", "a:1", "--password-command", "pass"], /needs --user/],
-    [["new", "--endpoints", "a:1", "--user", "ada", "--password-command", "pass | head"], /real shell/],
-    [["new", "--endpoints", "a:1", "--hex"], /does not keep --hex/],
+    [
+      ["new", "--endpoints", "a:1", "--user", "ada", "--password-command", "pass | head"],
+      /shell syntax \| is not supported/,
+    ],
+    [["new", "--endpoints", "a:1", "--hex"], /cannot store --hex/],
     [["new", "--endpoints", "http://a:port"], /--endpoints http:\/\/a:port: /],
     [["new", "--endpoints", "a:1", "--cacert", "/nowhere/ca.crt"], /no such file/],
-  ])("is not added from %j", async (argv, message) => {
+  ])("is not added with the arguments %j", async (argv, message) => {
     const before = await readFile(file, "utf8");
     const { exitCode, stderr } = await litectl(["context", "add", ...argv]);
     expect({ exitCode, stderr }).toEqual({ exitCode: 128, stderr: expect.stringMatching(message) });
@@ -103,8 +110,8 @@ describe("a context", () => {
   });
 });
 
-describe("the file of contexts", () => {
-  it("keeps every context that processes add at the same moment", async () => {
+describe("the contexts file", () => {
+  it("keeps every context that concurrent processes add", async () => {
     const names = Array.from({ length: 6 }, (_, at) => `c${at}`);
     const env = { ...process.env, XDG_CONFIG_HOME: directory };
     const add = (name: string) => execute(bundled.litectl, ["context", "add", name, "--endpoints", "a:1"], { env });
@@ -114,21 +121,21 @@ describe("the file of contexts", () => {
     expect(await readdir(join(directory, "litectl"))).toEqual(["contexts.json", "protected-clusters.json"]);
   });
 
-  it("can be read by its owner alone, and is refused when others can write it", async () => {
+  it("is readable only by its owner, and is rejected if other users can write to it", async () => {
     expect((await stat(file)).mode & 0o777).toBe(0o600);
     expect((await stat(join(directory, "litectl"))).mode & 0o777).toBe(0o700);
     await chmod(file, 0o620);
     await expect(litectl([...place, "--context", "here"])).resolves.toMatchObject({
       exitCode: 2,
-      stderr: expect.stringContaining("others can write the file"),
+      stderr: expect.stringContaining("the file is writable by other users"),
     });
     expect((await litectl([...place, "--endpoints", there.endpoint])).stdout).toBe("there\n");
   });
 
-  it("that makes no sense is told without what it holds", async () => {
+  it("is reported as invalid without printing its values", async () => {
     await writeFile(file, '{"contexts":{"x":{"endpoints":["a:1"],"password":"secret"}}}');
     const { exitCode, stderr } = await litectl(place);
-    expect([exitCode, stderr]).toEqual([2, `Error: ${file}: context "x": nothing is known of "password"\n`]);
+    expect([exitCode, stderr]).toEqual([2, `Error: ${file}: context "x": unknown field "password"\n`]);
   });
 
   it.each([
@@ -138,28 +145,32 @@ describe("the file of contexts", () => {
     '{"contexts":{"x":{}}}',
     '{"contexts":{"x":{"endpoints":[]}}}',
     '{"contexts":{},"current":1}',
-  ])("is not %j", (text) => expect(() => parseContexts(text, "f")).toThrow(/^f: /));
+  ])("is rejected if it contains %j", (text) => expect(() => parseContexts(text, "f")).toThrow(/^f: /));
 });
 
 const node = (script: string) => [process.execPath, "-e", script];
 
 describe("a password command", () => {
-  it("prints the password in its first line, and is given no shell", async () => {
+  it("prints the password on its first line, and runs without a shell", async () => {
     expect(await passwordFrom(node("console.log('p w\\r\\nmore')"))).toBe("p w");
     expect(await passwordFrom([...node("console.log(process.argv[1])"), "$HOME;x"])).toBe("$HOME;x");
   });
 
   it.each([
-    ["cannot be started", ["/nowhere/pass"], /cannot be started: no such file or directory/],
+    ["cannot be started", ["/nowhere/pass"], /failed to start: no such file or directory/],
     ["fails", node("process.exit(3)"), /failed with exit code 3/],
-    ["prints nothing", node(""), /prints no password/],
-    ["prints without end", node("setInterval(() => process.stdout.write('x'.repeat(999)), 1)"), /more than 4096 bytes/],
-    ["does not end", node("setInterval(() => {}, 1000)"), /has not ended within 0.5 s/],
+    ["prints nothing", node(""), /printed no password/],
+    [
+      "prints endless output",
+      node("setInterval(() => process.stdout.write('x'.repeat(999)), 1)"),
+      /more than 4096 bytes/,
+    ],
+    ["does not exit", node("setInterval(() => {}, 1000)"), /timed out after 0.5 s/],
   ])("that %s is an error", async (_, command, message) => {
     await expect(passwordFrom(command, message.source.includes("0.5") ? 500 : 30_000)).rejects.toThrow(message);
   });
 
-  it("logs the user of the context in, and nobody else", async () => {
+  it("is used only for the context's user", async () => {
     await using secured = await startTestServer();
     await using client = createClient({ endpoints: secured.endpoint });
     for (const name of ["root", "ada"]) await client.raw.auth.userAdd({ name, password: `${name}'s` });
@@ -178,14 +189,14 @@ describe("a password command", () => {
 const answer = (typed: string, ...args: string[]) =>
   onTerminal([bundled.litectl, "del", ...args, "--context", "there"], {
     env: { XDG_CONFIG_HOME: directory },
-    typings: [["Type its name to go on: ", typed]],
+    typings: [["Type its name to continue: ", typed]],
   });
 
 const shown = async (...argv: string[]) =>
   JSON.parse((await litectl(["context", "show", ...argv, "-w", "json"])).stdout) as object;
 
-describe("a context that is changed", () => {
-  it("keeps what no flag names, and loses what is set to nothing", async () => {
+describe("changing a context", () => {
+  it("keeps the settings that are not given, and clears those set to an empty value", async () => {
     const command = ["--user", "ada", "--password-command", "pass show etcd"];
     await litectl(["context", "add", "new", "--endpoints", "a:1", ...command]);
     expect(await litectl(["context", "set", "new", "--endpoints", "a:1,b:1"])).toMatchObject({ exitCode: 0 });
@@ -199,9 +210,9 @@ describe("a context that is changed", () => {
     expect(await litectl(["context", "set", "new", "--endpoints", "http://a:port"])).toMatchObject({ exitCode: 128 });
   });
 
-  it("stays the usual one under another name, and is shown without naming it", async () => {
+  it("keeps a renamed context as the default, which context show prints without an argument", async () => {
     await litectl(["context", "use", "there"]);
-    expect((await litectl(["context", "rename", "there", "prod"])).stdout).toBe("Context there is now called prod\n");
+    expect((await litectl(["context", "rename", "there", "prod"])).stdout).toBe("Context there renamed to prod\n");
     expect(await shown()).toMatchObject({ name: "prod", protected: true });
     expect((await litectl(["context", "show"])).stdout).toBe(
       `name: prod\nendpoints: ${there.endpoint}\nprotected: true\n`,
@@ -214,15 +225,15 @@ describe("a context that is changed", () => {
 describe("a protected context", () => {
   const put = ["put", "new", "value", "--context", "there"];
 
-  it("lets a script change it only with its name", async () => {
+  it("can be changed by a script only with --confirm-context and its name", async () => {
     const { exitCode, stderr } = await litectl(put);
-    expect([exitCode, stderr]).toEqual([1, expect.stringContaining("--confirm-context there lets")]);
+    expect([exitCode, stderr]).toEqual([1, expect.stringContaining("pass --confirm-context there to change it")]);
     expect(await litectl([...put, "--confirm-context", "here"])).toMatchObject({ exitCode: 1 });
     expect((await litectl(["get", "new", "--context", "there"])).stdout).toBe("");
     expect(await litectl([...put, "--confirm-context", "there"])).toMatchObject({ exitCode: 0, stdout: "OK\n" });
   });
 
-  it("asks a person for its name", async () => {
+  it("prompts for its name on a terminal", async () => {
     await there.client().put("new", "value");
     expect(await answer("yes\r", "new")).toMatchObject({
       exitCode: 1,
@@ -233,11 +244,11 @@ describe("a protected context", () => {
     expect(await answer("there\r", "new")).toMatchObject({ exitCode: 0, output: expect.stringMatching(/\n1\n$/) });
   });
 
-  it("asks once before everything goes", async () => {
+  it("prompts only once before deleting all keys", async () => {
     const { exitCode, output } = await answer("there\r", "", "--prefix");
     expect([exitCode, await there.client().count({ all: true })]).toEqual([0, 0]);
     expect(output.match(/\?/g)).toEqual(["?"]);
-    expect(output).toContain("Delete all keys? The context there is protected. Type its name to go on: ");
+    expect(output).toContain("Delete all keys? Context there is protected. Type its name to continue: ");
     await there.client().put("place", "there");
   });
 });

@@ -1,4 +1,4 @@
-/** What litectl makes of endpoints that hold a password, or that lead nowhere: as --endpoints and as a destination. */
+/** Tests endpoint URLs that contain a password or are invalid, in --endpoints and as a destination. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { type GrpcStub, startGrpcStub } from "../../support/grpc-stub.js";
 import { litectl } from "../captured.js";
@@ -12,7 +12,7 @@ beforeAll(async () => {
 });
 afterAll(() => stub[Symbol.asyncDispose]());
 
-it("connects, and shows no password, whatever it is asked to tell", async () => {
+it("connects to a URL with a password and never prints the password, even with --debug", async () => {
   for (const words of [
     ["put", "k", "v", "--debug"],
     ["endpoint", "health"],
@@ -24,11 +24,11 @@ it("connects, and shows no password, whatever it is asked to tell", async () => 
   }
 });
 
-it("fails long before the deadline where no time will help, and says why", async () => {
+it("fails immediately on an invalid endpoint, and gives the reason", async () => {
   for (const [endpoint, why] of [
-    [`http://root:${secret}@127.0.0.1:99999`, "is no port"],
-    ["//127.0.0.1:2379", "the scheme is missing"],
-    ["ftp://127.0.0.1:2379", "is not known"],
+    [`http://root:${secret}@127.0.0.1:99999`, "invalid port"],
+    ["//127.0.0.1:2379", "missing scheme"],
+    ["ftp://127.0.0.1:2379", "unknown scheme"],
   ] as const) {
     for (const words of [
       ["get", "k", "--command-timeout", "10m", "--endpoints", endpoint],

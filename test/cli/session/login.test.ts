@@ -1,4 +1,4 @@
-/** `--user` and its forms, prompts and tokens; which logins are refused; and that no secret is ever shown. */
+/** Tests the forms of `--user`, password prompts, tokens and rejected logins, and that secrets are never printed. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { promisify } from "node:util";
@@ -17,7 +17,7 @@ import { serverTargets } from "../servers.js";
 
 const secrets = { root: "root-hunter2", alice: "alice-hunter2", carol: "a:b:carol-hunter2" };
 const wrong = "wrong-hunter2";
-/** A part of every password, so that one search finds them all. */
+/** A substring of every password, so that one search finds any of them. */
 const mark = "hunter2";
 const found: Captured = { exitCode: 0, stdout: "k\nv\n", stderr: "" };
 const refused: Captured = {
@@ -33,25 +33,28 @@ interface Row {
   readonly result: Captured;
 }
 const rows: readonly (readonly [what: string, row: Row])[] = [
-  ["name and password in one", { flags: ["--user", `alice:${secrets.alice}`], result: found }],
-  ["name and password apart", { flags: ["--user", "alice", "--password", secrets.alice], result: found }],
+  ["name and password in --user", { flags: ["--user", `alice:${secrets.alice}`], result: found }],
+  [
+    "name in --user and password in --password",
+    { flags: ["--user", "alice", "--password", secrets.alice], result: found },
+  ],
   ["a password with colons", { flags: ["--user", `carol:${secrets.carol}`], result: found }],
-  ["a password with colons apart", { flags: ["--user", "carol", "--password", secrets.carol], result: found }],
+  ["a password with colons in --password", { flags: ["--user", "carol", "--password", secrets.carol], result: found }],
   ["a name with a colon", { flags: ["--user", "d:ave", "--password", secrets.alice], result: found }],
   ["a wrong password", { flags: ["--user", `alice:${wrong}`], result: refused }],
-  ["a wrong password apart", { flags: ["--user", "alice", "--password", wrong], result: refused }],
-  ["nobody of that name", { flags: ["--user", `nobody:${wrong}`], result: refused }],
+  ["a wrong password in --password", { flags: ["--user", "alice", "--password", wrong], result: refused }],
+  ["an unknown user", { flags: ["--user", `nobody:${wrong}`], result: refused }],
   ["no user", { flags: [], result: anonymous }],
   ["a password without a user", { flags: ["--password", secrets.alice], result: anonymous }],
   ["a user without a password", { flags: ["--user", "alice:"], result: anonymous }],
-  ["a password after no name", { flags: ["--user", `:${secrets.alice}`], result: anonymous }],
-  ["the environment", { flags: [], env: { ETCDCTL_USER: `alice:${secrets.alice}` }, result: found }],
+  ["a password with an empty name", { flags: ["--user", `:${secrets.alice}`], result: anonymous }],
+  ["name and password in ETCDCTL_USER", { flags: [], env: { ETCDCTL_USER: `alice:${secrets.alice}` }, result: found }],
   [
-    "the environment in two",
+    "ETCDCTL_USER and ETCDCTL_PASSWORD",
     { flags: [], env: { ETCDCTL_USER: "alice", ETCDCTL_PASSWORD: secrets.alice }, result: found },
   ],
   [
-    "a user and the password of the environment",
+    "--user and ETCDCTL_PASSWORD",
     { flags: ["--user", "alice"], env: { ETCDCTL_PASSWORD: secrets.alice }, result: found },
   ],
 ];
@@ -70,7 +73,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
     beforeAll(async () => {
       server = await Member.create(program, ["--unsafe-no-fsync", "--bcrypt-cost=4"]);
       await server.start();
-      // Authentication is off yet, so the server ignores the user.
+      // Authentication is still disabled, so the server ignores the user.
       expect(await run(["put", "k", "v", "--user", `root:${secrets.root}`])).toEqual({ ...found, stdout: "OK\n" });
       await using client = createClient({ endpoints: server.endpoint });
       const { users, roles } = client.auth;
@@ -97,7 +100,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       expect(words(await etcdctl([...argv, "--endpoints", server.endpoint], { env }))).toEqual(result);
     });
 
-    it("refuses a wrong password the way each command of the real etcdctl does", async () => {
+    it("reports a wrong password as etcdctl does, for several commands", async () => {
       for (const argv of [
         ["endpoint", "status"],
         ["member", "list"],
@@ -111,7 +114,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       }
     });
 
-    it("nobody to log in to is a deadline, after --dial-timeout", async () => {
+    it("fails with a deadline error after --dial-timeout if no server is reachable", async () => {
       const argv = [
         "get",
         "k",
@@ -127,7 +130,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       if (name === "etcd") expect(words(await etcdctl(argv))).toEqual(expected);
     });
 
-    it("sends a token as it is, and asks for no other", async () => {
+    it("sends a given token unchanged, without logging in", async () => {
       await using client = createClient({ endpoints: server.endpoint });
       const { token } = await client.raw.auth.authenticate({ name: "alice", password: secrets.alice });
       expect(await run(["get", "k", "--auth-jwt-token", token])).toEqual(found);
@@ -138,7 +141,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       expect(await run(["get", "k", "--auth-jwt-token", `nonsense-${mark}`])).toEqual(bad);
     });
 
-    it("asks for a password, on a pipe and without showing it on a terminal", async () => {
+    it("prompts for a password on a pipe, and without echo on a terminal", async () => {
       const argv = ["get", "k", "--user", "alice", "--endpoints", server.endpoint];
       for (const input of [`${secrets.alice}\n`, `${secrets.alice}\r\n`, secrets.alice]) {
         const asked = await piped(bundled.litectl, argv, input);
@@ -157,7 +160,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       expect(mistyped.output).not.toContain(mark);
     });
 
-    it("logs in again, once for all that wait, when the token is gone; and first when users are asked who they are", async () => {
+    it("logs in again once for all waiting requests after the token becomes invalid", async () => {
       const values = {
         ...valuesOf(globalFlags, new Map()),
         endpoints: [server.endpoint],
@@ -171,7 +174,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
           endpoints: server.endpoint,
           auth: { username: "root", password: secrets.root },
         });
-        await admin.auth.disable(); // makes every token invalid
+        await admin.auth.disable(); // invalidates every token
         await client.put("renewed", "between");
         await using anyone = createClient({ endpoints: server.endpoint });
         await anyone.auth.enable();
@@ -181,7 +184,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       }
     });
 
-    it("shows no secret: not in errors, not with --debug, not of misspelt variables, not to ps", async () => {
+    it("never shows a secret in errors, --debug output, warnings about misspelt variables, or ps", async () => {
       const env = { ETCDCTL_PASSWROD: secrets.alice, ETCDCTL_WRITE_OUT: "fields" };
       const flags = ["--debug", "--user", "alice", "--password", secrets.alice];
       const debugged = await run(["get", "k", ...flags, "--auth-jwt-token", `token-${mark}`], env);
@@ -215,7 +218,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
   });
 });
 
-/** Authenticate calls that the server has begun to serve. */
+/** Returns the number of Authenticate calls that the server has started. */
 async function logins({ endpoint }: Member): Promise<number> {
   const text = await (await fetch(`http://${endpoint}/metrics`)).text();
   const pattern = /^grpc_server_started_total\{.*grpc_method="Authenticate".*\} (\d+)/m;

@@ -1,4 +1,4 @@
-/** A protected context is known by its cluster, whatever way leads there; and commands that two contexts take part in. */
+/** Tests that the cluster of a protected context is recognized under any address, and commands that use two contexts or --member. */
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -39,11 +39,11 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     exitCode: 1,
     stdout: "",
     stderr: expect.stringContaining(
-      'this is the cluster of the protected context "prod": --confirm-context prod lets the command change it',
+      'this cluster belongs to the protected context "prod": pass --confirm-context prod to change it',
     ),
   };
 
-  it("is not changed by its address without the context's name, in any way", async () => {
+  it("cannot be changed through its address by any command without --confirm-context", async () => {
     const there = ["--endpoints", `http://${prod.endpoint}`];
     const from = ["--context", "staging"];
     expect(await litectl("del", "a/x", ...there)).toEqual(refused);
@@ -60,20 +60,23 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     expect(await litectl("del", "a/x", ...there, "--confirm-context", "prod")).toMatchObject({ stdout: "1\n" });
   });
 
-  it.each([":PORT", "0.0.0.0:PORT", "http://localhost:PORT/"])("is known as %s", async (form) => {
+  it.each([":PORT", "0.0.0.0:PORT", "http://localhost:PORT/"])("is recognized as %s", async (form) => {
     const endpoint = form.replace("PORT", prod.endpoint.split(":")[1] ?? "");
     expect(await litectl("del", "a/x", "--endpoints", endpoint)).toEqual(refused);
   });
 
-  it.each(["{", "null", '{"clusters":{"prod":{}}}'])("is not changed while its file says %s", async (text) => {
-    await writeFile(join(directory, "litectl/protected-clusters.json"), text);
-    expect(await litectl("del", "a/x", "--endpoints", prod.endpoint)).toMatchObject({
-      exitCode: 2,
-      stderr: expect.stringContaining("protected-clusters.json is damaged: remove it"),
-    });
-  });
+  it.each(["{", "null", '{"clusters":{"prod":{}}}'])(
+    "cannot be changed while protected-clusters.json contains %s",
+    async (text) => {
+      await writeFile(join(directory, "litectl/protected-clusters.json"), text);
+      expect(await litectl("del", "a/x", "--endpoints", prod.endpoint)).toMatchObject({
+        exitCode: 2,
+        stderr: expect.stringContaining("protected-clusters.json is corrupt: delete it"),
+      });
+    },
+  );
 
-  it("is changed unasked by whoever names another context for it", async () => {
+  it("can be changed without confirmation through an unprotected context", async () => {
     await litectl("context", "add", "careless", "--endpoints", prod.endpoint);
     expect(await litectl("put", "a/x", "3", "--context", "careless")).toMatchObject({ exitCode: 0 });
     expect(await litectl("put", "a/x", "3", "--endpoints", prod.endpoint)).toEqual(refused);
@@ -81,7 +84,7 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     expect(await litectl("put", "a/x", "3", "--endpoints", prod.endpoint)).toMatchObject({ exitCode: 0 });
   });
 
-  it("is found out about later if nobody has answered when the context was added", async () => {
+  it("has its ID recorded later if it was unreachable when the context was added", async () => {
     const file = join(directory, "litectl/protected-clusters.json");
     const clusters = JSON.parse(await readFile(file, "utf8")) as { clusters: { prod: { clusterId?: string } } };
     const { clusterId } = clusters.clusters.prod;
@@ -92,12 +95,12 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     expect(JSON.parse(await readFile(file, "utf8"))).toMatchObject({ clusters: { prod: { clusterId } } });
   });
 
-  it("takes part in comparisons and copies by its name", async () => {
+  it("can be the --dest-context of diff and copy", async () => {
     const diff = await litectl("diff", "--dest-context", "prod", "--context", "staging");
     expect(diff).toMatchObject({ exitCode: 1, stdout: expect.stringMatching(/^~ a\/x\n/) });
     const copy = (...argv: string[]) =>
       litectl("copy", ...argv, "--context", "staging", "--dest-context", "prod", "--confirm-context", "prod");
-    expect((await copy("a/x")).stderr).toContain("--overwrite replaces what is there");
+    expect((await copy("a/x")).stderr).toContain("use --overwrite to replace existing keys");
     const { stdout: granted } = await litectl("lease", "grant", "600", "--context", "staging");
     const [, lease = ""] = /lease (\w+)/.exec(granted) ?? [];
     await litectl("put", "a/leased", "3", "--lease", lease, "--context", "staging");
@@ -111,7 +114,7 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
   });
 });
 
-describe("whose cluster it is", () => {
+describe("protectorsOf", () => {
   const prod = { endpoints: ["https://db.example.com:2379"], protected: true } as const;
   const contexts: Contexts = { contexts: { prod, dev: { endpoints: ["127.0.0.1:2379"] } } };
   const identity = { clusterId: "cdf8", clientUrls: ["http://10.0.0.1:2379", "http://localhost:2379"] };
@@ -120,7 +123,7 @@ describe("whose cluster it is", () => {
   beforeEach(async () => {
     process.env["XDG_CONFIG_HOME"] = directory;
     const clusters = { prod: { endpoints: prod.endpoints, ...identity } };
-    await litectl("context", "add", "any", "--endpoints", "a:1"); // makes the folder
+    await litectl("context", "add", "any", "--endpoints", "a:1"); // creates the directory
     await writeFile(join(directory, "litectl/protected-clusters.json"), JSON.stringify({ clusters }), { mode: 0o600 });
   });
   afterEach(() => {
@@ -129,24 +132,24 @@ describe("whose cluster it is", () => {
   });
 
   it.each([
-    ["its own address", "http://DB.example.com:2379", {}, ["prod"]],
-    ["another address of it", "10.0.0.1:2379", identity, ["prod"]],
-    ["a tunnel to it", "127.0.0.1:9999", identity, ["prod"]],
-    ["a cluster that was started alike", "127.0.0.1:9999", { ...identity, clientUrls: ["http://localhost:2379"] }, []],
+    ["the context's own address", "http://DB.example.com:2379", {}, ["prod"]],
+    ["another address of the cluster", "10.0.0.1:2379", identity, ["prod"]],
+    ["a tunnel to the cluster", "127.0.0.1:9999", identity, ["prod"]],
+    ["another cluster with the same ID", "127.0.0.1:9999", { ...identity, clientUrls: ["http://localhost:2379"] }, []],
     ["the address of another context", "localhost:2379", identity, []],
     ["another cluster", "10.0.0.1:2379", { ...identity, clusterId: "cdf9" }, []],
-    ["a proxy that tells no id", "proxy:2379", {}, []],
-  ])("is told by %s", async (_, endpoint, told, names) => {
+    ["a proxy that reports no cluster ID", "proxy:2379", {}, []],
+  ])("returns the protecting contexts, if any, for %s", async (_, endpoint, told, names) => {
     expect(await protectorsOf([endpoint], contexts, async () => told)).toEqual(names);
   });
 
-  it("is not told by what was kept of a context that has changed since", async () => {
+  it("ignores the recorded identity of a context whose endpoints have changed", async () => {
     const moved = { contexts: { prod: { ...prod, endpoints: ["elsewhere:2379"] } } };
     expect(await protectorsOf(prod.endpoints, moved, async () => identity)).toEqual([]);
   });
 });
 
-describe.each(serverTargets)("one member of $name", ({ program }) => {
+describe.each(serverTargets)("a member of a $name cluster", ({ program }) => {
   let cluster: Cluster;
   beforeAll(async () => {
     cluster = await Cluster.start({ program, size: 3, flags: [...quickTicks, "--unsafe-no-fsync"] });
@@ -154,7 +157,7 @@ describe.each(serverTargets)("one member of $name", ({ program }) => {
   afterAll(() => cluster.dispose());
   const all = (...argv: string[]) => litectl(...argv, "--endpoints", cluster.endpoints.join(","));
 
-  it("is meant by its name or its id, wherever one is", async () => {
+  it("can be selected by name or ID in any command that takes a member", async () => {
     const { stdout } = await all("member", "list", "-w", "json");
     const ids = new Map(
       stdout
@@ -171,7 +174,7 @@ describe.each(serverTargets)("one member of $name", ({ program }) => {
     expect((await all("endpoint", "status", "--member", ids.get("m3") ?? "")).stdout).toContain(ids.get("m3"));
     expect(await all("get", "k", "--member", "m9")).toMatchObject({
       exitCode: 2,
-      stderr: 'Error: no member is meant by "m9": there are m1, m2, m3\n',
+      stderr: 'Error: member "m9": not found; the members are m1, m2, m3\n',
     });
     const leader = /, true, false/;
     const lines = (await all("endpoint", "status")).stdout.trim().split("\n");
@@ -185,7 +188,7 @@ describe.each(serverTargets)("one member of $name", ({ program }) => {
     });
   });
 
-  it("gives a snapshot: the first that answers if a context names several", async () => {
+  it("provides the snapshot if it is the first of a context's endpoints to respond", async () => {
     await litectl("context", "add", "three", "--endpoints", ["127.0.0.1:1", ...cluster.endpoints].join(","));
     const file = join(directory, "backup.db");
     expect(await litectl("snapshot", "save", file, "--context", "three")).toMatchObject({ exitCode: 0 });

@@ -1,11 +1,11 @@
-/** What a user sees of the store who may read a part of it. */
+/** Tests commands for a user who may read only part of the keyspace. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
-describe.each(serverTargets)("who may read a part of the keys of $name", ({ program }) => {
+describe.each(serverTargets)("a user with partial read permission on $name", ({ program }) => {
   let member: Member;
 
   beforeAll(async () => {
@@ -32,23 +32,23 @@ describe.each(serverTargets)("who may read a part of the keys of $name", ({ prog
   afterAll(() => member.dispose());
 
   const asAda = (...argv: string[]) => litectl([...argv, "--endpoints", member.endpoint, "--user", "ada:ada"]);
-  const notice = expect.stringContaining('"msg":"not all keys may be read","keys":"below config/, one"');
+  const notice = expect.stringContaining('"msg":"no permission to read all keys","keys":"under config/, one"');
 
   it.each([
     [["tree", "--depth", "2"], "2  config/\n1  config/a\n1  config/b/\n1  one\n"],
     [["tree", "--sort", "count"], "2  config/\n1  one\n"],
     [["find", "**"], "config/a\nconfig/b/c\none\n"],
     [["find", "**", "--value", "of one"], "one: value of one\n"],
-  ])("sees those with %j, and is told so", async (argv, stdout) => {
+  ])("sees the readable keys with %j, and a notice", async (argv, stdout) => {
     expect(await asAda(...argv)).toEqual({ exitCode: 0, stdout, stderr: notice });
   });
 
-  it("is told nothing where all that is asked for may be read, and is refused what may not", async () => {
+  it("gets no notice for a fully readable range, and an error for an unreadable one", async () => {
     expect(await asAda("tree", "config/")).toEqual({ exitCode: 0, stdout: "1  config/a\n1  config/b/\n", stderr: "" });
     expect(await asAda("find", "secret/*")).toMatchObject({ exitCode: 2, stdout: "" });
   });
 
-  it("exports those, in a whole file", async () => {
+  it("exports the readable keys as a complete file", async () => {
     const { exitCode, stdout, stderr } = await asAda("export");
     expect([exitCode, stderr]).toEqual([0, notice]);
     const lines = stdout.trimEnd().split("\n");
@@ -59,10 +59,10 @@ describe.each(serverTargets)("who may read a part of the keys of $name", ({ prog
 
   const to = (user: string, ...argv: string[]) => asAda("diff", member.endpoint, `--dest-user=${user}`, ...argv);
 
-  it("compares those that both users may read", async () => {
-    expect(await to("root:root")).toMatchObject({ exitCode: 0, stdout: "3 keys compared, all the same\n" });
-    expect(await to("bob:bob")).toMatchObject({ exitCode: 0, stdout: "1 key compared, all the same\n" });
+  it("compares the keys that both users may read", async () => {
+    expect(await to("root:root")).toMatchObject({ exitCode: 0, stdout: "3 keys compared, all identical\n" });
+    expect(await to("bob:bob")).toMatchObject({ exitCode: 0, stdout: "1 key compared, all identical\n" });
     const renamed = await to("root:root", "--prefix=config/", "--dest-prefix=config/b/");
-    expect(renamed.stdout).toContain("3 keys compared: 0 the same, 2 missing, 1 surplus, 0 changed");
+    expect(renamed.stdout).toContain("3 keys compared: 0 identical, 2 missing, 1 surplus, 0 changed");
   });
 });

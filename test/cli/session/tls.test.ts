@@ -1,4 +1,4 @@
-/** litectl and TLS: when it is used, which files it takes, what it says of each that is wrong; compared with the real etcdctl. */
+/** Tests when litectl uses TLS, which files it accepts, and its errors for invalid files and certificates, compared with etcdctl. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { copyFile, rename } from "node:fs/promises";
@@ -19,7 +19,7 @@ let stranger: Authority;
 let bundled: Bundled;
 let server: Issued;
 let client: Issued;
-/** What stands for `{name}` in the lines of the tables. */
+/** Values for the `{name}` placeholders in the command lines below. */
 const places = new Map<string, string>();
 
 beforeAll(async () => {
@@ -60,19 +60,22 @@ function placed(line: string): readonly string[] {
     .map((word) => (word === "''" ? "" : word));
 }
 
-/** The cause of a deadline, from the log line that tells it. */
+/** Returns the cause of a deadline error from the JSON log line on stderr. */
 function causeOf({ stderr }: Captured): string {
   const [line = "{}"] = stderr.split("\n").filter((one) => one.startsWith("{"));
   return String((JSON.parse(line) as { error?: string }).error);
 }
 
-/** A refused connection is tried again until the deadline, so a short one saves time. A busy machine needs more. */
+/**
+ * Runs a command whose certificate is rejected. litectl retries until the deadline, so try a short timeout first, then a longer one in case
+ * the machine is busy.
+ */
 async function refusal(argv: readonly string[]): Promise<Captured> {
   const soon = await litectl([...argv, "--command-timeout", "2s"]);
   return /client certificate/.test(causeOf(soon)) ? soon : litectl([...argv, "--command-timeout", "10s"]);
 }
 
-/** For a command that starts, connects and gets its answer on a busy machine. */
+/** Long enough for a command to start, connect and get a response on a busy machine. */
 const pollOptions = { timeout: 30_000 };
 
 const deadline: Captured = { exitCode: 1, stdout: "", stderr: "Error: context deadline exceeded\n" };
@@ -89,7 +92,7 @@ function atTerminal(): void {
   process.env["TERM"] = "xterm";
 }
 
-/** The authorities that the machine trusts: one that issued nothing here, which is read more quickly than the usual hundred. */
+/** Replaces the system's root CAs with one unrelated CA, which loads faster than the usual hundred. */
 const machine = (): Readonly<Record<string, string>> => ({ SSL_CERT_FILE: stranger.caFile });
 
 type Mode = "plain" | "tls" | "mutual";
@@ -106,7 +109,7 @@ const flagSets = {
 };
 type FlagSet = keyof typeof flagSets;
 
-/** Whether etcdctl gets an answer: its rules, written again for the comparison. */
+/** Returns whether etcdctl would get a response. Reimplements etcdctl's rules for comparison. */
 function isServed(mode: Mode, scheme: string, set: FlagSet): boolean {
   const asks = /ca|cert|no insecure transport/.test(set);
   const secure = scheme === "https://" || (scheme === "" && asks);
@@ -116,7 +119,7 @@ function isServed(mode: Mode, scheme: string, set: FlagSet): boolean {
 }
 
 describe.each(serverTargets)("with $name", ({ name, program }) => {
-  describe("a server of each mode", () => {
+  describe("plaintext, TLS and mutual TLS servers", () => {
     const members = new Map<Mode, Member>();
     let revocations: string;
     const endpoint = (mode: Mode): string => members.get(mode)?.endpoint ?? "";
@@ -150,24 +153,24 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       ),
     );
     type Row = (typeof rows)[number];
-    /** litectl waits for a server without TLS until the deadline, as it may come back with it. One such case is enough. */
+    /** litectl waits for a plaintext server until the deadline, since it may restart with TLS. One such slow case is enough. */
     const costly = ({ mode, scheme, set }: Row): boolean =>
       mode === "plain" && !isServed(mode, scheme, set) && !(scheme === "https://" && set === "");
     const lineOf = ({ mode, scheme, set, served }: Row): string =>
       `get k --endpoints ${scheme}${endpoint(mode)} --command-timeout ${served ? "10s" : "500ms"} ${flagSets[set]}`;
 
-    it("uses TLS where etcdctl does, for every scheme and set of flags", async () => {
+    it("uses TLS when etcdctl does, for every scheme and set of flags", async () => {
       for (const row of rows.filter((one) => !costly(one))) {
         const expected = row.served ? found : deadline;
         expect(words(await litectl(placed(lineOf(row)), machine())), JSON.stringify(row)).toEqual(expected);
       }
     });
 
-    it.skipIf(name !== "etcd")("as etcdctl itself shows", async () => {
+    it.skipIf(name !== "etcd")("the real etcdctl follows the same rules", async () => {
       const waiting = rows.filter((row) => !(row.mode === "plain" && costly(row)));
       const work = async (): Promise<void> => {
         for (let row = waiting.pop(); row !== undefined; row = waiting.pop()) {
-          // With https://, etcdctl ignores the flag if it stands alone, and verifies.
+          // With https://, etcdctl ignores this flag if it is the only TLS flag, and verifies the certificate.
           const ignored = row.scheme === "https://" && row.set === "skip";
           const expected = row.served && !ignored ? found : deadline;
           const line = lineOf(ignored ? { ...row, served: false } : row);
@@ -177,14 +180,14 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       await Promise.all(Array.from({ length: 12 }, work));
     });
 
-    it("takes the files from the environment", async () => {
+    it("reads the file paths from the environment", async () => {
       const env = { ETCDCTL_CACERT: house.caFile, ETCDCTL_CERT: client.certFile, ETCDCTL_KEY: client.keyFile };
       expect(await litectl(["get", "k"], { ...env, ETCDCTL_ENDPOINTS: endpoint("mutual") })).toEqual(found);
       const skip = { ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true", ETCDCTL_INSECURE_TRANSPORT: "false" };
       expect(await litectl(["get", "k"], { ...skip, ETCDCTL_ENDPOINTS: endpoint("tls") })).toEqual(found);
     });
 
-    it("trusts whom the machine trusts if no flag says otherwise", async () => {
+    it("trusts the system's root CAs by default", async () => {
       const argv = ["get", "k", "--endpoints", `https://${endpoint("tls")}`, "--command-timeout", "10s"];
       const empty = house.write("empty.pem", "");
       for (const env of [{ SSL_CERT_FILE: house.caFile }, { SSL_CERT_FILE: empty, SSL_CERT_DIR: house.directory }]) {
@@ -193,14 +196,19 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       }
     });
 
-    it("says which client certificate the server refuses, and why", async () => {
+    it("reports which client certificate the server rejects, and why", async () => {
       const refused = {
         expired: await house.issue({ commonName: "late", validHours: { from: -48, until: -24 } }),
         unripe: await house.issue({ commonName: "early", validHours: { from: 24, until: 48 } }),
         misused: await house.issue({ commonName: "server only", usages: ["server"] }),
         foreign: await stranger.issue({ commonName: "mallory" }),
       };
-      const reasons = { expired: "expired", unripe: "not valid yet", misused: "not accept", foreign: "who issued" };
+      const reasons = {
+        expired: "expired",
+        unripe: "not valid yet",
+        misused: "not accept",
+        foreign: "not trust the issuer",
+      };
       for (const [kind, { certFile, keyFile }] of Object.entries(refused)) {
         const line = `get k --endpoints https://${endpoint("mutual")} --cacert {ca}`;
         const result = await refusal([...placed(line), "--cert", certFile, "--key", keyFile]);
@@ -208,17 +216,17 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         const cause = causeOf(result);
         expect(cause, kind).toContain(`the client certificate --cert (${certFile}) (CN=`);
         // A server may close the connection without an alert.
-        if (!cause.includes("hung up")) expect(cause).toContain(reasons[kind as keyof typeof reasons]);
+        if (!cause.includes("closed the connection")) expect(cause).toContain(reasons[kind as keyof typeof reasons]);
       }
       const bare = `get k --endpoints https://${endpoint("mutual")} --cacert {ca}`;
       expect(causeOf(await refusal(placed(bare)))).toMatch(
         isSingleFile && name === "litecd"
-          ? /hung up after the handshake: it may want a client certificate/
+          ? /closed the connection after the handshake: it may want a client certificate/
           : /the server wants a client certificate \[/,
       );
     });
 
-    it("a watch goes on with the certificate that has taken the place of a revoked one", async () => {
+    it("a watch continues after its revoked certificate is replaced", async () => {
       const [old, renewed] = await Promise.all([
         house.issue({ commonName: "old" }),
         house.issue({ commonName: "new" }),
@@ -244,7 +252,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       ];
       const put = (value: string, by: Issued) => litectl([...putting(value, by), "--command-timeout", "2s"]);
       try {
-        // A watch does not tell when it is ready, so keys are put until one is seen.
+        // A watch prints nothing when it is ready, so put keys until it reports one.
         await expect.poll(async () => (await put("first", old), printed.stdout), pollOptions).toContain("first");
         await copyFile(renewed.certFile, `${files.cert}.new`);
         await copyFile(renewed.keyFile, `${files.key}.new`);
@@ -258,7 +266,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         const late = await refusal(putting("never", old));
         expect(words(late)).toEqual(deadline);
         expect(causeOf(late)).toMatch(/client certificate --cert \(.*\) \(CN=old, /);
-        // A connection that breaks early may give another reason, and then the next one is tried.
+        // A connection that closes early may give a different reason, so retry.
         await expect.poll(async () => causeOf(await put("never", old)), pollOptions).toMatch(revoked);
         await expect.poll(async () => (await put("second", renewed), printed.stdout), pollOptions).toContain("second");
         expect(printed.stdout).not.toContain("never");
@@ -273,7 +281,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
   });
 });
 
-describe("a file that is wrong ends the command before anything is sent", () => {
+describe("an invalid TLS file fails the command before any request", () => {
   const nowhere = "get k --endpoints 127.0.0.1:1 --command-timeout 300ms";
   const gone = "no such file or directory";
   const rows: readonly (readonly [flags: string, error: string, advice: string])[] = [
@@ -282,51 +290,55 @@ describe("a file that is wrong ends the command before anything is sent", () => 
     ["--key '' --cert {cert}", "empty string is passed to --key option", "help get"],
     ["--cert {cert}", "KeyFile and CertFile must both be present[key: , cert: {cert}]", "help get"],
     ["--key {key}", "KeyFile and CertFile must both be present[key: {key}, cert: ]", "help get"],
-    ["--cacert {directory}/gone", `open {directory}/gone: ${gone}`, "--cacert (or ETCDCTL_CACERT) names a file"],
+    ["--cacert {directory}/gone", `open {directory}/gone: ${gone}`, "--cacert (or ETCDCTL_CACERT) must be the path"],
     ["--cert {directory}/gone --key {key}", `open {directory}/gone: ${gone}`, "--cert (or ETCDCTL_CERT)"],
     ["--cert {cert} --key {directory}/gone", `open {directory}/gone: ${gone}`, "--key (or ETCDCTL_KEY)"],
     ["--insecure-skip-tls-verify --cacert {directory}/gone", `open {directory}/gone: ${gone}`, "--cacert"],
     ["--cacert {directory}", "read {directory}: is a directory", "--cacert (or ETCDCTL_CACERT)"],
-    ["--cacert {key}", "x509: malformed tbs certificate", '--cacert {key} has a block "PRIVATE KEY"'],
-    ["--cacert {damaged}", "x509: malformed certificate", "--cacert {damaged} has a block"],
-    ["--cert {damaged} --key {key}", "x509: malformed certificate", "The certificate in --cert {damaged} is damaged"],
+    ["--cacert {key}", "x509: malformed tbs certificate", '--cacert {key} contains a "PRIVATE KEY" block'],
+    ["--cacert {damaged}", "x509: malformed certificate", '--cacert {damaged} contains a "CERTIFICATE" block'],
+    ["--cert {damaged} --key {key}", "x509: malformed certificate", "The certificate in --cert {damaged} is malformed"],
     [
       "--cert {garbage} --key {key}",
       "tls: failed to find any PEM data in certificate input",
-      "--cert {garbage} holds no",
+      "--cert {garbage} contains no PEM certificate",
     ],
     [
       "--cert {cert} --key {garbage}",
       "tls: failed to find any PEM data in key input",
-      "--key {garbage} holds no private",
+      "--key {garbage} contains no PEM private key",
     ],
-    ["--cert {cert} --key {brokenKey}", "tls: failed to parse private key", "--key {brokenKey} is damaged"],
+    ["--cert {cert} --key {brokenKey}", "tls: failed to parse private key", "--key {brokenKey} is malformed"],
     [
       "--cert {cert} --key {cert}",
       "tls: found a certificate rather than a key in the PEM for the private key",
-      "--key {cert} holds no private key",
+      "--key {cert} contains no PEM private key",
     ],
     [
       "--cert {key} --key {cert}",
       "tls: failed to find certificate PEM data in certificate input, but did find a private key; PEM inputs may have been switched",
-      "--cert {key} holds no certificate",
+      "--cert {key} contains no PEM certificate",
     ],
     [
       "--cert {request} --key {key}",
       'tls: failed to find "CERTIFICATE" PEM block in certificate input after skipping PEM blocks of the following types: [CERTIFICATE REQUEST]',
-      "--cert {request} holds no certificate",
+      "--cert {request} contains no PEM certificate",
     ],
     [
       "--cert {cert} --key {request}",
       'tls: failed to find PEM block with type ending in "PRIVATE KEY" in key input after skipping PEM blocks of the following types: [CERTIFICATE REQUEST]',
-      "--key {request} holds no private key",
+      "--key {request} contains no PEM private key",
     ],
     [
       "--cert {cert} --key {otherKey}",
       "tls: private key does not match public key",
-      "--key {otherKey} is not the key of the certificate in --cert {cert}.",
+      "--key {otherKey} does not match the certificate in --cert {cert}.",
     ],
-    ["--cert {cert} --key {rsaKey}", "tls: private key type does not match public key type", "--key {rsaKey} is not"],
+    [
+      "--cert {cert} --key {rsaKey}",
+      "tls: private key type does not match public key type",
+      "--key {rsaKey} does not match",
+    ],
   ];
 
   it.each(rows)("%s", async (flags, error, advice) => {
@@ -338,47 +350,47 @@ describe("a file that is wrong ends the command before anything is sent", () => 
     expect((await litectl(argv)).stderr).toContain(placed(advice).join(" "));
   });
 
-  it("a list of authorities without one is told when it is used, as etcdctl's deadline", async () => {
+  it("a CA file without certificates is reported on first use, as a deadline error like etcdctl's", async () => {
     const result = await litectl(placed(`${nowhere} --cacert {garbage}`));
     expect(words(result)).toEqual(deadline);
     expect(causeOf(result)).toContain(`--cacert (${places.get("garbage")}) holds no certificate in PEM`);
   });
 });
 
-describe("a server's certificate that does not convince is named, with the reason and the flag", () => {
+describe("a rejected server certificate is reported with the reason and a hint", () => {
   const rows: readonly (readonly [what: string, make: () => Promise<Issued>, cause: RegExp, advice: RegExp])[] = [
     [
       "expired",
       () => house.issue({ commonName: "old", validHours: { from: -48, until: -24 } }),
       /server's certificate \(CN=old, .*has expired/,
-      /needs another certificate/,
+      /needs a new certificate/,
     ],
     [
       "not valid yet",
       () => house.issue({ commonName: "new", validHours: { from: 24, until: 48 } }),
       /server's certificate \(CN=new, .*is not valid yet/,
-      /Compare the clocks/,
+      /Check the clocks/,
     ],
     [
-      "of another name",
+      "issued for another name",
       () => house.issue({ names: ["DNS:db.example"] }),
       /is not for 127\.0\.0\.1 but for DNS:db\.example \[/,
       /one of those names in --endpoints/,
     ],
     [
-      "of a client",
+      "issued for a client",
       () => house.issue({ commonName: "worker", usages: ["client"] }),
       /server's certificate \(CN=worker, .*is not for servers/,
-      /needs another certificate/,
+      /needs a new certificate/,
     ],
     [
-      "of a stranger",
+      "issued by an untrusted CA",
       () => stranger.issue({ commonName: "mallory" }),
       /server's certificate \(CN=mallory, issued by CN=another CA, .*was not issued by anyone in --cacert \(.*ca\.crt\)/,
-      /--cacert FILE \(ETCDCTL_CACERT\) names the authority to trust/,
+      /Set the trusted CA with --cacert FILE \(ETCDCTL_CACERT\)/,
     ],
     [
-      "of an authority of the same name",
+      "issued by a different CA with the same name",
       async () => {
         const again = await Authority.create("house CA");
         const issued = await again.issue({ commonName: "impostor" });
@@ -405,9 +417,9 @@ describe("a server's certificate that does not convince is named, with the reaso
   });
 
   it.each([
-    ["https://", false, /does not speak TLS/, /Write http:\/\/ before/],
-    ["http://", true, /the server speaks TLS/, /[Ww]rite https:\/\/ before/],
-  ])("not at all, asked by %s", async (scheme, tls, cause, advice) => {
+    ["https://", false, /does not speak TLS/, /Use http:\/\/ in the endpoint/],
+    ["http://", true, /the server speaks TLS/, /Add https:\/\/ to the endpoint|prefix the endpoint with https:\/\//],
+  ])("%s is used for a server that expects the other scheme", async (scheme, tls, cause, advice) => {
     const { cert, key } = server;
     await using stub = await startGrpcStub(tls ? { tls: { cert, key } } : {});
     const argv = ["get", "k", "--command-timeout", "5s", "--endpoints", stub.endpoint.replace(/^https?:\/\//, scheme)];
@@ -419,7 +431,7 @@ describe("a server's certificate that does not convince is named, with the reaso
   });
 });
 
-it("a watch outlasts a certificate that runs out, and says on stderr what it waits for", async () => {
+it("a watch survives an expired server certificate, and logs on stderr why it is waiting", async () => {
   await using etcd = await startTestServer();
   await using plain = createClient({ endpoints: etcd.endpoint });
   const good = { cert: server.cert, key: server.key, ca: house.ca };

@@ -1,10 +1,10 @@
-/** How `check` keeps its rate, measures and judges, on a clock that the tests set. */
+/** Tests the rate limiting, measurements and verdicts of `check`, with a fake clock. */
 import { describe, expect, it } from "vitest";
 import { dataLoad, perfLoad } from "../../../src/cli/tasks/check-sizes.js";
 import { type Clock, Pace, type Summary, Writers } from "../../../src/cli/tasks/paced-writers.js";
 import { dataVerdict, perfVerdict } from "../../../src/cli/tasks/performance-check.js";
 
-/** Time passes only by sleeping, and for one sleeper at a time. */
+/** A fake clock that advances only in `sleep`. Supports one sleeper at a time. */
 class TurnedClock implements Clock {
   nowMs = 0;
 
@@ -23,27 +23,27 @@ function summaryOf(change: Partial<Summary> = {}): Summary {
   return { perSecond: 149.99, slowestSeconds: 0.087, stddevSeconds: 0.003, errors: new Map(), ...change };
 }
 
-describe("loads", () => {
+describe("workload names", () => {
   it.each([
     ["s", "small", { writesPerSecond: 150, clients: 50, pairs: 10_000 }],
     ["m", "medium", { writesPerSecond: 1_000, clients: 200, pairs: 100_000 }],
     ["l", "large", { writesPerSecond: 8_000, clients: 500, pairs: 1_000_000 }],
     ["xl", "xLarge", { writesPerSecond: 15_000, clients: 1_000, pairs: 3_000_000 }],
-  ])("%s is also %s", (short, long, { writesPerSecond, clients, pairs }) => {
+  ])("%s is short for %s", (short, long, { writesPerSecond, clients, pairs }) => {
     expect(perfLoad(short)).toEqual({ writesPerSecond, clients, durationMs: 60_000 });
     expect(dataLoad(short)).toEqual({ pairs, clients });
     expect([perfLoad(long), dataLoad(long)]).toEqual([perfLoad(short), dataLoad(short)]);
   });
 
-  it("have no other names", () => {
+  it("are rejected if unknown", () => {
     expect(() => perfLoad("xlarge")).toThrow(
       expect.objectContaining({ exitCode: 4, message: "unknown load option xlarge" }),
     );
   });
 });
 
-describe("a pace", () => {
-  it("gives as many turns as the rate and the time make, evenly", async () => {
+describe("the rate limiter", () => {
+  it("grants rate times duration permits, evenly spaced", async () => {
     const clock = new TurnedClock();
     const pace = new Pace({ perSecond: 100, durationMs: 1_000, backlogMax: 5, clock, signal: never });
     const turnsMs: number[] = [];
@@ -52,7 +52,7 @@ describe("a pace", () => {
     expect(turnsMs[50]).toBeCloseTo(500);
   });
 
-  it("makes up for as many missed turns as writers may wait, and for no more", async () => {
+  it("catches up on at most backlogMax missed permits", async () => {
     const clock = new TurnedClock();
     const pace = new Pace({ perSecond: 100, durationMs: 10_000, backlogMax: 5, clock, signal: never });
     clock.nowMs = 1_000;
@@ -61,11 +61,11 @@ describe("a pace", () => {
       if (clock.now() > 1_000) break;
       atOnce++;
     }
-    // Five that were missed, and the one that is due.
+    // Five missed permits, plus the one that is due.
     expect(atOnce).toBe(6);
   });
 
-  it("ends when it is interrupted", async () => {
+  it("stops when it is aborted", async () => {
     const stop = new AbortController();
     const clock = new TurnedClock();
     const pace = new Pace({ perSecond: 1, durationMs: 60_000, backlogMax: 1, clock, signal: stop.signal });
@@ -76,7 +76,7 @@ describe("a pace", () => {
 });
 
 describe("writers", () => {
-  it("measure what succeeds and count what fails by its text", async () => {
+  it("measure successful writes and count failures by error message", async () => {
     const clock = new TurnedClock();
     const tookMs = [100, 300];
     const write = async (): Promise<void> => {
@@ -87,7 +87,7 @@ describe("writers", () => {
     let turns = 4;
     const turn = (): boolean => {
       if (turns-- > 0) return true;
-      clock.nowMs += 5_000; // the wait for a turn that does not come does not count
+      clock.nowMs += 5_000; // the final wait for a permit is not measured
       return false;
     };
     const writers = new Writers({ clients: 1, turn, write, clock });
@@ -100,7 +100,7 @@ describe("writers", () => {
     expect(writers.done).toBe(4);
   });
 
-  it("never have more under way than there are clients", async () => {
+  it("never have more writes in flight than there are clients", async () => {
     let [left, underWay, most] = [20, 0, 0];
     const write = async (): Promise<void> => {
       most = Math.max(most, ++underWay);
@@ -111,14 +111,14 @@ describe("writers", () => {
     expect(most).toBe(4);
   });
 
-  it("that wrote nothing have measured nothing", async () => {
+  it("report zeros if nothing was written", async () => {
     const writers = new Writers({ clients: 2, turn: () => false, write: async () => {}, clock: new TurnedClock() });
     await expect(writers.run()).resolves.toMatchObject({ perSecond: 0, slowestSeconds: 0, stddevSeconds: 0 });
   });
 });
 
 describe("the verdict", () => {
-  it("of a cluster that keeps up", () => {
+  it("passes a cluster that keeps up", () => {
     expect(perfVerdict(summaryOf(), 150)).toEqual({
       lines: [
         "PASS: Throughput is 150 writes/s",
@@ -135,19 +135,19 @@ describe("the verdict", () => {
     [{ slowestSeconds: 0.500_001 }, "Slowest request took too long: 0.500001s"],
     [{ stddevSeconds: 0.2 }, "Stddev too high: 0.200000s"],
     [{ errors: new Map([["etcdserver: no leader", 3]]) }, "FAIL: ERROR(etcdserver: no leader) -> 3"],
-  ])("of a cluster with %j", (change, line) => {
+  ])("fails a cluster with %j", (change, line) => {
     const { lines, isPassed } = perfVerdict(summaryOf(change), 150);
     expect(isPassed).toBe(false);
     expect(lines).toContain(line);
     expect(lines.at(-1)).toBe("FAIL");
   });
 
-  it("bears what is just at its limits", () => {
+  it("passes values exactly at the limits", () => {
     const atLimits = summaryOf({ perSecond: 135.1, slowestSeconds: 0.5, stddevSeconds: 0.1 });
     expect(perfVerdict(atLimits, 150).isPassed).toBe(true);
   });
 
-  it("of a server's memory is in units of 1024 with two decimals", () => {
+  it("reports memory in units of 1024 with two decimals, and fails on errors", () => {
     expect(dataVerdict(summaryOf(), 22_544_384)).toEqual({
       lines: ["PASS: Approximate system memory used : 21.50 MB."],
       isPassed: true,

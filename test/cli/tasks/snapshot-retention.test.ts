@@ -1,4 +1,4 @@
-/** Which files the directory of `snapshot agent` keeps, and which it removes. */
+/** Tests which files `snapshot agent` keeps and removes. */
 import { mkdtemp, readdir, rm, stat, utimes, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ describe("retention", () => {
   const gone = (countMax: number, ageHoursMax: number) =>
     outdated(snapshots, { countMax, ageMsMax: ageHoursMax * hourMs }, nowMs).map(({ name, reason }) => [name, reason]);
 
-  it("lets go what is too many or too old, oldest first", () => {
+  it("removes snapshots over the count or age limit, oldest first", () => {
     expect(gone(0, 0)).toEqual([]);
     expect(gone(5, 60)).toEqual([]);
     expect(gone(4, 0)).toEqual([["60", "count"]]);
@@ -24,21 +24,21 @@ describe("retention", () => {
     ]);
   });
 
-  it("never lets go the newest one", () => {
+  it("never removes the newest snapshot", () => {
     const [newest] = outdated([{ name: "old", takenMs: 0 }], { countMax: 1, ageMsMax: 1 }, nowMs);
     expect(newest).toBeUndefined();
     expect(gone(1, 1).map(([name]) => name)).not.toContain("0");
   });
 });
 
-describe("the directory", () => {
+describe("the snapshot directory", () => {
   let directory: string;
   beforeEach(async () => {
     directory = join(await mkdtemp(join(tmpdir(), "litecd-snapshots-")), "a", "b");
   });
   afterEach(() => rm(join(directory, "..", ".."), { recursive: true }));
 
-  it("is its owner's alone, and tells its snapshots by their names", async () => {
+  it("is private to its owner, and recognizes snapshots by file name", async () => {
     const opened = await SnapshotDirectory.open(directory);
     expect((await stat(directory)).mode & 0o777).toBe(0o700);
     expect(opened.pathAt(nowMs + 999)).toBe(join(directory, "snapshot-2026-03-01T12-00-00Z.db"));
@@ -49,7 +49,7 @@ describe("the directory", () => {
     expect((await opened.snapshots()).map(({ takenMs }) => takenMs)).toEqual([nowMs + hourMs, nowMs]);
   });
 
-  it("loses parts that nobody has written to for an hour, and nothing else", async () => {
+  it("removes only its own .part files that were last written over an hour ago", async () => {
     const opened = await SnapshotDirectory.open(directory);
     for (const [hour, ageMs] of [hourMs - 1, hourMs + 1].entries()) {
       const writtenAt = new Date(nowMs - ageMs);

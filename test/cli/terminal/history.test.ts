@@ -1,4 +1,4 @@
-/** A wrong value at a terminal: since when, by whom, and back to the minute before. */
+/** Tests the recovery from a bad write on a terminal: finding its time and author, and reverting to just before it. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { timeBetweenWrites } from "../../support/instants.js";
@@ -37,7 +37,7 @@ async function litectl(...args: string[]): Promise<string> {
   return Buffer.from(output, "latin1").toString();
 }
 
-it("is found, dated and attributed, and the whole prefix goes back", async () => {
+it("history shows the time and user of a bad write, and revert --at restores the prefix", async () => {
   await root.put("config/web", '{"image":"web:4","replicas":7}');
   await root.put("config/motto", "we sell things");
   const before = (await timeBetweenWrites()).toISOString();
@@ -51,10 +51,12 @@ it("is found, dated and attributed, and the whole prefix goes back", async () =>
   );
 
   expect(await litectl("diff", "--at", before, "--prefix", "config/")).toContain("- config/motto\n~ config/web\n");
-  expect(await litectl("revert", "--prefix", "config/", "--at", before, "--dry-run")).toContain("Would leave 2 keys");
+  expect(await litectl("revert", "--prefix", "config/", "--at", before, "--dry-run")).toContain(
+    "Dry run: 2 keys restored",
+  );
   expect((await root.get("config/web"))?.value).toContain("99");
-  expect(await litectl("revert", "--prefix", "config/", "--at", before)).toContain("OK, 2 keys as at revision 3");
-  expect(await litectl("diff", "--at", before, "--prefix", "config/")).toBe("2 keys compared, all the same\n");
+  expect(await litectl("revert", "--prefix", "config/", "--at", before)).toContain("OK, 2 keys restored to revision 3");
+  expect(await litectl("diff", "--at", before, "--prefix", "config/")).toBe("2 keys compared, all identical\n");
 
   const deleted = await litectl("del", "--prefix", "config/");
   const [, way = ""] = /litectl (revert .*)\n/.exec(deleted) ?? [];
@@ -63,7 +65,7 @@ it("is found, dated and attributed, and the whole prefix goes back", async () =>
   expect(await root.count({ prefix: "config/" })).toBe(2);
 });
 
-it("cannot be forged by a line feed in a key, value or user name", async () => {
+it("a newline in a key, value or user name cannot forge a line of output", async () => {
   const forged = "21 December 14:02:11, root: 7 → 99, revision 3";
   const [key, username] = [`forged/a\n${forged}`, `eve\n${forged}`];
   await root.auth.users.add(username, { password: "e" });
@@ -85,13 +87,13 @@ it("cannot be forged by a line feed in a key, value or user name", async () => {
   }
 });
 
-it("accepts the time that history prints, and warns about the writes of that second", async () => {
+it("--at accepts the time that history prints, and warns about writes in the same second", async () => {
   await root.put("printed", "v");
   const [time = ""] = (await litectl("history", "printed")).split(", ");
   expect(await litectl("get", "printed", "--at", time)).toMatch(/^Warning: .* within the same second.*\nprinted\nv\n$/);
 });
 
-it("starts the watches of watch -i at a time", async () => {
+it("watch -i starts its watches at the time in --at", async () => {
   const first = (await timeBetweenWrites()).toISOString();
   await root.put("dated/a", "one");
   const second = (await timeBetweenWrites()).toISOString();

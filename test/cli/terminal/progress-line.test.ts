@@ -1,4 +1,4 @@
-/** The progress line: on terminals only, and erased when the work is done. */
+/** Tests the progress line, which appears only on a terminal and is erased when the work is done. */
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { byteMeter, humanSeconds, Meter, ProgressLine } from "../../../src/cli/terminal/progress-line.js";
 
@@ -37,26 +37,26 @@ function during(seconds: number, text = "step"): Promise<void> {
   );
 }
 
-/** The user changes the width of the terminal's window. */
+/** Simulates a resize of the terminal window. */
 function resize(width: number): void {
   Object.assign(process.stderr, { columns: width });
   process.stderr.emit("resize");
 }
 
-describe("progress", () => {
-  it("is drawn once a second on a terminal, harmlessly, and wiped at the end", async () => {
+describe("the progress line", () => {
+  it("is drawn once a second with control characters escaped, and erased at the end", async () => {
     terminal(0);
     await during(2);
     expect(written).toBe(`${wiped}step 1 \\x1b[31m\r${wiped}step 2 \\x1b[31m\r${wiped}`);
   });
 
-  it("writes nothing for what is done before it would be drawn", async () => {
+  it("is not drawn if the work finishes within a second", async () => {
     terminal(80);
     await during(0.5);
     expect(written).toBe("");
   });
 
-  it("is cut to the width of the terminal, wide characters and all", async () => {
+  it("is truncated to the terminal width, including wide characters", async () => {
     terminal(5);
     await during(1);
     expect(written).toBe(`${wiped}step\r${wiped}`);
@@ -66,7 +66,7 @@ describe("progress", () => {
     expect(written).toBe(`${wiped}日本\r${wiped}`);
   });
 
-  it("follows the width at once, but not before it was drawn nor after its end", async () => {
+  it("is redrawn immediately on resize, but only while it is visible", async () => {
     terminal(80);
     const line = new ProgressLine(() => "a long line");
     resize(40);
@@ -82,7 +82,7 @@ describe("progress", () => {
     expect(process.stderr.listenerCount("resize")).toBe(0);
   });
 
-  it("is wiped for what else is to be written, once", async () => {
+  it("is erased only once by repeated calls to clear", async () => {
     terminal(80);
     using line = new ProgressLine(() => "text");
     await vi.advanceTimersByTimeAsync(1_000);
@@ -92,7 +92,7 @@ describe("progress", () => {
     expect(written).toBe(wiped);
   });
 
-  it("is wiped before a signal kills the process, if the work does not end by itself", async () => {
+  it("is erased before a signal kills the process, unless the work handles signals itself", async () => {
     terminal(80);
     const died = vi.spyOn(process, "kill").mockReturnValue(true);
     await ProgressLine.during(
@@ -113,8 +113,8 @@ describe("progress", () => {
 
   it.each([
     ["a pipe", { isTTY: false, columns: 80 }, "xterm"],
-    ["a terminal that calls itself dumb", { isTTY: true, columns: 80 }, "dumb"],
-  ])("writes nothing into %s, and catches no signal", async (_, stream, term) => {
+    ["a terminal with TERM=dumb", { isTTY: true, columns: 80 }, "dumb"],
+  ])("writes nothing to %s, and installs no signal handler", async (_, stream, term) => {
     Object.assign(process.stderr, stream);
     vi.stubEnv("TERM", term);
     const before = process.listenerCount("SIGINT");
@@ -129,15 +129,15 @@ describe("progress", () => {
   });
 });
 
-describe("what a meter says", () => {
-  it("is how much of how much, how fast, and how long it goes on", async () => {
+describe("a meter", () => {
+  it("shows the progress, total, rate and remaining time", async () => {
     const meter = byteMeter();
     await vi.advanceTimersByTimeAsync(2_000);
     expect(meter.text({ done: 50_000_000, total: 200_000_000 })).toBe("50 MB of 200 MB, 25 MB/s, 6 s left");
     expect(meter.text({ done: 200_000_000, total: 200_000_000 })).toBe("200 MB of 200 MB, 100 MB/s, 0 s left");
   });
 
-  it("promises nothing that cannot be known", async () => {
+  it("omits values that cannot be estimated", async () => {
     const meter = new Meter(String);
     await vi.advanceTimersByTimeAsync(1_000);
     expect(meter.text({ done: 0, total: 7 })).toBe("0 of 7");
@@ -145,7 +145,7 @@ describe("what a meter says", () => {
     expect(meter.text({ done: 8, total: 7 })).toBe("8 of 7, 8/s");
   });
 
-  it("tells time for people", () => {
+  it("formats durations in minutes and seconds", () => {
     expect([humanSeconds(-1), humanSeconds(59.4), humanSeconds(185)]).toEqual(["0 s", "59 s", "3 min 5 s"]);
   });
 });

@@ -1,4 +1,4 @@
-/** What a person at a terminal is told and asked when keys are changed, and what a script that runs there is not. */
+/** Tests the messages and prompts of commands that change keys on a terminal, and that prompts do not block scripts. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -36,23 +36,23 @@ const litectl = (args: readonly string[], typings: readonly Typing[] = [], env: 
 };
 
 function wayBack(prefix: string, revision: number): string {
-  return `Until the history is compacted, this brings them back, except locks and keys whose lease has ended: litectl revert --prefix ${prefix} --to ${revision}\n`;
+  return `To restore the keys before the next compaction (except locks and keys whose lease has ended), run: litectl revert --prefix ${prefix} --to ${revision}\n`;
 }
 
 describe("del", () => {
-  it("tells a person how many keys of which cluster went, and whoever names a format etcdctl's bytes", async () => {
+  it("reports the number of deleted keys and the cluster, or prints etcdctl's output if -w is given", async () => {
     for (const key of ["a/1", "a/2", "b/1", "b/2"]) await client.put(key, "v");
     const told = await litectl(["del", "--prefix", "a/", "--prev-kv"]);
     expect(told).toMatchObject({
       exitCode: 0,
-      output: `Deleted 2 keys of ${server.endpoint}\na/1\nv\na/2\nv\n${wayBack("a/", 5)}`,
+      output: `Deleted 2 keys from ${server.endpoint}\na/1\nv\na/2\nv\n${wayBack("a/", 5)}`,
     });
     expect(await litectl(["del", "--prefix", "b/", "-w", "simple"])).toMatchObject({ exitCode: 0, output: "2\n" });
   });
 
-  it("asks nothing before all keys go, as scripts run in terminals, too, and says how to take it back", async () => {
+  it("deletes all keys without a prompt, since scripts also run on terminals, and shows how to undo it", async () => {
     await client.put("k", "v");
-    const output = `Deleted 1 key of ${server.endpoint}\n${wayBack("''", 8)}`;
+    const output = `Deleted 1 key from ${server.endpoint}\n${wayBack("''", 8)}`;
     expect(await litectl(["del", "", "--prefix"])).toMatchObject({ exitCode: 0, output });
     expect(await litectl(["revert", "", "--prefix", "--to", "8"])).toMatchObject({ exitCode: 0 });
     expect((await client.get("k"))?.value).toBe("v");
@@ -60,8 +60,8 @@ describe("del", () => {
 });
 
 describe("copy", () => {
-  it("that is interrupted says how far it has come", async () => {
-    const names = Array.from({ length: 128 }, (_, at) => at); // as many as are copied at once
+  it("reports its progress when it is interrupted", async () => {
+    const names = Array.from({ length: 128 }, (_, at) => at); // one full batch
     for (let at = 0; at < 10; at++) await client.txn({ then: names.map((name) => op.put(`from/${at}/${name}`, "x")) });
     const links = new Links(() => new Map());
     onTestFinished(() => links.dispose());
@@ -71,33 +71,34 @@ describe("copy", () => {
     const { exitCode, output } = await litectl(["copy", "--prefix", "from/", "to/"], [["/s", "SIGINT"]], env);
     expect(exitCode).toBe(130);
     expect(output).toMatch(
-      /The copy is not complete: \d+ keys had arrived when it was interrupted\. Repeat it to go on\./,
+      /The copy is incomplete: \d+ keys had been transferred when it was interrupted\. Run the command again to resume\./,
     );
   });
 });
 
-describe("a question", () => {
-  it("is not asked for a command that a shell has ended meanwhile", async () => {
+describe("a confirmation prompt", () => {
+  it("is not shown for a command that the shell has already interrupted", async () => {
     const ended = new RunningCommand({ flags: new Map(), ask: undefined, input: undefined }, new Connections());
     ended.end("SIGINT");
     const asking = ended.around(() => mayGoOn({ deed: "Delete all keys", isAgreed: false }));
     await expect(asking).rejects.toMatchObject({ exitCode: 130 });
   });
 
-  it("that nobody answers is a no after a while, so that a script does not hang", async () => {
+  it("times out and counts as no, so that a script does not hang", async () => {
     const dist = join(folder, "dist");
     const asking = fileURLToPath(new URL("../../../src/cli/terminal/questions.ts", import.meta.url));
     await bundleQuickStart(dist, { asking });
-    const script = `require(${JSON.stringify(join(dist, "asking.cjs"))}).mayGoOn({ deed: "Go on", isAgreed: false }, 200)
+    const script = `require(${JSON.stringify(join(dist, "asking.cjs"))})
+      .requireConfirmation({ description: "Go on", isConfirmed: false }, 200)
       .catch((error) => { console.log(error.message); process.exitCode = error.exitCode; })`;
     const { exitCode, output, isSane } = await onTerminal([process.execPath, "-e", script]);
     expect([exitCode, isSane]).toEqual([1, true]);
     expect(output).toContain("Go on?");
-    expect(output).toContain("nobody answered, so nothing was done (--yes agrees)");
+    expect(output).toContain("timed out waiting for confirmation; nothing was changed (use --yes to skip the prompt)");
   });
 });
 
-/** Changes the level of the log, while somebody else puts another value. */
+/** Returns an editor script that changes the log level and, on its first run, puts `value` concurrently. */
 function amongOthers(value: string): string {
   const editor = join(folder, "editor");
   const lines = ['sed -i s/info/debug/ "$1"', `[ -e '${editor}.done' ] || '${bundled.litectl}' put app '${value}'`];
@@ -107,20 +108,20 @@ function amongOthers(value: string): string {
 }
 
 describe("edit", () => {
-  it("opens the editor again on a text that is no JSON any more", async () => {
+  it("reopens the editor if the text is no longer valid JSON", async () => {
     await client.put("list", "[1]");
     const editor = "sed -i 's/}/2/;t;s/1/}/'";
     const { exitCode, output } = await litectl(["edit", "list"], [["Open the editor again?", "\r"]], {
       EDITOR: editor,
     });
     expect(exitCode).toBe(0);
-    expect(output).toContain("This is no JSON, which the value was: ");
+    expect(output).toContain("The value was JSON, but the edited text is not valid JSON: ");
     expect(output).toMatch(/\n \[\n- {2}1\n\+ {2}2\n \]\nOK\n$/);
     expect((await client.get("list"))?.value).toBe("[2]");
     expect(readdirSync(folder).filter((name) => name.startsWith("litectl-edit-"))).toEqual([]);
   });
 
-  it("brings changes of other lines together, shows them, and writes them if one agrees", async () => {
+  it("merges concurrent changes to other lines, shows the result, and writes it after confirmation", async () => {
     const stored = '{"log":"info","limits":{"rps":100,"burst":200}}';
     const theirs = stored.replace("200", "300");
     for (const [answer, exitCode, value] of [
@@ -136,7 +137,7 @@ describe("edit", () => {
     }
   });
 
-  it("opens both versions of lines that both have changed", async () => {
+  it("opens both versions of conflicting lines", async () => {
     await client.put("app", "level: info");
     const env = { EDITOR: amongOthers("level: warn") };
     const typings: Typing[] = [
@@ -145,14 +146,14 @@ describe("edit", () => {
     ];
     const { exitCode, output } = await litectl(["edit", "app"], typings, env);
     expect([exitCode, (await client.get("app"))?.value]).toEqual([3, "level: warn"]);
-    expect(output).toContain("It still has the marks between which the two versions stand.");
-    const [, path = ""] = /Your text is in (\S+): /.exec(output) ?? [];
+    expect(output).toContain("The text still contains conflict markers.");
+    const [, path = ""] = /Your text is saved in (\S+)\. /.exec(output) ?? [];
     expect(readFileSync(path, "utf8")).toMatch(
       /^<<<<<<< yours\nlevel: debug\n=======\nlevel: warn\n>>>>>>> theirs, revision \d+$/,
     );
   });
 
-  it("colours the difference, and tells only the size of what could steer the terminal", async () => {
+  it("colours the diff, and shows only the size of a value with control characters", async () => {
     await client.put("k", "red");
     const env = { EDITOR: String.raw`printf 'a\033[2Jb' >`, NO_COLOR: "" };
     const { output } = await litectl(["edit", "k"], [], env);
@@ -161,9 +162,9 @@ describe("edit", () => {
 });
 
 describe("put --ttl", () => {
-  it("tells a person which lease the key has", async () => {
+  it("prints the key's lease on a terminal", async () => {
     const { output } = await litectl(["put", "k", "v", "--ttl", "90s"]);
     const { lease = 0n } = (await client.get("k")) ?? {};
-    expect(output).toBe(`OK\nThe key goes in 90s, with lease ${lease.toString(16).padStart(16, "0")}.\n`);
+    expect(output).toBe(`OK\nThe key expires in 90s (lease ${lease.toString(16).padStart(16, "0")}).\n`);
   });
 });

@@ -1,4 +1,4 @@
-/** litectl on a real terminal: nothing dangerous reaches it, Ctrl-C leaves it as it was, and errors say what to do. */
+/** Tests litectl on a pseudo-terminal: control characters are escaped, Ctrl-C restores the terminal, and errors have hints. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -16,7 +16,7 @@ const run = promisify(execFile);
 const dangerous = Buffer.from("\u001b[31mred\u0007\r\u001b]0;title\u0007 \u009b2J\n\ttext");
 let bundled: Bundled;
 let server: TestServer;
-/** Where editors leave what was not written. */
+/** TMPDIR, where `edit` keeps unwritten drafts. */
 let folder: string;
 
 beforeAll(async () => {
@@ -39,12 +39,12 @@ const litectl = (args: readonly string[], typings: readonly Typing[] = [], endpo
     typings,
   });
 
-describe("a value that could steer a terminal", () => {
+describe("a value with terminal control sequences", () => {
   it.each([
     ["simple", ["get", "dangerous"]],
     ["json", ["get", "dangerous", "-w", "json"]],
     ["fields", ["get", "dangerous", "-w", "fields"]],
-  ])("reaches it spelt out as %s", async (_, args) => {
+  ])("is escaped on a terminal in the %s format", async (_, args) => {
     const { exitCode, output } = await litectl(args);
     expect(exitCode).toBe(0);
     expect(output.length).toBeGreaterThan(20);
@@ -54,28 +54,28 @@ describe("a value that could steer a terminal", () => {
     expect(steering).toEqual([]);
   });
 
-  it("is what a program asked for as protobuf, and reaches a terminal as it is", async () => {
+  it("is not escaped in the protobuf format, even on a terminal", async () => {
     const args = ["get", "dangerous", "-w", "protobuf"];
     const { stdout } = await run(bundled.litectl, [...args, "--endpoints", server.endpoint], { encoding: "buffer" });
     expect(stdout.includes(dangerous)).toBe(true);
-    // The terminal puts a carriage return before a line feed, which does not count in either output.
+    // The terminal inserts CR before LF, so normalize line endings in both outputs.
     expect((await litectl(args)).output).toBe(stdout.toString("latin1").replaceAll("\r\n", "\n"));
   });
 
-  it("as protobuf is on a terminal what etcdctl prints", async () => {
+  it("matches etcdctl's protobuf output on a terminal", async () => {
     const args = ["get", "dangerous", "-w", "protobuf"];
     const etcdctl = [join(realEtcdDirectory, "etcdctl"), ...args];
     const theirs = await onTerminal(etcdctl, { env: { ETCDCTL_ENDPOINTS: server.endpoint } });
     expect(await litectl(args)).toEqual(theirs);
   });
 
-  it("reaches a pipe as it is", async () => {
+  it("is written to a pipe unchanged", async () => {
     const args = ["get", "dangerous", "--print-value-only", "--endpoints", server.endpoint];
     const { stdout } = await run(bundled.litectl, args, { encoding: "buffer" });
     expect(stdout).toEqual(Buffer.concat([dangerous, Buffer.from("\n")]));
   });
 
-  it("cannot come in by an error either", async () => {
+  it("is also escaped in an error message", async () => {
     const { output } = await litectl(["get", "k", "--\u001b[31mflag"]);
     expect(output).toContain("unknown flag: --\\x1b[31mflag");
     expect(output).not.toContain("\u001b");
@@ -86,13 +86,13 @@ describe("Ctrl-C", () => {
   it.each<[string, readonly string[], readonly Typing[], number]>([
     ["a watch", ["watch", "w", "--progress-notify", "--debug"], [["ETCDCTL_WRITE_OUT", "\u0003"]], 130],
     // etcdctl catches signals while it waits for a password, and exits with this.
-    ["a password's prompt", ["user", "add", "bob"], [["Password of bob: ", "\u0003"]], 255],
-    ["a question", ["edit", "list"], [["Open the editor again?", "\u0003"]], 130],
-  ])("ends %s at once and leaves the terminal as it was", async (_, args, typings, exitCode) => {
+    ["a password prompt", ["user", "add", "bob"], [["Password of bob: ", "\u0003"]], 255],
+    ["a confirmation prompt", ["edit", "list"], [["Open the editor again?", "\u0003"]], 130],
+  ])("stops %s immediately and restores the terminal", async (_, args, typings, exitCode) => {
     expect(await litectl(args, typings)).toMatchObject({ exitCode, isSane: true });
   });
 
-  it("ends a call to a server that is not there", async () => {
+  it("stops a call to an unreachable server", async () => {
     const args = ["lease", "list", "--debug"];
     const typings: Typing[] = [["ETCDCTL_WRITE_OUT", "\u0003"]];
     expect(await litectl(args, typings, "127.0.0.1:1")).toMatchObject({ exitCode: 130, isSane: true });
@@ -100,40 +100,43 @@ describe("Ctrl-C", () => {
 });
 
 describe("an error on a terminal", () => {
-  it("names the endpoint, the cause and the flag if nobody answers", async () => {
+  it("names the endpoint, the cause and the flag if no server responds", async () => {
     const { exitCode, output } = await litectl(["get", "k", "--command-timeout=3s"], [], "127.0.0.1:1");
     expect(exitCode).toBe(1);
     expect(output).toMatch(
-      /^waiting for .*127\.0\.0\.1:1: connect ECONNREFUSED.*\nError: context deadline exceeded\n {2}.*127\.0\.0\.1:1.*\n {2}--endpoints/,
+      /^waiting for .*127\.0\.0\.1:1: connect ECONNREFUSED.*\nError: context deadline exceeded\n {2}.*127\.0\.0\.1:1.*\n {2}Check the server addresses in --endpoints/,
     );
-    expect(output).toContain("127.0.0.1:1: the connection was refused, so nothing listens there\n");
+    expect(output).toContain("127.0.0.1:1: connection refused (nothing is listening at that address)\n");
   });
 
   it.each([
-    [["get"], "  'litectl help get' shows what the command takes.\n"],
-    [["mem", "rem"], "  'litectl help member remove' shows what the command takes.\n"],
-    [["get", "k", "-w", "yaml"], "  --write-out is simple, fields, json, protobuf, table or wide.\n"],
-    [["get", "k", "--rev", "999"], "  The present revision is 4.\n"],
-    [["lease", "revoke", "1234"], "  It has expired or was revoked: 'litectl lease list' shows the living ones.\n"],
+    [["get"], "  For usage, run: litectl help get\n"],
+    [["mem", "rem"], "  For usage, run: litectl help member remove\n"],
+    [["get", "k", "-w", "yaml"], "  --write-out must be simple, fields, json, protobuf, table or wide.\n"],
+    [["get", "k", "--rev", "999"], "  The current revision is 4.\n"],
+    [
+      ["lease", "revoke", "1234"],
+      "  The lease has expired or was revoked. To list active leases, run: litectl lease list\n",
+    ],
     [["gett"], "Did you mean this?\n\tget\n"],
     [["get", "--prefx", "k"], "\n  Did you mean --prefix?\n"],
-  ])("of %j says what to try", async (args, advice) => {
+  ])("has a hint for %j", async (args, advice) => {
     const { output } = await litectl(args);
     expect(output).toMatch(/^Error: /);
     expect(output).toContain(advice);
   });
 });
 
-describe("a terminal that calls itself dumb", () => {
-  it("is told etcdctl's words and no more", async () => {
+describe("a terminal with TERM=dumb", () => {
+  it("gets only etcdctl's error, without a hint", async () => {
     const { exitCode, output } = await onTerminal([bundled.litectl, "get"], { env: { TERM: "dumb" } });
     const text = "get command needs one argument as key and an optional argument as range_end";
     expect({ exitCode, output }).toEqual({ exitCode: 128, output: `Error: ${text}\n` });
   });
 });
 
-describe("a reader that goes away", () => {
-  it("ends the command without a word", async () => {
+describe("a closed stdout", () => {
+  it("ends the command silently", async () => {
     const child = spawn(bundled.litectl, ["get", "large", "--endpoints", server.endpoint], {
       stdio: ["ignore", "pipe", "pipe"],
     });

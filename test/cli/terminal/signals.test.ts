@@ -1,6 +1,6 @@
 /**
- * Long commands on a real terminal: Ctrl-C and SIGTERM end them as they end etcdctl, and leave the terminal as it was. Bytes in keys and
- * values do not control the terminal. A reader that goes away and a full disk end litectl without a stack.
+ * Tests long-running commands on a pseudo-terminal. Ctrl-C and SIGTERM stop them as they stop etcdctl, and restore the terminal. Bytes in
+ * keys and values cannot control the terminal. A closed pipe or a full disk ends litectl without a stack trace.
  */
 import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -23,10 +23,10 @@ const ctrlC = "\u0003";
 const wiped = "\r\u001b[J";
 let bundled: Bundled;
 let server: TestServer;
-/** Where editors leave what was not written. */
+/** TMPDIR, where `edit` keeps unwritten drafts. */
 let folder: string;
 let client: EtcdClient;
-/** Accepts connections and never answers. */
+/** Accepts connections and never responds. */
 let silent: Server;
 const pairs: { key: Buffer; value: Buffer }[] = [];
 
@@ -61,7 +61,7 @@ const litectl = (args: readonly string[], typings: readonly Typing[] = [], endpo
     typings,
   });
 
-/** Bytes that a terminal would obey, apart from those that lay out text. */
+/** Returns the control bytes in `output`, except newlines and tabs. */
 function steering(output: string): number[] {
   return Array.from(Buffer.from(output, "latin1")).filter((byte) => {
     return byte === 0x7f || (byte < 0x20 && byte !== 0x0a && byte !== 0x09);
@@ -70,7 +70,7 @@ function steering(output: string): number[] {
 
 describe("a signal", () => {
   it.each<[string, readonly string[], readonly Typing[], number]>([
-    ["SIGTERM at a password's prompt", ["user", "add", "bob"], [["Password of bob: ", "SIGTERM"]], 255],
+    ["SIGTERM at a password prompt", ["user", "add", "bob"], [["Password of bob: ", "SIGTERM"]], 255],
     [
       "Ctrl-C at a second prompt",
       ["user", "add", "bob"],
@@ -80,7 +80,7 @@ describe("a signal", () => {
       ],
       255,
     ],
-    ["SIGTERM at a question", ["edit", "list"], [["Open the editor again?", "SIGTERM"]], 143],
+    ["SIGTERM at a confirmation prompt", ["edit", "list"], [["Open the editor again?", "SIGTERM"]], 143],
     ["Ctrl-C in a transaction", ["txn", "-i"], [["compares:", ctrlC]], 130],
     ["SIGTERM in a transaction", ["txn", "-i"], [["compares:", "SIGTERM"]], 143],
     [
@@ -94,14 +94,14 @@ describe("a signal", () => {
     ],
     ["Ctrl-C while a lock is held", ["lock", "held"], [["held/", ctrlC]], 0],
     ["SIGTERM while leading", ["elect", "leading", "me"], [["leading/", "SIGTERM"]], 0],
-    ["Ctrl-C while somebody else is seen leading", ["elect", "-l", "seen"], [["seen/1", ctrlC]], 0],
-  ])("%s ends it", async (_, args, typings, exitCode) => {
+    ["Ctrl-C while observing an election", ["elect", "-l", "seen"], [["seen/1", ctrlC]], 0],
+  ])("%s stops the command and restores the terminal", async (_, args, typings, exitCode) => {
     const ended = await litectl(args, typings);
     expect(ended).toMatchObject({ exitCode, isSane: true });
     if (args[0] === "edit") expect(ended.output).toContain("\u001b[?25h");
   });
 
-  it("ends the waiting for a lock in etcdctl's words", async () => {
+  it("cancels the wait for a lock with etcdctl's error", async () => {
     await client.put("queue/0", "somebody else");
     const lockKeys = { prefix: "queue/" };
     const waiting = spawn(bundled.litectl, ["lock", "queue", "--endpoints", server.endpoint]);
@@ -120,28 +120,28 @@ describe("a signal", () => {
   it.each([
     [ctrlC, 130],
     ["SIGTERM", 143],
-  ])("%j wipes the progress of a snapshot and leaves the part, as etcdctl does", async (signal, exitCode) => {
+  ])("%j erases the snapshot progress line and leaves the .part file, as etcdctl does", async (signal, exitCode) => {
     const { port } = silent.address() as { port: number };
     const path = join(bundled.directory, `snapshot-${exitCode}`);
     const typings: Typing[] = [["receiving the snapshot: 0 B\r", signal]];
     const ended = await litectl(["snapshot", "save", path], typings, `127.0.0.1:${port}`);
     expect(ended).toMatchObject({ exitCode, isSane: true });
-    // The notice that the server is silent is due just after the progress line, so it may precede the signal.
+    // The "waiting for" notice is due just after the progress line, so it may precede the signal.
     const drawn = ended.output.replace(/\^C|waiting for .*\n/g, "").split(wiped);
     expect([drawn[0], drawn.at(-1), drawn[1]]).toEqual(["", "", "receiving the snapshot: 0 B\r"]);
     expect([existsSync(`${path}.part`), existsSync(path)]).toEqual([true, false]);
   });
 });
 
-describe("any bytes", () => {
+describe("arbitrary bytes", () => {
   const dangers = /(?![\n\t])\p{Cc}/u;
 
-  it("become text that steers no terminal", () => {
+  it("are converted to text without control characters", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
         const text = harmless(bytes);
         expect(dangers.test(text)).toBe(false);
-        // The escapes can be read back, so nothing is lost.
+        // Escaping drops no bytes, so the text is never shorter than the input.
         expect(Buffer.from(text).length).toBeGreaterThanOrEqual(bytes.length);
       }),
     );
@@ -161,21 +161,21 @@ describe("any bytes", () => {
         ["failure", "\n"],
       ],
     ],
-  ] as [string, string[], Typing[]][])("of %s reach a terminal spelt out", async (_, args, typings) => {
+  ] as [string, string[], Typing[]][])("are escaped on a terminal by %s", async (_, args, typings) => {
     const { exitCode, output } = await litectl(args, typings);
     expect(exitCode).toBe(0);
     expect(output.length).toBeGreaterThan(65 * 70);
     expect(steering(output)).toEqual([]);
   });
 
-  it("of a watch reach a terminal spelt out", async () => {
+  it("are escaped on a terminal by watch", async () => {
     const args = ["watch", "rnd/", "--prefix", "--rev", "1", "-w", "simple"];
     const { output } = await litectl(args, [["\\xfe\\xff\r\n", ctrlC]]);
     expect(output.length).toBeGreaterThan(65 * 70);
     expect(steering(output.replace("^C", ""))).toEqual([]);
   });
 
-  it("are exact in a pipe", async () => {
+  it("are written to a pipe unchanged", async () => {
     const args = ["get", "rnd/", "--prefix", `--endpoints=${server.endpoint}`];
     const { stdout } = await run(bundled.litectl, args, { encoding: "buffer" });
     const sorted = pairs.toSorted((left, right) => Buffer.compare(left.key, right.key));
@@ -184,8 +184,8 @@ describe("any bytes", () => {
   });
 });
 
-describe("a reader", () => {
-  it("of a watch that goes away ends it without a word, as soon as there is something to write", async () => {
+describe("a failing stdout", () => {
+  it("ends a watch silently on the next write if the pipe is closed", async () => {
     const child = spawn(bundled.litectl, ["watch", "piped", "--rev", "1", "--endpoints", server.endpoint]);
     let stderr = "";
     child.stderr.on("data", (data: Buffer) => {
@@ -201,7 +201,7 @@ describe("a reader", () => {
     expect(stderr).toBe("");
   });
 
-  it.skipIf(!existsSync("/dev/full"))("that has no room for results is told", async () => {
+  it.skipIf(!existsSync("/dev/full"))("is reported if the device is full", async () => {
     const command = `'${bundled.litectl}' get rnd/ --prefix --endpoints=${server.endpoint} > /dev/full`;
     await expect(run("sh", ["-c", command])).rejects.toMatchObject({
       code: 1,

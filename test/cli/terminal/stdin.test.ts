@@ -1,4 +1,4 @@
-/** stdin: text in any encoding, passwords that are the whole line, and values byte for byte. */
+/** Tests stdin handling: text in several encodings, whole-line passwords, and raw values. */
 import { execFile } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { bytes, createClient, type EtcdClient, isEtcdError } from "../../../src/client/index.js";
@@ -30,18 +30,18 @@ function run(argv: readonly string[], input: string | Uint8Array): Promise<Captu
   });
 }
 
-/** UTF-16 with a mark, as Windows and PowerShell save text. */
+/** Encodes text as UTF-16LE with a byte order mark and CRLF, as Windows and PowerShell save it. */
 const windows = (text: string): Buffer => Buffer.from(`\ufeff${text.replaceAll("\n", "\r\n")}`, "utf16le");
 
 describe("a transaction", () => {
   const text = 'val("colour") = "blue"\n\nput colour grün\n\nput colour blue\nget colour';
   it.each([
-    ["without its last line end", text],
-    ["with its last line end", `${text}\n`],
+    ["without a final newline", text],
+    ["with a final newline", `${text}\n`],
     ["with a byte order mark and CRLF", `\ufeff${text.replaceAll("\n", "\r\n")}`],
     ["in UTF-16LE", windows(text)],
     ["in UTF-16BE", windows(text).swap16()],
-  ])("%s is carried out", async (_, input) => {
+  ])("%s is executed", async (_, input) => {
     await client.delete("colour");
     await expect(run(["txn"], input)).resolves.toEqual({
       exitCode: 0,
@@ -52,27 +52,27 @@ describe("a transaction", () => {
     await expect(client.get("colour")).resolves.toMatchObject({ value: "grün" });
   });
 
-  it("that ends before its last section is refused, for the rest of it may be missing", async () => {
+  it("that ends before its last section is rejected, since it may be truncated", async () => {
     await client.put("colour", "red");
     await expect(run(["txn"], "\nput colour green")).resolves.toEqual({
       exitCode: 3,
       stdout: "",
       stderr: expect.stringMatching(
-        /^Error: EOF\n\{"level":"warn".*ends in its success requests.*blank line.*\}\n$/,
+        /^Error: EOF\n\{"level":"warn".*ended in the success requests.*blank line.*\}\n$/,
       ) as string,
     });
     await expect(client.get("colour")).resolves.toMatchObject({ value: "red" });
   });
 });
 
-it("a value is the bytes as they are", async () => {
+it("put stores stdin byte for byte", async () => {
   const value = windows("text\n");
   await expect(run(["put", "value"], value)).resolves.toMatchObject({ exitCode: 0 });
   const found = await client.as(bytes).get("value");
   expect(Buffer.from(found?.value ?? [])).toEqual(value);
 });
 
-it("an import takes all that stands behind the password it asked for", async () => {
+it("import reads the input that follows the prompted password", async () => {
   const lines = '{"key":"imported","value":"1"}\n{"key":"too","value":"2"}';
   await expect(run(["import", "--user=alice"], `secret\n${lines}`)).resolves.toEqual({
     exitCode: 0,
@@ -81,7 +81,7 @@ it("an import takes all that stands behind the password it asked for", async () 
   });
 });
 
-/** Returns those of the passwords with which alice can log in. */
+/** Returns the passwords with which alice can log in. */
 async function opening(...passwords: readonly string[]): Promise<string[]> {
   const right: string[] = [];
   await client.auth.enable();
@@ -114,7 +114,7 @@ describe("a password", () => {
     ["my pass word", "my pass word"],
     [" between blanks\t", " between blanks\t\n"],
     ["my pass wörd", windows("my pass wörd\n")],
-  ])("%j is the whole line %j", async (password, input) => {
+  ])("%j is read from the input %j", async (password, input) => {
     for (const name of await client.auth.users.list()) if (name === "alice") await client.auth.users.delete(name);
     const added = await run(["user", "add", "alice", "--interactive=false"], input);
     expect(added).toEqual({ exitCode: 0, stdout: "User alice created\n", stderr: "" });
@@ -126,8 +126,8 @@ describe("a password", () => {
     expect(await opening(password, "other")).toEqual([password]);
   });
 
-  it("that is no UTF-8 is refused, for others would be the same", async () => {
-    const refused = { exitCode: 128, stdout: "", stderr: "Error: the password is no UTF-8\n" };
+  it("that is not valid UTF-8 is rejected, since different passwords would become equal", async () => {
+    const refused = { exitCode: 128, stdout: "", stderr: "Error: the password is not valid UTF-8\n" };
     const latin1 = Buffer.from("pässword\n", "latin1");
     await expect(run(["user", "add", "bob", "--interactive=false"], latin1)).resolves.toEqual(refused);
     await expect(run(["user", "passwd", "bob", "--interactive=false"], latin1)).resolves.toEqual(refused);

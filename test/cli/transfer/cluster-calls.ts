@@ -1,4 +1,4 @@
-/** A client in the form that transfers take. */
+/** Wraps a client in the `ClusterCalls` interface that the transfer functions take. */
 import type { EtcdClient } from "../../../src/client/index.js";
 import type { ClusterCalls } from "../../../src/explore/reached-cluster.js";
 

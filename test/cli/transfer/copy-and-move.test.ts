@@ -1,4 +1,4 @@
-/** Keys that move while others write them: nothing is lost, and nothing is overwritten. */
+/** Tests that a move with concurrent writers loses and overwrites nothing. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import type { Session } from "../../../src/cli/session/session.js";
 import { relocate } from "../../../src/cli/transfer/copy-and-move.js";
@@ -23,7 +23,7 @@ const valuesOf = async (): Promise<string[]> => {
   return (await client.list({ all: true })).kvs.map(({ key, value }) => `${key}=${value}`);
 };
 
-/** Moves a/ to b/, and calls `meanwhile` once, between the reading and the first transaction. Resolves with what is printed. */
+/** Moves a/ to b/, and calls `meanwhile` once between the read and the first transaction. Resolves to the printed data. */
 async function move(meanwhile: () => Promise<unknown>, existing: Relocation["existing"] = "refuse"): Promise<unknown> {
   const store = client.as(bytes);
   let next: (() => Promise<unknown>) | undefined = meanwhile;
@@ -52,18 +52,18 @@ async function move(meanwhile: () => Promise<unknown>, existing: Relocation["exi
 }
 
 describe("a move", () => {
-  it("takes along what somebody writes before the key has moved", async () => {
+  it("includes a concurrent write to a key that has not moved yet", async () => {
     await expect(move(() => client.put("a/2", "newer"))).resolves.toEqual({ moved: 3, replaced: 0, unchanged: 0 });
     await expect(valuesOf()).resolves.toEqual(["b/1=1", "b/2=newer", "b/3=3"]);
   });
 
-  it("does not bring back what somebody deletes before the key has moved", async () => {
+  it("does not resurrect a key that is deleted before it has moved", async () => {
     await expect(move(() => client.delete("a/2"))).resolves.toEqual({ moved: 2, replaced: 0, unchanged: 0 });
     await expect(valuesOf()).resolves.toEqual(["b/1=1", "b/3=3"]);
   });
 
-  it("moves nothing onto a key that somebody makes at this moment, unless it may overwrite", async () => {
-    const problem = '"b/2" is there already and differs (--overwrite replaces what is there)';
+  it("does not overwrite a concurrently created destination key unless overwriting is allowed", async () => {
+    const problem = '"b/2" already exists and differs (use --overwrite to replace existing keys)';
     await expect(move(() => client.put("b/2", "theirs"))).rejects.toMatchObject({ exitCode: 1, message: problem });
     await expect(valuesOf()).resolves.toEqual(["a/1=1", "a/2=2", "a/3=3", "b/2=theirs"]);
     const overwriting = move(() => client.put("b/3", "theirs"), "overwrite");
@@ -71,7 +71,7 @@ describe("a move", () => {
     await expect(valuesOf()).resolves.toEqual(["b/1=1", "b/2=2", "b/3=3"]);
   });
 
-  it("is divided until the server takes it", async () => {
+  it("is split until the server accepts each transaction", async () => {
     for (let at = 4; at <= 9; at++) await client.put(`a/${at}`, `${at}`);
     await expect(move(() => Promise.resolve())).resolves.toMatchObject({ moved: 9 });
     await expect(valuesOf()).resolves.toEqual(Array.from({ length: 9 }, (_, at) => `b/${at + 1}=${at + 1}`));

@@ -1,4 +1,4 @@
-/** Where `snapshot save` and `export` write: files, links, pipes and stdout, each of which stays what it is. */
+/** Tests that `snapshot save` and `export` write to files, symlinks, pipes and stdout without replacing the target. */
 import { execFile, execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { lstatSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, symlinkSync } from "node:fs";
@@ -35,7 +35,7 @@ const at = (name: string): string => join(folder, name);
 const here = () => ["--endpoints", server.endpoint];
 const saved = (path: string): string => `Snapshot saved at ${path}\nServer version `;
 
-/** Whether the bytes are exactly a snapshot: it ends with the digest of all before. */
+/** Whether `bytes` is exactly one snapshot, which ends with the SHA-256 digest of its content. */
 function isSnapshot(bytes: Buffer): boolean {
   const digest = createHash("sha256").update(bytes.subarray(0, -32)).digest();
   return bytes.length > 4096 && digest.equals(bytes.subarray(-32));
@@ -45,7 +45,7 @@ function keyLine(text: string): string | undefined {
   return text.split("\n").find((line) => line.includes('"key"'));
 }
 
-/** What a program reads from a pipe of that name while `work` goes on. */
+/** Creates a named pipe and returns what is written to it while `work` runs. */
 async function readFrom(pipe: string, work: () => Promise<unknown>): Promise<Buffer> {
   execFileSync("mkfifo", [pipe]);
   const reading = run("cat", [pipe], { encoding: "buffer", timeout: 15_000, maxBuffer: 64 * 1024 * 1024 });
@@ -54,7 +54,7 @@ async function readFrom(pipe: string, work: () => Promise<unknown>): Promise<Buf
 }
 
 describe("snapshot save", () => {
-  it("writes into a pipe", async () => {
+  it("writes to a named pipe", async () => {
     const bytes = await readFrom(at("pipe"), async () => {
       const ended = await litectl(["snapshot", "save", at("pipe"), ...here()]);
       expect(ended).toMatchObject({ exitCode: 0, stdout: expect.stringContaining(saved(at("pipe"))) as string });
@@ -62,14 +62,14 @@ describe("snapshot save", () => {
     expect([isSnapshot(bytes), lstatSync(at("pipe")).isFIFO(), readdirSync(folder)]).toEqual([true, true, ["pipe"]]);
   });
 
-  it("writes the snapshot and nothing else to stdout for -", async () => {
+  it("writes only the snapshot to stdout for -", async () => {
     const { exitCode, stdout, stderr } = await litectlBytes(["snapshot", "save", "-", ...here()], {});
     expect([exitCode, isSnapshot(stdout)]).toEqual([0, true]);
     expect(stderr.toString()).toContain(saved("-"));
   });
 
-  it("knows stdout under another name", async () => {
-    // Leads to the same place as /dev/stdout, which a failing test could destroy.
+  it("recognizes stdout under another path", async () => {
+    // Equivalent to /dev/stdout, which a failing test could destroy.
     symlinkSync("/proc/self/fd/1", at("stdout"));
     const { stdout, stderr } = await run(bundled.litectl, ["snapshot", "save", at("stdout"), ...here()], {
       encoding: "buffer",
@@ -79,25 +79,25 @@ describe("snapshot save", () => {
     expect(stderr.toString()).toContain(saved(at("stdout")));
   });
 
-  it("leaves a link a link", async () => {
+  it("writes through a symlink without replacing it", async () => {
     symlinkSync("today.db", at("latest.db"));
     expect(await litectl(["snapshot", "save", at("latest.db"), ...here()])).toMatchObject({ exitCode: 0 });
     expect([readlinkSync(at("latest.db")), isSnapshot(readFileSync(at("today.db")))]).toEqual(["today.db", true]);
     expect(readdirSync(folder).toSorted()).toEqual(["latest.db", "today.db"]);
   });
 
-  it("sends no snapshot to a terminal", async () => {
+  it("refuses to write a snapshot to a terminal", async () => {
     const { exitCode, output } = await onTerminal([bundled.litectl, "snapshot", "save", "-", ...here()]);
     expect([exitCode, output.split("\n")[0]]).toEqual([
       128,
-      "Error: a snapshot is no text for a terminal: name a file or a pipe",
+      "Error: cannot write a snapshot to a terminal: give a file name or use a pipe",
     ]);
   });
 
   it.each([
     ["nosuch/db", "could not open {}.part (open {}.part: no such file or directory)"],
     ["", "could not rename {}.part to {} (rename {}.part {}: file exists)"],
-  ])("says in etcdctl's words why it cannot write %j", async (name, message) => {
+  ])("fails with etcdctl's error if it cannot write to %j", async (name, message) => {
     const path = name === "" ? folder : at(name);
     const { exitCode, stderr } = await litectl(["snapshot", "save", path, ...here()]);
     expect([exitCode, stderr]).toEqual([5, `Error: ${message.replaceAll("{}", path)}\n`]);
@@ -105,27 +105,27 @@ describe("snapshot save", () => {
 });
 
 describe("export", () => {
-  it("writes into a pipe", async () => {
+  it("writes to a named pipe", async () => {
     const lines = await readFrom(at("pipe"), () => litectl(["export", at("pipe"), ...here()]));
     expect(lines.toString().trim().split("\n")).toHaveLength(3);
     expect(lstatSync(at("pipe")).isFIFO()).toBe(true);
   });
 
-  it("writes to stdout for -, and no file of that name", async () => {
+  it("writes to stdout for -, not to a file with that name", async () => {
     const plain = await litectl(["export", ...here()]);
     const dashed = await litectl(["export", "-", ...here()]);
     expect([dashed.exitCode, keyLine(dashed.stdout)]).toEqual([0, keyLine(plain.stdout)]);
     expect(keyLine(plain.stdout)).toBeDefined();
   });
 
-  it("leaves a link a link", async () => {
+  it("writes through a symlink without replacing it", async () => {
     symlinkSync("today.jsonl", at("latest.jsonl"));
     expect(await litectl(["export", at("latest.jsonl"), ...here()])).toMatchObject({ exitCode: 0 });
     expect(readdirSync(folder).toSorted()).toEqual(["latest.jsonl", "today.jsonl"]);
     expect(readlinkSync(at("latest.jsonl"))).toBe("today.jsonl");
   });
 
-  it("says why it cannot write", async () => {
+  it("reports why it cannot write the file", async () => {
     const { exitCode, stderr } = await litectl(["export", at("nosuch/keys"), ...here()]);
     expect([exitCode, stderr]).toEqual([1, `Error: open ${at("nosuch/keys")}.part: no such file or directory\n`]);
   });

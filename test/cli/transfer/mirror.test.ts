@@ -1,4 +1,4 @@
-/** The mirror of `make-mirror`: batches within the destination's limits, and a move with leases, users and roles. */
+/** Tests the mirror behind `make-mirror`: batching within the destination's limits, and migration with leases, users and roles. */
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { Mirror, type MirrorPlan } from "../../../src/cli/transfer/mirror.js";
 import { LeaseMirror } from "../../../src/cli/transfer/mirror-leases.js";
@@ -37,7 +37,7 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
     await Promise.all([server.close(), member.dispose()]);
   });
 
-  /** Starts a mirror that ends with the key "end" below the prefix. */
+  /** Starts a mirror that stops when the key "end" is put under the prefix. */
   function start(prefixText: string, plan: Partial<MirrorPlan> = {}) {
     const [prefix, until] = [Buffer.from(prefixText), Buffer.from(`${prefixText}end`)];
     const ends = { source: callsOf(source), destination: callsOf(destination) };
@@ -71,7 +71,7 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
       );
     let size = 100_000;
     while (!(await fits(size))) size--;
-    // Request ids vary in length by a byte or two.
+    // Request IDs vary in length by a byte or two.
     await source.put("full/1", "w".repeat(size - 3));
     const { ended, following, end } = start("full/");
     await following();
@@ -130,7 +130,7 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
     expect(await mirror.hasMissedChanges()).toBe(true);
   });
 
-  it("fails if the copy of a living lease is gone, or has another TTL", async () => {
+  it("fails if the copy of an active lease is missing or has a different TTL", async () => {
     const leases = new LeaseMirror({ source, destination }, { withIdle: false });
     const [short, other] = [await source.leases.grant(3), await source.leases.grant(600)];
     await leases.grant([short.id]);

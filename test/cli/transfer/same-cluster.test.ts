@@ -1,4 +1,4 @@
-/** Detection of a mirror onto its own source when the probe lease ends early. */
+/** Tests that a mirror onto its own source is detected even if the probe lease ends early. */
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import { refuseMirrorOntoItself } from "../../../src/cli/transfer/same-cluster.js";
 import type { EtcdClient } from "../../../src/client/index.js";
@@ -19,7 +19,7 @@ const allKeys = { prefix: Buffer.alloc(0), destPrefix: Buffer.alloc(0) };
 const check = (source: EtcdClient, destination: EtcdClient) =>
   refuseMirrorOntoItself({ source: callsOf(source), destination: callsOf(destination) }, allKeys);
 
-/** Ends the next `count` probe leases just before the source is asked for them. */
+/** Revokes the next `count` probe leases just before they are looked up at the source. */
 function expireProbes(source: EtcdClient, destination: EtcdClient, count: number) {
   const timeToLive = source.leases.timeToLive.bind(source.leases);
   let left = count;

@@ -1,4 +1,4 @@
-/** Backups of a real etcd, restored in litecd: both servers answer etcdctl alike. Needs `dist`. */
+/** Restores backups of a real etcd in litecd, and checks that etcdctl gets the same responses from both. Needs `dist`. */
 import { spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -15,14 +15,14 @@ const compactRevision = 6;
 const revision = 16;
 const asRoot = "--user=root:secret";
 
-/** stdout of the real etcdctl. */
+/** Runs the real etcdctl and returns its stdout. */
 async function ctl(endpoint: string, argv: readonly string[], input = ""): Promise<string> {
   const { exitCode, stdout, stderr } = await etcdctl(["--endpoints", endpoint, ...argv], { input });
-  if (exitCode !== 0) throw new Error(`etcdctl ${argv.join(" ")} ended with ${exitCode}: ${stderr}`);
+  if (exitCode !== 0) throw new Error(`etcdctl ${argv.join(" ")} exited with code ${exitCode}: ${stderr}`);
   return stdout;
 }
 
-/** Writes a history of every kind of change up to {@link revision}. Resolves to the id of a lease. */
+/** Writes a history with every kind of change, up to {@link revision}. Resolves to the ID of a lease. */
 async function fill(endpoint: string): Promise<string> {
   const put = (key: string, value: string, ...flags: string[]) => ctl(endpoint, ["put", key, value, ...flags]);
   for (const value of ["one", "two", "three"]) await put("counter", value);
@@ -60,16 +60,16 @@ async function addUsers(endpoint: string): Promise<void> {
   }
 }
 
-/** Without what differs by nature: the ids of the cluster and the time that leases have left. */
+/** Removes values that always differ: cluster and member IDs, the Raft term, and remaining lease TTLs. */
 function comparable(text: string): string {
   return text.replaceAll(/"(?:cluster_id|member_id|raft_term)":\d+,?/g, "").replaceAll(/remaining\(\d+s\)/g, "");
 }
 
 const allOf = (...flags: string[]): readonly string[] => [asRoot, "get", "", "--prefix", "-w", "json", ...flags];
-/** After the compaction, a transaction, the deletion of a prefix, and everything. */
+/** The revisions of the compaction, a transaction, a prefix deletion, and the last write. */
 const revisions = [compactRevision, 8, 12, revision];
 
-/** What etcdctl prints about everything that a backup holds. */
+/** Returns etcdctl's output for all the data that a backup contains. */
 async function answers(endpoint: string, leaseId: string): Promise<readonly string[]> {
   const questions = [
     allOf(),
@@ -85,7 +85,7 @@ async function answers(endpoint: string, leaseId: string): Promise<readonly stri
   ];
   const texts: string[] = [];
   for (const question of questions) texts.push(comparable(await ctl(endpoint, question)));
-  // Not at the compact revision: etcd returns the hash from before the compaction there.
+  // Skip the compact revision, for which etcd returns the hash from before the compaction.
   for (const rev of revisions.slice(1)) {
     const line = await ctl(endpoint, [asRoot, "endpoint", "hashkv", `--rev=${rev}`]);
     texts.push(line.split(", ")[1]?.trim() ?? "");
@@ -93,7 +93,7 @@ async function answers(endpoint: string, leaseId: string): Promise<readonly stri
   return texts;
 }
 
-/** All changes since the compaction, as a watcher gets them. */
+/** Returns all changes since the compaction, as a watch reports them. */
 async function history(endpoint: string): Promise<string> {
   const words = [asRoot, "watch", "", "--prefix", `--rev=${compactRevision}`, "--prev-kv"];
   const child = spawn(join(realEtcdDirectory, "etcdctl"), ["--endpoints", endpoint, ...words], { env: {} });
@@ -130,7 +130,7 @@ describe("a backup of etcd", () => {
     await rm(directory, { recursive: true, force: true });
   });
 
-  it("becomes a litecd cluster of three that answers as etcd did, at older revisions, too, and to every user", async () => {
+  it("restores to a three-member litecd cluster that responds as etcd did, also for older revisions and every user", async () => {
     const flags = [...quickTicks, "--unsafe-no-fsync"];
     await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
     const { members } = cluster;
@@ -150,7 +150,7 @@ describe("a backup of etcd", () => {
     });
   });
 
-  it("can be raised to a revision that nobody has seen, and tells watchers of the old life", async () => {
+  it("can be restored with a bumped revision, so that a watch from an old revision fails as compacted", async () => {
     await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
     const bump = ["--bump-revision=1000", "--mark-compacted"];
     await run("utl", "snapshot", "restore", snapshot, ...restoreFlags(member, [member]), ...bump);
@@ -160,22 +160,22 @@ describe("a backup of etcd", () => {
     expect(await ctl(member.endpoint, [asRoot, "get", "counter"])).toBe("counter\nfive\n");
   });
 
-  it("is described as etcdutl does: hash, revision and size", async () => {
+  it("has the same hash, revision and size in snapshot status as with etcdutl", async () => {
     const utl = join(realEtcdDirectory, "etcdutl");
     const theirs = JSON.parse(await outputOf(utl, ["snapshot", "status", snapshot, "-w", "json"])) as object;
     const ours = JSON.parse(await run("utl", "snapshot", "status", snapshot, "-w", "json")) as object;
-    // etcdutl 3.5 counts all records and prints no version. litectl does as 3.6: it counts live keys, and a file of etcd 3.5 has
-    // an empty version.
+    // etcdutl 3.5 counts all records and prints no version. litectl follows 3.6: it counts live keys, and prints an empty version for a
+    // file from etcd 3.5.
     expect(ours).toEqual({ ...theirs, totalKey: 6, version: "" });
   });
 
-  it("has the hash that the server says, and so has its database, once it does not run", async () => {
+  it("has the hash that the server reports, as does the database of the stopped server", async () => {
     const said = await ctl(etcd.endpoint, [asRoot, "endpoint", "hashkv"]);
     const hash = `${said.split(", ")[1]?.trim()}, ${revision}, ${compactRevision}\n`;
     expect(await run("utl", "hashkv", snapshot)).toBe(hash);
     expect(await litectl(["utl", "hashkv", etcd.dataDir])).toMatchObject({
       exitCode: 1,
-      stderr: expect.stringContaining("member/snap/db is in use by another process, an etcd that runs"),
+      stderr: expect.stringContaining("member/snap/db is in use by a running etcd"),
     });
     await etcd.kill();
     try {
@@ -186,7 +186,7 @@ describe("a backup of etcd", () => {
       expect(await run("utl", "hashkv", restored)).toBe(hash);
       expect(await litectl(["utl", "defrag", "--data-dir", etcd.dataDir])).toMatchObject({
         exitCode: 4,
-        stderr: expect.stringContaining("is a bbolt database of an etcd; use etcd's own etcdutl for it"),
+        stderr: expect.stringContaining("is an etcd bbolt database; use etcd's own etcdutl for it"),
       });
     } finally {
       await etcd.restart();

@@ -1,4 +1,4 @@
-/** etcdutl's commands on files: what they print about good ones, and how they refuse the others. Needs `dist`. */
+/** Tests the etcdutl commands: their output for valid files and their errors for invalid ones. Needs `dist`. */
 import { existsSync, readdirSync } from "node:fs";
 import { mkdir, readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ beforeAll(async () => {
 });
 afterAll(() => source[Symbol.asyncDispose]());
 
-/** A copy of the snapshot, changed. */
+/** Writes a modified copy of the snapshot and returns its path. */
 async function altered(name: string, change: (bytes: Buffer) => Buffer): Promise<string> {
   const path = source.path(name);
   await writeFile(path, change(await readFile(source.snapshot)));
@@ -28,14 +28,14 @@ const migrate = (dir: string, version: string) => utl("migrate", "--data-dir", d
 const missing = async (...argv: string[]) => (await utl(...argv)).stderr.split("\n")[0];
 const stateHash = async (path: string) => (await run("utl", "snapshot", "status", path)).split(",")[0];
 
-/** The id of a cluster that is restored with this token. */
+/** Restores the snapshot with this token and returns the new cluster's ID. */
 async function clusterIdOf(token: string): Promise<string | undefined> {
   const directory = `--data-dir=${source.path(`token-${token}`)}`;
   const { stderr } = await restore(source.snapshot, directory, `--initial-cluster-token=${token}`);
   return /"cluster-id":"(\w+)"/.exec(stderr)?.[1];
 }
 
-/** The last line of stderr: log lines come first. */
+/** Runs a restore and returns its exit code and the last line of stderr, which follows the log lines. */
 async function failure(...argv: string[]): Promise<unknown> {
   const { exitCode, stderr } = await restore(...argv);
   return [exitCode, stderr.trimEnd().split("\n").at(-1)];
@@ -44,7 +44,7 @@ async function failure(...argv: string[]): Promise<unknown> {
 const refusal = (exitCode: number, message: string) => ({ exitCode, stdout: "", stderr: `Error: ${message}\n` });
 
 describe("snapshot status", () => {
-  it("says hash, revision, live keys, size and version in every format", async () => {
+  it("prints the hash, revision, live keys, size and version in every format", async () => {
     const said = JSON.parse(await run("utl", "snapshot", "status", source.snapshot, "-w", "json")) as {
       hash: number;
       totalSize: number;
@@ -69,12 +69,12 @@ describe("snapshot status", () => {
     );
   });
 
-  it("leaves nothing beside the file", async () => {
+  it("leaves no extra files next to the snapshot", async () => {
     await run("utl", "snapshot", "status", source.snapshot);
     expect(readdirSync(source.directory).filter((name) => name.startsWith("s.db-"))).toEqual([]);
   });
 
-  it("gives two snapshots of one state the same hash, and another state another one", async () => {
+  it("reports equal hashes for snapshots of the same state, and a different hash for another state", async () => {
     await run("snapshot", "save", source.path("again.db"), "--endpoints", source.member.endpoint);
     await run("put", "added", "v", "--endpoints", source.member.endpoint);
     await run("snapshot", "save", source.path("other.db"), "--endpoints", source.member.endpoint);
@@ -85,7 +85,7 @@ describe("snapshot status", () => {
     expect(other).not.toBe(one);
   });
 
-  it("is etcdctl's command too, and does not refer to etcdutl, which cannot read the file", async () => {
+  it("also works without utl, and does not recommend etcdutl, which cannot read the file", async () => {
     const { stdout, stderr } = await litectl(["snapshot", "status", source.snapshot]);
     expect(stdout).toBe(await run("utl", "snapshot", "status", source.snapshot));
     expect(stderr).toBe("");
@@ -94,15 +94,15 @@ describe("snapshot status", () => {
   });
 
   it.each([
-    ["a changed page", (bytes: Buffer) => bytes.fill(0xff, 4096 + 2000, 4096 + 4096)],
-    ["half a file", (bytes: Buffer) => bytes.subarray(0, 4096 * 3)],
-  ])("finds %s", async (name, change) => {
+    ["a corrupt page", (bytes: Buffer) => bytes.fill(0xff, 4096 + 2000, 4096 + 4096)],
+    ["a truncated file", (bytes: Buffer) => bytes.subarray(0, 4096 * 3)],
+  ])("detects %s", async (name, change) => {
     const path = await altered(`${name}.db`, change);
     const { exitCode, stderr } = await litectl(["utl", "snapshot", "status", path]);
     expect([exitCode, stderr]).toEqual([1, expect.stringContaining("snapshot file integrity check failed. ")]);
   });
 
-  it("refuses what it cannot read, or print", async () => {
+  it("rejects unreadable files and unsupported formats", async () => {
     await writeFile(source.path("text.db"), "no database\n".repeat(1000));
     expect(await status()).toEqual(refusal(128, "snapshot status requires exactly one argument"));
     expect(await status(source.path("none.db"))).toEqual(
@@ -122,7 +122,7 @@ describe("snapshot status", () => {
 });
 
 describe("snapshot restore", () => {
-  it("gives clusters with different tokens different ids", async () => {
+  it("derives different cluster IDs from different tokens", async () => {
     const [one, other] = [await clusterIdOf("one"), await clusterIdOf("other")];
     expect(one).toMatch(/^[0-9a-f]+$/);
     expect(other).toMatch(/^[0-9a-f]+$/);
@@ -152,7 +152,7 @@ describe("snapshot restore", () => {
     [
       ["f", "--initial-advertise-peer-urls=http://localhost:2380,http://a:1"],
       1,
-      // Like etcdutl, this lists the advertised URLs and not those of the cluster.
+      // Like etcdutl, this lists the advertised URLs, not the cluster's.
       "--initial-advertise-peer-urls has http://a:1 but missing from " +
         `--initial-cluster=default=http://a:1,${localhost}`,
     ],
@@ -162,20 +162,20 @@ describe("snapshot restore", () => {
       `initial cluster b=http://localhost:2380,${localhost} has duplicate url`,
     ],
     [["f", "--initial-cluster=default=ftp://a:1"], 1, "URL scheme must be http, https, unix, or unixs: ftp://a:1"],
-  ])("%j are checked before a file is opened", async (argv, exitCode, message) => {
+  ])("validates %j before opening a file", async (argv, exitCode, message) => {
     expect(await restore(...argv)).toEqual(refusal(exitCode, message));
   });
 
   it.each([
     ["bump-revision", "-1", "invalid syntax"],
     ["bump-revision", "18446744073709551616", "value out of range"],
-  ])("--%s is no negative and no large number", async (flag, value, reason) => {
+  ])("rejects a negative or oversized --%s", async (flag, value, reason) => {
     const { stderr } = await restore("f", `--${flag}=${value}`);
     const parsing = `strconv.ParseUint: parsing "${value}": ${reason}`;
     expect(stderr.split("\n")[0]).toBe(`Error: invalid argument "${value}" for "--${flag}" flag: ${parsing}`);
   });
 
-  it("refuses a snapshot that is not as it was saved, and leaves nothing behind", async () => {
+  it("rejects a modified snapshot, and leaves nothing behind", async () => {
     const dataDir = source.path("never");
     const at = ["--data-dir", dataDir];
     const flipped = await altered("flipped.db", (bytes) => bytes.fill(bytes.readUInt8(5000) ^ 1, 5000, 5001));
@@ -197,12 +197,12 @@ describe("snapshot restore", () => {
     ]);
     expect(await failure(source.snapshot, ...at, "--bump-revision=9223372036854775807", "--mark-compacted")).toEqual([
       4,
-      expect.stringContaining("revision 7 cannot be raised by 9223372036854775807"),
+      expect.stringContaining("cannot raise revision 7 by 9223372036854775807"),
     ]);
     expect(existsSync(dataDir)).toBe(false);
   });
 
-  it("writes into no directory that holds something, and puts the log where it is wanted", async () => {
+  it("refuses a non-empty directory, and puts the log in --wal-dir", async () => {
     const full = source.path("full");
     await mkdir(full);
     await writeFile(join(full, "file"), "");
@@ -227,8 +227,8 @@ describe("hashkv", () => {
   }
   const hashOf = async (...argv: string[]) => JSON.parse(await run("utl", "hashkv", ...argv, "-w", "json")) as Hash;
 
-  it("says of a snapshot what the server says, at any revision that is left", async () => {
-    // Until it restarts, a server returns the hash of the compact revision from before the compaction.
+  it("reports the same hash for a snapshot as the server does, at every uncompacted revision", async () => {
+    // Until it restarts, a server returns the pre-compaction hash for the compact revision.
     await source.member.stop();
     await source.member.start();
     for (const rev of ["4", "5", "7"]) {
@@ -248,7 +248,7 @@ describe("hashkv", () => {
     );
   });
 
-  it("refuses revisions that are not there", async () => {
+  it("rejects future and compacted revisions", async () => {
     expect(await utl("hashkv", source.snapshot, "--rev=99")).toEqual(
       refusal(1, "mvcc: required revision is a future revision"),
     );
@@ -259,7 +259,7 @@ describe("hashkv", () => {
 });
 
 describe("a data directory", () => {
-  it("is left alone while its member runs, and can be hashed and defragmented afterwards", async () => {
+  it("is refused while its member runs, and can be hashed and defragmented after the member stops", async () => {
     await using own = await FilledMember.start();
     const { dataDir, endpoint } = own.member;
     expect(await defrag(dataDir)).toEqual(
@@ -288,7 +288,7 @@ describe("a data directory", () => {
     expect(await run("get", "foo", "--endpoints", endpoint)).toBe("foo\nbaz\n");
   });
 
-  it("is migrated to the version before once a downgrade has prepared the cluster", async () => {
+  it("is migrated to the previous version once a downgrade has prepared the cluster", async () => {
     const member = await Member.create(litecd, ["--unsafe-no-fsync", "--downgrade-check-time=50ms"]);
     try {
       await member.start();
@@ -296,7 +296,7 @@ describe("a data directory", () => {
       expect(await migrate(member.dataDir, "3.6")).toEqual(
         refusal(
           4,
-          "the cluster's version is 3.7.0, and no member of 3.6 can take part in it: enable a downgrade first (litectl downgrade enable)",
+          "the cluster version is 3.7.0, so a 3.6 member cannot join: enable a downgrade first (litectl downgrade enable)",
         ),
       );
       await member.start();
@@ -313,14 +313,14 @@ describe("a data directory", () => {
     }
   });
 
-  it("is migrated to versions that litecd had, and its own is confirmed", async () => {
+  it("is reported as up to date for its own version, and is not migrated to a version that litecd never had", async () => {
     const { dataDir } = source.member;
     const confirmed = await migrate(dataDir, "3.7");
     expect([confirmed.exitCode, confirmed.stdout]).toEqual([0, ""]);
     expect(JSON.parse(confirmed.stderr)).toMatchObject({ level: "info", msg: "storage version up-to-date" });
     for (const other of ["3.5", "3.8"]) {
       expect(await migrate(dataDir, other)).toEqual(
-        refusal(4, `litecd's SQLite store has the storage versions 3.6.0 to 3.7.0, and cannot be migrated to ${other}`),
+        refusal(4, `cannot migrate to ${other}: litecd's SQLite store supports storage versions 3.6.0 to 3.7.0`),
       );
     }
     expect(await migrate(dataDir, "3.4")).toEqual(refusal(128, 'target version "3.4" not supported. Minimal "3.5"'));
@@ -332,7 +332,7 @@ describe("a data directory", () => {
     expect(await migrate(none, "3.7")).toEqual(refusal(1, `stat ${none}/member/snap/db: no such file or directory`));
   });
 
-  it("that is missing is named, and so are missing flags", async () => {
+  it("is named in the error if it is missing, as are missing flags", async () => {
     const none = source.path("nothing");
     expect(await defrag(none)).toEqual(
       refusal(1, `Failed to defragment etcd data[${none}] (stat ${none}/member/snap/db: no such file or directory)`),
@@ -343,8 +343,8 @@ describe("a data directory", () => {
   });
 });
 
-describe("the tree of etcdutl", () => {
-  it("is a program of its own, which no prefix stands for: unknown commands and flags are errors, groups and help are not", async () => {
+describe("litectl utl", () => {
+  it("behaves as a separate program that no prefix selects, rejecting unknown commands and flags but showing help for groups", async () => {
     expect(await litectl(["utl", "nosuch"])).toEqual({
       exitCode: 1,
       stdout: "",

@@ -1,4 +1,4 @@
-/** Offline commands and members exclude each other, and reading changes nothing in a data directory. Needs `dist`. */
+/** Tests that offline commands and members exclude each other, and that reads do not modify a data directory. Needs `dist`. */
 import { spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -38,7 +38,7 @@ function onReadOnlyMount(...argv: string[]): { stdout: string; stderr: string } 
 }
 
 describe("while the member runs", () => {
-  it("its state file is refused, also through a link", async () => {
+  it("its state file is refused, also through a symlink", async () => {
     const link = join(member.dataDir, "link.db");
     symlinkSync(join(dir, "state-1.db"), link);
     for (const path of [join(dir, "state-1.db"), link]) {
@@ -52,7 +52,7 @@ describe("while the member runs", () => {
   });
 });
 
-describe.each(["SIGKILL", "SIGTERM"] as const)("after the member was ended by %s", (signal) => {
+describe.each(["SIGKILL", "SIGTERM"] as const)("after the member is stopped by %s", (signal) => {
   beforeAll(async () => {
     if (signal === "SIGTERM") await member.start();
     await member.end(signal);
@@ -75,7 +75,7 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member was ended by %s
     expect(await run("utl", "hashkv", target)).toBe(await run("utl", "hashkv", member.dataDir));
   });
 
-  it("the member cannot start during a read, and other readers can", async () => {
+  it("the member cannot start during a read, but other readers can", async () => {
     using lock = new ReadLock(dir);
     lock.stateFile();
     expect(spawnSync(process.execPath, ["bin/litectl.js", "utl", "hashkv", member.dataDir]).status).toBe(0);
@@ -100,7 +100,7 @@ function restore(name: string, more: Partial<RestoreOptions>): Promise<unknown> 
 }
 
 describe("a restore", () => {
-  it("keeps members out of its source and its target, and leaves nothing when it is interrupted", async () => {
+  it("locks members out of its source and target, and leaves nothing behind if interrupted", async () => {
     const [target, walDir] = [join(member.dataDir, "interrupted"), join(member.dataDir, "interrupted-wal")];
     const controller = new AbortController();
     const onProgress = (): void => {
@@ -113,7 +113,7 @@ describe("a restore", () => {
     expect([existsSync(target), existsSync(walDir)]).toEqual([false, false]);
   });
 
-  it("deletes nothing of a member that took the directory first", async () => {
+  it("deletes no files of a member that locked the directory first", async () => {
     const restoring = restore("taken", {});
     const log = openLogDatabase({ dir: join(member.dataDir, "taken", "member") });
     onTestFinished(() => log.close());
@@ -121,7 +121,7 @@ describe("a restore", () => {
     expect(existsSync(log.path)).toBe(true);
   });
 
-  it("refuses a torn file, also when it bumps the revision", async () => {
+  it("rejects an inconsistent file, even with a revision bump", async () => {
     const snapshot = join(member.dataDir, "torn.db");
     copyFileSync(join(dir, "state-1.db"), snapshot);
     const database = new BetterSqlite3(snapshot);
@@ -132,7 +132,7 @@ describe("a restore", () => {
   });
 });
 
-it("deletes the temporary copy that an interrupted command has left", () => {
+it("deletes the temporary copy that an interrupted command left behind", () => {
   const parent = join(member.dataDir, "tmp");
   const ended = spawnSync("true").pid;
   const [stale, live] = [ended, process.pid].map((pid) => join(parent, `litecd-copy-${pid}-abcdef`)) as [

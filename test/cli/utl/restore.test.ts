@@ -1,4 +1,4 @@
-/** `utl snapshot restore` and what starts from it. Needs `dist`. */
+/** Tests `utl snapshot restore` and the members that start from a restored directory. Needs `dist`. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { litecd, Member } from "../../support/member.js";
@@ -32,7 +32,7 @@ interface Pair {
   readonly lease?: unknown;
 }
 
-/** Checks that a member has everything that the snapshot holds. */
+/** Checks that a member has all the data of the snapshot. */
 async function expectSnapshot(endpoint: string): Promise<void> {
   const { kvs, header } = await ask(endpoint, "get", "", "--prefix");
   expect(
@@ -50,7 +50,7 @@ async function expectSnapshot(endpoint: string): Promise<void> {
 }
 
 describe("snapshot restore", () => {
-  it("makes a data directory that a member starts from, with the snapshot's keys, revisions, leases and users", async () => {
+  it("creates a usable data directory with the snapshot's keys, revisions, leases and users", async () => {
     await using member = await restored();
     await expectSnapshot(member.endpoint);
     const { header, members } = await ask(member.endpoint, "member", "list");
@@ -61,7 +61,7 @@ describe("snapshot restore", () => {
     expect(await ask(member.endpoint, "get", "next")).toMatchObject({ kvs: [{ mod_revision: 8 }] });
   });
 
-  it("goes on after a restart", async () => {
+  it("creates a member that keeps later writes across a restart", async () => {
     await using member = await restored();
     await run("put", "more", "v", "--endpoints", member.endpoint);
     await member.end("SIGKILL");
@@ -71,7 +71,7 @@ describe("snapshot restore", () => {
     );
   });
 
-  it("makes three members one cluster, whose members agree and elect a leader when one dies", async () => {
+  it("creates a consistent three-member cluster that survives the loss of a member", async () => {
     await using cluster = await Cluster.create({
       program: litecd,
       size: 3,
@@ -95,7 +95,7 @@ describe("snapshot restore", () => {
     expect(await run("get", "k", "--endpoints", rest)).toBe("k\nafter\n");
   });
 
-  it("raises the revision and compacts all history up to it", async () => {
+  it("bumps the revision and compacts all earlier history", async () => {
     await using member = await restored("--bump-revision=1000", "--mark-compacted");
     expect(await ask(member.endpoint, "get", "foo")).toMatchObject({
       header: { revision: 1007 },
@@ -111,7 +111,7 @@ describe("snapshot restore", () => {
     expect(await run("get", "foo", "--endpoints", member.endpoint)).toBe("foo\nbaz\n");
   });
 
-  it("takes a state file from a data directory, whose digest is not there to be checked", async () => {
+  it("accepts a state file from a data directory only with --skip-hash-check, since the file has no digest", async () => {
     await using member = await restored();
     await member.end("SIGTERM");
     const file = `${member.dataDir}/member/state-1.db`;

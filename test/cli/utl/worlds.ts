@@ -1,18 +1,18 @@
-/** A member that holds keys, a lease, a user and a role, and the snapshot of it that the tests use. */
+/** Fixture for the utl tests: a member with keys, a lease, a user and a role, and a snapshot of that member. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Member, residentLitecd } from "../../support/member.js";
 import { litectl } from "../captured.js";
 
-/** stdout of a command line that must succeed. */
+/** Runs litectl and returns its stdout. Throws if it fails. */
 export async function run(...argv: string[]): Promise<string> {
   const { exitCode, stdout, stderr } = await litectl(argv);
-  if (exitCode !== 0) throw new Error(`${argv.join(" ")} ended with ${exitCode}: ${stderr}`);
+  if (exitCode !== 0) throw new Error(`${argv.join(" ")} exited with code ${exitCode}: ${stderr}`);
   return stdout;
 }
 
-/** The flags of `snapshot restore` for a member that has not run yet. */
+/** Returns the `snapshot restore` flags for a member that has not started yet. */
 export function restoreFlags(member: Member, members: readonly Member[]): readonly string[] {
   return [
     `--data-dir=${member.dataDir}`,
@@ -22,12 +22,12 @@ export function restoreFlags(member: Member, members: readonly Member[]): readon
   ];
 }
 
-/** A response as JSON. Numbers of more than 53 bits lose digits, which does not matter to these tests. */
+/** Runs a command with `-w json` and parses the output. Integers over 53 bits lose precision, which these tests tolerate. */
 export async function ask(endpoint: string, ...argv: string[]): Promise<Record<string, unknown>> {
   return JSON.parse(await run(...argv, "--endpoints", endpoint, "-w", "json")) as Record<string, unknown>;
 }
 
-/** Revision 7, compacted at 4: two keys, one of them with a lease; one key deleted; a user and a role. */
+/** Fills a store up to revision 7, compacted at 4: two keys (one with a lease), one deleted key, a user and a role. */
 export async function fill(endpoint: string): Promise<{ leaseId: string }> {
   const at = ["--endpoints", endpoint];
   await run("put", "foo", "old", ...at);
@@ -44,10 +44,10 @@ export async function fill(endpoint: string): Promise<{ leaseId: string }> {
   return { leaseId };
 }
 
-/** A filled member that runs, with a snapshot of it. The test that starts it disposes of it. */
+/** A running member with test data, and its snapshot. The caller must dispose of it. */
 export class FilledMember implements AsyncDisposable {
   readonly member: Member;
-  /** For the files that a test writes. */
+  /** Temporary directory for the files that a test writes. */
   readonly directory: string;
   readonly leaseId: string;
 
