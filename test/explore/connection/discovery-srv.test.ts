@@ -1,4 +1,4 @@
-/** `--discovery-srv`: which records it asks for, which endpoints it takes, and which certificates they need. */
+/** Tests `--discovery-srv`: the DNS queries, the selected endpoints, and the certificates that they need. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { discoverEndpoints } from "../../../src/explore/connection/endpoints.js";
 import { type Captured, litectl } from "../../cli/captured.js";
@@ -24,7 +24,7 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
     let authority: Authority;
     let names: DnsStub;
     let plain: Member;
-    /** Its certificate is for 127.0.0.1 and for the domain good.test. */
+    /** Has a certificate for 127.0.0.1 and the domain good.test. */
     let secure: Member;
     const zone = new Map<string, readonly Srv[] | "broken">();
 
@@ -69,28 +69,28 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
 
     const ca = (): readonly string[] => ["--cacert", authority.caFile];
 
-    it("asks for both records, TLS first, and takes what is there in place of --endpoints", async () => {
+    it("queries the TLS and plaintext records, and uses the result instead of --endpoints", async () => {
       const before = names.questions.length;
       expect(await get(["-d", "plain.test", "--endpoints", "127.0.0.1:1"])).toEqual(found);
-      // This machine may have domains of its own to search.
+      // Ignore queries caused by this machine's DNS search domains.
       const asked = names.questions.slice(before).filter((name) => name.endsWith(".plain.test"));
       expect(asked.toSorted()).toEqual(["_etcd-client-ssl._tcp.plain.test", "_etcd-client._tcp.plain.test"]);
       expect(await get(["--discovery-srv", "good.test", ...ca()])).toEqual(found);
       expect(await get([], { ETCDCTL_DISCOVERY_SRV: "plain.test" })).toEqual(found);
     });
 
-    it("asks for a service by --discovery-srv-name", async () => {
+    it("queries the service named by --discovery-srv-name", async () => {
       expect(await get(["-d", "named.test", "--discovery-srv-name", "blue"])).toEqual(found);
       const env = { ETCDCTL_DISCOVERY_SRV: "named.test", ETCDCTL_DISCOVERY_SRV_NAME: "blue" };
       expect(await get([], env)).toEqual(found);
     });
 
-    it("serves the commands that go to endpoints one by one, too", async () => {
+    it("also works for commands that query each endpoint separately", async () => {
       const { stdout } = await litectl(["endpoint", "health", "-d", "plain.test"]);
       expect(stdout).toMatch(/^http:\/\/127\.0\.0\.1:\d+ is healthy/);
     });
 
-    it("verifies that a target is who it says, with TLS", async () => {
+    it("verifies the TLS certificate of a discovered target", async () => {
       const strangers = { SSL_CERT_FILE: authority.write("none.pem", "") };
       const untrusted = await get(["-d", "good.test"], strangers);
       expect(words(untrusted)).toEqual(deadline);
@@ -101,7 +101,7 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
       expect(renamed.stderr).toContain("is not for localhost but for IP Address:127.0.0.1, DNS:good.test");
     });
 
-    it("--insecure-discovery=false takes only TLS, and only certificates for the domain", async () => {
+    it("accepts only TLS endpoints with a certificate for the domain if --insecure-discovery=false", async () => {
       const strict = [...ca(), "--insecure-discovery=false"];
       const { exitCode, stdout, stderr } = await get(["-d", "both.test", ...strict]);
       expect({ exitCode, stdout }).toEqual({ exitCode: 1, stdout: "" });
@@ -113,14 +113,14 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
       expect(foreign.stderr).toContain("is not for bad.test but for");
     });
 
-    it("goes back to --endpoints, with TLS, when all that was found is insecure", async () => {
+    it("falls back to --endpoints, with TLS, if all discovered endpoints are insecure", async () => {
       const argv = ["-d", "plain.test", "--insecure-discovery=false", "--endpoints", secure.endpoint, ...ca()];
       const { stderr } = await get([...argv]);
       expect(stderr).toMatch(/^ignoring discovered insecure endpoint "http:\/\/127\.0\.0\.1\.:\d+"\n/);
       expect(stderr).toContain("is not for plain.test but for");
     });
 
-    it("says what was asked, of whom, and the answer, when both lookups fail", async () => {
+    it("reports the name, the DNS server and the error of each lookup if both fail", async () => {
       const on = `on ${names.address}`;
       for (const [domain, what] of [
         ["nowhere.test", "no such host"],
@@ -132,12 +132,12 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
       }
     });
 
-    it("goes back to --endpoints when a domain says that it has no such service", async () => {
+    it("falls back to --endpoints if the domain declares that it has no such service", async () => {
       zone.set("_etcd-client._tcp.none.test", [{ target: ".", port: 0 }]);
       expect(await get(["-d", "none.test", "--endpoints", `http://${plain.endpoint}`])).toEqual(found);
     });
 
-    it("takes endpoints by priority and weight", async () => {
+    it("orders endpoints by priority and weight", async () => {
       const flags = { "discovery-srv": "ordered.test", "discovery-srv-name": "", "insecure-discovery": true };
       const hosts = ["a.invalid:1", "b.invalid:2", "c.invalid:3"];
       expect(await discoverEndpoints(flags, async () => {})).toEqual(hosts.map((host) => `http://${host}`));

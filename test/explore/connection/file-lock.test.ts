@@ -1,4 +1,4 @@
-/** Turns at a file, among processes that live, die or are taken for dead. */
+/** Tests the file lock with holders that are alive, dead, or wrongly presumed dead. */
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,27 +22,27 @@ async function count(): Promise<void> {
   writeFileSync(file, String(before + 1));
 }
 
-it("gives each writer what the one before has written, also behind some who died", async () => {
+it("serializes writers, also after stale locks of dead processes", async () => {
   writeFileSync(`${file}.lock`, "killed at its work");
   writeFileSync(`${file}.lock.lock`, "killed when it cleaned up");
   await Promise.all(Array.from({ length: 8 }, () => inTurn(file, count, short)));
   expect([readFileSync(file, "utf8"), readdirSync(folder)]).toEqual(["8", ["count"]]);
 });
 
-it("tells whoever waits too long, and leaves the others alone", async () => {
+it("times out a waiter without disturbing the holder", async () => {
   await inTurn(file, async () => {
     const impatient = inTurn(file, count, { abandonedMs: 30_000, allMs: 1 });
-    await expect(impatient).rejects.toThrow("other processes keep changing the file; try again");
+    await expect(impatient).rejects.toThrow("timed out waiting for other processes to release the lock; try again");
     expect(existsSync(`${file}.lock`)).toBe(true);
   });
   expect(readdirSync(folder)).toEqual(["count"]);
 });
 
-it("is over for whoever was taken for dead", async () => {
+it("fails a holder whose lock was taken over as stale", async () => {
   const late = inTurn(file, async (mustHoldTurn) => {
     await inTurn(file, count, short);
     mustHoldTurn();
   });
-  await expect(late).rejects.toThrow("this took so long that others went on; try again");
+  await expect(late).rejects.toThrow("the update took too long and another process took the lock; try again");
   expect(readFileSync(file, "utf8")).toBe("1");
 });

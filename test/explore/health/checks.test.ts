@@ -1,4 +1,4 @@
-/** Every check of `doctor`, with facts that are made up for it. */
+/** Tests every check of `doctor` with synthetic cluster facts. */
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
 import { exitCodeOf, reportOf, styledText } from "../../../src/cli/commands/doctor.js";
@@ -8,12 +8,12 @@ import { cluster, dayMs, hash, member, metrics, nowMs, type StatusChange, silent
 
 const three = [member(1), member(2), member(3)];
 
-/** "level name: what" for each finding. */
+/** Returns "level name: what" for each finding. */
 function findingsIn(facts: Facts): readonly string[] {
   return diagnose(facts).findings.map(({ level, name, what }) => `${level} ${name}: ${what}`);
 }
 
-/** Facts with one member whose status is changed. */
+/** Returns the facts of three members, with `change` applied to the first member's status. */
 function withStatus(change: StatusChange): Facts {
   return cluster([member(1, { status: status(1, change) }), member(2), member(3)]);
 }
@@ -26,7 +26,7 @@ function certified(leftDays: number, lifeDays: number): Facts {
 }
 
 const bucket = (le: string, count: number): string => `${fsync}_bucket{le="${le}"} ${count}`;
-/** How long the disk took for writes: `quick` at most 128 ms, `slow` more. */
+/** Returns an fsync histogram with `quick` samples of at most 128 ms and `slow` samples above that. */
 function disk(quick: number, slow: number): MemberFacts["metrics"] {
   return metrics([bucket("0.064", quick), bucket("0.128", quick), bucket("+Inf", quick + slow)].join("\n"));
 }
@@ -40,9 +40,9 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
     "no-quorum",
     cluster([member(1, { read: unknown("timeout") }), silent(2), silent(3)]),
     [
-      "critical no-quorum: 1 of 3 voters answers; it takes 2",
-      "critical member-silent: m2 does not answer at http://m2:2379: nobody is there",
-      "critical member-silent: m3 does not answer at http://m3:2379: nobody is there",
+      "critical no-quorum: 1 of 3 voters is responding; a quorum needs 2",
+      "critical member-silent: m2 is not responding at http://m2:2379: nobody is there",
+      "critical member-silent: m3 is not responding at http://m3:2379: nobody is there",
     ],
   ],
   [
@@ -59,20 +59,20 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
       }),
     ]),
     [
-      "critical no-quorum: 1 of 3 voters answers, not counting m3 (paused for lack of disk space); it takes 2",
-      "critical member-silent: m2 does not answer at http://m2:2379: nobody is there",
+      "critical no-quorum: 1 of 3 voters is responding, not counting m3 (paused for lack of disk space); a quorum needs 2",
+      "critical member-silent: m2 is not responding at http://m2:2379: nobody is there",
       'critical disk-full: The disk of m3 is nearly full: 7.0 MB free in "/d", 13 MB needed',
     ],
   ],
   [
     "no-leader",
     cluster([member(1), member(2), member(3, { read: unknown("etcdserver: no leader") })]),
-    ["critical no-leader: m3 answers, but not a read that needs the leader: etcdserver: no leader"],
+    ["critical no-leader: m3 responds, but a linearizable read failed: etcdserver: no leader"],
   ],
   [
     "alarm",
     withStatus({ errors: ["etcdserver: no leader", "memberID:2  alarm:NOSPACE "] }),
-    ["critical alarm: m2 has the alarm NOSPACE"],
+    ["critical alarm: m2 has an active NOSPACE alarm"],
   ],
   [
     "clusters-differ",
@@ -99,17 +99,17 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
   [
     "endpoint-silent",
     cluster(three, { strangers: [{ endpoint: "old:2379", why: "nobody is there" }] }),
-    ["warning endpoint-silent: old:2379, an endpoint of the command line, does not answer: nobody is there"],
+    ["warning endpoint-silent: The configured endpoint old:2379 is not responding: nobody is there"],
   ],
   [
     "member-silent",
     cluster([...three, member(4), silent(5)]),
-    ["warning member-silent: m5 does not answer at http://m5:2379: nobody is there"],
+    ["warning member-silent: m5 is not responding at http://m5:2379: nobody is there"],
   ],
   [
     "member-unstarted",
     cluster([...three, silent(0xabc, { name: "", urls: [] })]),
-    ["warning member-unstarted: The member abc has not joined the cluster yet"],
+    ["warning member-unstarted: Member abc has not joined the cluster yet"],
   ],
   [
     "member-lags",
@@ -118,7 +118,7 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
       laggard(2, 9_000n),
       laggard(3, 7_000n),
     ]),
-    ["warning member-lags: m3 is more than a second behind the others: 2,000 entries of the log"],
+    ["warning member-lags: m3 lags the other members by more than a second: 2,000 log entries"],
   ],
   [
     "learner",
@@ -130,18 +130,18 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
     "url-unreachable",
     cluster([member(1, { urls: [{ url: "http://localhost:2379", problem: "another member answers there" }] })]),
     [
-      "warning url-unreachable: m1 advertises http://localhost:2379, where it cannot be reached from here: another member answers there",
+      "warning url-unreachable: m1 advertises http://localhost:2379, which is unreachable from this machine: another member answers there",
     ],
   ],
   [
     "versions-differ",
     withStatus({ version: "3.5.30" }),
-    ["warning versions-differ: The members have different versions: m1 3.5.30, m2 3.6.5, m3 3.6.5"],
+    ["warning versions-differ: The members run different versions: m1 3.5.30, m2 3.6.5, m3 3.6.5"],
   ],
   [
     "downgrade-open",
     withStatus({ downgradeInfo: { enabled: true, targetVersion: "3.5" } }),
-    ["warning downgrade-open: A downgrade to 3.5 is under way"],
+    ["warning downgrade-open: A downgrade to 3.5 is in progress"],
   ],
   [
     "disk-full",
@@ -162,12 +162,12 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
   [
     "space-low",
     withStatus({ dbSize: 1_700_000_000n, dbSizeInUse: 1_600_000_000n }),
-    ["warning space-low: m1 uses 85 % of its space: 1.7 GB of 2.0 GB"],
+    ["warning space-low: m1 uses 85 % of its quota: 1.7 GB of 2.0 GB"],
   ],
   [
     "fragmented",
     withStatus({ dbSize: 1_000_000_000n, dbSizeInUse: 400_000_000n }),
-    ["warning fragmented: m1 uses 400 MB of the 1.0 GB that its database takes"],
+    ["warning fragmented: The database of m1 is fragmented: 400 MB of 1.0 GB in use"],
   ],
   [
     "history-grows",
@@ -177,34 +177,34 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
         hash: hash(1, -1n),
       }),
     ]),
-    ["warning history-grows: The history has never been compacted, and has 123,456 revisions"],
+    ["warning history-grows: The history has never been compacted and has 123,456 revisions"],
   ],
   [
     "leases-pile-up",
     cluster(three, { leases: known(5_000), keys: known(200) }),
-    ["warning leases-pile-up: There are 5,000 leases, of which 4,800 or more have no key"],
+    ["warning leases-pile-up: There are 5,000 leases, at least 4,800 of them without keys"],
   ],
   [
     "certificate-expires",
     certified(20, 365),
     [
-      'warning certificate-expires: The certificate "etcd" at https://m1:2379 and https://m1:2380 expires: 2026-06-21 12:00 UTC',
+      'warning certificate-expires: The certificate "etcd" at https://m1:2379 and https://m1:2380 expires on 2026-06-21 12:00 UTC',
     ],
   ],
   [
     "disk-slow",
     cluster([member(1, { earlierMetrics: disk(90_000, 0), metrics: disk(90_002, 7) })]),
-    ["warning disk-slow: 7 of 9 writes to the disk of m1 have just taken more than 128 ms"],
+    ["warning disk-slow: 7 of 9 recent fsyncs on m1 took more than 128 ms"],
   ],
   [
     "network-slow",
     cluster([member(1), member(2, { agreementMs: known(204.6) }), member(3)]),
-    ["warning network-slow: A read that m2 has to agree on with others takes 205 ms longer than one of its own data"],
+    ["warning network-slow: A linearizable read on m2 takes 205 ms longer than a serializable read"],
   ],
   [
     "many-elections",
     cluster([member(1, { metrics: metrics(`${startedAt(10)}\n${leader} 90`) })]),
-    ["warning many-elections: m1 has seen 90 leaders in 10 hours"],
+    ["warning many-elections: m1 has seen 90 leader changes in 10 hours"],
   ],
   [
     "clock-off",
@@ -214,22 +214,22 @@ const sick: readonly (readonly [check: string, facts: Facts, findings: readonly 
   [
     "files-run-out",
     cluster([member(1, { metrics: metrics("os_fd_used 950\nos_fd_limit 1024") })]),
-    ["warning files-run-out: m1 has 950 files open, and may have 1,024"],
+    ["warning files-run-out: m1 has 950 files open, of a maximum of 1,024"],
   ],
 ];
 
-/** A member that was behind, and how far it came in a second. */
+/** Returns a member that was behind, and reached the index `applied` one second later. */
 function laggard(number: number, applied: bigint): MemberFacts {
   const later = status(number, { raftAppliedIndex: applied });
   return member(number, { status: status(number), later: later.kind === "known" ? later.value : undefined });
 }
 
-describe("a check", () => {
-  it("is tested here, whichever it is", () => {
+describe("the checks", () => {
+  it("each have a test case in this file", () => {
     expect([...new Set(sick.map(([name]) => name))]).toEqual(checks.map(({ name }) => name));
   });
 
-  it.each(sick)("called %s finds what it is for", (_, facts, findings) => {
+  it.each(sick)("include %s, which reports its finding", (_, facts, findings) => {
     const compacted = { ...facts, members: facts.members.map(withCompaction) };
     expect(findingsIn(compacted)).toEqual(findings);
   });
@@ -237,48 +237,51 @@ describe("a check", () => {
   it.each([
     ["one member", cluster([member(1)])],
     ["three members", cluster(three)],
-    ["a certificate of a day that has half a day left", certified(0.5, 1)],
-    ["a certificate of a year that has 31 days left", certified(31, 365)],
+    ["a one-day certificate with half a day left", certified(0.5, 1)],
+    ["a one-year certificate with 31 days left", certified(31, 365)],
     ["a small database with much free space", withStatus({ dbSize: 99_000_000n, dbSizeInUse: 1_000n })],
     ["many leases that have keys", cluster(three, { leases: known(5_000), keys: known(5_000) })],
-    ["a disk that had one hiccup", cluster([member(1, { metrics: disk(20, 1) })])],
+    ["a disk with one slow fsync", cluster([member(1, { metrics: disk(20, 1) })])],
     ["a disk that was slow last week", cluster([member(1, { earlierMetrics: disk(9, 900), metrics: disk(99, 900) })])],
-    ["one member that takes long to agree with itself", cluster([member(1, { agreementMs: known(900) })])],
-    ["three leaders since a start", cluster([member(1, { metrics: metrics(`${startedAt(0.1)}\n${leader} 3`) })])],
+    ["a single member with slow linearizable reads", cluster([member(1, { agreementMs: known(900) })])],
+    [
+      "three leader changes since startup",
+      cluster([member(1, { metrics: metrics(`${startedAt(0.1)}\n${leader} 3`) })]),
+    ],
     ["a member that has caught up", cluster([member(1), laggard(2, 500n), member(3)])],
     [
       "a learner that is far behind",
       cluster([...three, member(4, { isLearner: true, status: status(4, { raftAppliedIndex: 10n }) })]),
     ],
-  ])("finds nothing in %s", (_, facts) => {
+  ])("find no problem with %s", (_, facts) => {
     expect(findingsIn({ ...facts, members: facts.members.map(withCompaction) })).toEqual([]);
   });
 });
 
-/** Pages of metrics that a test has made up know nothing of compactions. */
+/** Gives a reachable member a hash with a compact revision, since the synthetic metrics have none. */
 function withCompaction(one: MemberFacts): MemberFacts {
   return one.hash.kind === "known" || one.endpoint === undefined ? one : { ...one, hash: hash(1) };
 }
 
 describe("certificates", () => {
   it.each([
-    [-1, 365, "critical", "has expired"],
+    [-1, 365, "critical", "expired"],
     [2, 365, "critical", "expires"],
     [0.15, 1, "warning", "expires"],
   ])("with %s of %s days left are %s", (left, life, level, word) => {
-    expect(findingsIn(certified(left, life))).toEqual([expect.stringMatching(`^${level} .* ${word}: `)]);
+    expect(findingsIn(certified(left, life))).toEqual([expect.stringMatching(`^${level} .* ${word} on `)]);
   });
 
-  it("of the command line count, too", () => {
+  it("include the client certificate in --cert", () => {
     const ownCertificate = { subject: "ada", fromMs: nowMs - 300 * dayMs, untilMs: nowMs + dayMs };
     expect(findingsIn(cluster(three, { ownCertificate }))).toEqual([
-      'critical certificate-expires: The certificate "ada" of --cert expires: 2026-06-02 12:00 UTC',
+      'critical certificate-expires: The certificate "ada" of --cert expires on 2026-06-02 12:00 UTC',
     ]);
   });
 });
 
-describe("clocks", () => {
-  it("are those of the members as long as they agree, and this machine's is wrong", () => {
+describe("the local clock", () => {
+  it("is reported as wrong if the members agree with each other", () => {
     const late = three.map((one) => ({ ...one, clockAheadMs: known(40_000) }));
     expect(findingsIn(cluster(late))).toEqual([
       "warning clock-off: The clock of this machine is 40 s behind those of the members",
@@ -286,64 +289,72 @@ describe("clocks", () => {
   });
 });
 
-describe("one of two clocks", () => {
+describe("one of two member clocks", () => {
   it.each([
     [0, 65_000, "m2 is 65 s ahead of"],
     [-65_000, 0, "m1 is 65 s behind"],
-  ])("is wrong if the other one agrees with this machine's", (first, second, what) => {
+  ])("is reported as wrong if the other agrees with the local clock", (first, second, what) => {
     const members = [member(1, { clockAheadMs: known(first) }), member(2, { clockAheadMs: known(second) }), silent(3)];
     const clocks = findingsIn(cluster(members)).filter((finding) => finding.includes("clock-off"));
     expect(clocks).toEqual([`warning clock-off: The clock of ${what} that of another member`]);
   });
 });
 
-describe("the data of members", () => {
-  it("is not compared while a compaction is under way", () => {
+describe("member data", () => {
+  it("is not compared during a compaction", () => {
     const diagnosis = diagnose(cluster([member(1), member(2, { hash: hash(2, 80n) }), member(3)]));
     expect(diagnosis.findings).toEqual([]);
-    expect(diagnosis.unseen).toEqual([{ name: "data-differs", why: "the members are being compacted" }]);
+    expect(diagnosis.unseen).toEqual([{ name: "data-differs", why: "a compaction is in progress" }]);
     expect(exitCodeOf(diagnosis)).toBe(2);
   });
 });
 
-describe("a member that is gone", () => {
+describe("an unreachable member", () => {
   it.each([
-    ["leaves a cluster of five with a loss to spare", 4, "The cluster goes on, and 1 more may fail."],
-    ["takes the last spare one of three", 2, "The cluster goes on, but stops when one more fails."],
+    [
+      "leaves a five-member cluster able to tolerate one more failure",
+      4,
+      "The cluster is available and can tolerate the loss of 1 more.",
+    ],
+    [
+      "leaves a three-member cluster without fault tolerance",
+      2,
+      "The cluster is available, but loses its quorum if one more member fails.",
+    ],
   ])("%s", (_, others, meaning) => {
     const members = Array.from({ length: others }, (_unused, at) => member(at + 1));
     expect(diagnose(cluster([...members, silent(9)])).findings[0]?.meaning).toBe(meaning);
   });
 
-  it("may only be out of reach from here", () => {
+  it("may be unreachable only from this machine", () => {
     const { findings } = diagnose(cluster([member(1), silent(2), silent(3)]));
     expect(findings.map(({ level, meaning }) => [level, meaning])).toEqual([
-      ["warning", "Others reach it, since there is a quorum."],
-      ["warning", "Others reach it, since there is a quorum."],
+      ["warning", "The cluster has a quorum, so other members can reach this one."],
+      ["warning", "The cluster has a quorum, so other members can reach this one."],
     ]);
   });
 });
 
-describe("what is said", () => {
+describe("the report", () => {
   const why = unknown("/metrics: no answer");
 
-  it("names what could not be looked at, and is 0 all the same if that takes more than the API", () => {
+  it("lists skipped checks, and still exits with 0 if they need more than the API", () => {
     const diagnosis = diagnose(cluster([member(1, { metrics: why, clockAheadMs: why }), member(2), member(3)]));
     expect(exitCodeOf(diagnosis)).toBe(0);
     expect(reportOf(diagnosis).text).toBe(
-      "not looked at (m1, /metrics: no answer): disk-slow, many-elections, clock-off, files-run-out\n" +
-        "3 members: all is well.\n",
+      "not checked (m1, /metrics: no answer): disk-slow, many-elections, clock-off, files-run-out\n" +
+        "3 members: no problems found.\n",
     );
   });
 
-  it("names a disk to which nothing could be written meanwhile", () => {
+  it("lists the disk check as skipped if the test writes failed", () => {
     const diagnosis = diagnose(cluster([member(1)], { writes: unknown("permission denied") }));
     expect(diagnosis.unseen).toEqual([
-      { name: "disk-slow", member: "m1", why: "nothing was written: permission denied" },
+      { name: "disk-slow", member: "m1", why: "the test writes failed: permission denied" },
     ]);
   });
 
-  it("advises only what can work if there is no quorum, and then names what takes the space", () => {
+  it("suggests only steps that work without a quorum, and names the largest prefixes", () => {
     const errors = ["memberID:1 alarm:NOSPACE "];
     const largest = known([
       { prefix: "jobs/", bytes: 24_000_000 },
@@ -355,7 +366,7 @@ describe("what is said", () => {
     expect(advised).toContain("--force-new-cluster");
     expect(advised).not.toMatch(/member remove|compaction|disarm/);
     expect(findings.find(({ name }) => name === "alarm")?.meaning).toContain(
-      "most is in jobs/ (about 24 MB) and 'my app/' (about 1.0 kB); 'litectl tree --sort history' has more.",
+      "is used by jobs/ (about 24 MB) and 'my app/' (about 1.0 kB); see 'litectl tree --sort history'.",
     );
   });
 
@@ -366,7 +377,7 @@ describe("what is said", () => {
     expect(helpAt(2_000_000_000n)).toContain("--quota-backend-bytes");
   });
 
-  it("names what a member does not tell this user", () => {
+  it("lists the checks that were skipped because permission for the status was denied", () => {
     const refused = unknown("etcdserver: permission denied");
     const diagnosis = diagnose(cluster([member(1, { status: refused })]));
     expect(diagnosis.findings).toEqual([]);
@@ -383,7 +394,7 @@ describe("what is said", () => {
     expect(exitCodeOf(diagnosis)).toBe(2);
   });
 
-  it("is neither well nor wrong if the API did not answer a question", () => {
+  it("is inconclusive if an API request failed", () => {
     const diagnosis = diagnose(cluster(three, { leases: unknown("etcdserver: permission denied") }));
     expect(exitCodeOf(diagnosis)).toBe(2);
     expect(reportOf(diagnosis)).toMatchObject({
@@ -394,12 +405,12 @@ describe("what is said", () => {
         unseen: [{ name: "leases-pile-up", why: "etcdserver: permission denied" }],
       },
       text:
-        "not looked at (etcdserver: permission denied): leases-pile-up\n" +
-        "3 members: nothing was found, but not everything could be looked at.\n",
+        "not checked (etcdserver: permission denied): leases-pile-up\n" +
+        "3 members: some checks could not run; the others found no problems.\n",
     });
   });
 
-  it("has what is critical first", () => {
+  it("lists critical findings first", () => {
     const facts = cluster([member(1, { hash: hash(2) }), member(2)]);
     expect(diagnose(facts).findings.map(({ name }) => name)).toEqual(["data-differs", "two-voters"]);
     expect(
@@ -409,23 +420,24 @@ describe("what is said", () => {
     ).toBe("2 members: 1 critical and 1 warning.");
   });
 
-  it("breaks its lines at words for a terminal, and no command that somebody may copy", () => {
+  it("wraps at words on a terminal, but keeps each command on one line", () => {
     const { isTTY, columns } = process.stdout;
     Object.assign(process.stdout, { isTTY: true, columns: 80 });
     const text = stripVTControlCharacters(styledText(diagnose(cluster([member(1), member(2), silent(3)]))));
     Object.assign(process.stdout, { isTTY, columns });
     expect(text).toContain(
-      "\n  Start it again, and look at its log. If its data is lost:\n  'litectl member remove 3', then 'litectl member add'.\n",
+      "\n  Restart the member and check its log. If its data is lost, run\n" +
+        "  'litectl member remove 3', then 'litectl member add'.\n",
     );
   });
 
-  it("does not let a member's name add a line at a terminal", () => {
+  it("does not let a member name inject a line on a terminal", () => {
     const text = styledText(diagnose(cluster([member(1), member(2), silent(3, { name: "x\nAll is well" })])));
     expect(text).toContain("x\\x0aAll");
     expect(stripVTControlCharacters(text)).not.toMatch(/^ *All is well/m);
   });
 
-  it("quotes a URL for the shell, since anybody may have advertised it", () => {
+  it("shell-quotes an advertised URL, since it is untrusted", () => {
     const endpoint = "http://$(reboot):2379";
     const size = { dbSize: 1_000_000_000n, dbSizeInUse: 400_000_000n };
     const { findings } = diagnose(cluster([member(1, { endpoint, status: status(1, size) })]));

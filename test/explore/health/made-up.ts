@@ -1,4 +1,4 @@
-/** Facts about clusters that nobody has, for the checks: all is well with them but for what a test changes. */
+/** Builders of synthetic cluster facts for the tests of `doctor`. Everything is healthy unless a test overrides it. */
 import { type DeepPartial, HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/explore/health/facts.js";
 import { Metrics } from "../../../src/explore/members/metrics.js";
@@ -23,7 +23,7 @@ export function metrics(page: string): MemberFacts["metrics"] {
   return known(new Metrics(page));
 }
 
-/** `m1`, `m2` and so on, at `http://m1:2379`. */
+/** Returns a healthy member. Member 1 is named `m1` and listens at `http://m1:2379`. */
 export function member(number: number, change: Partial<MemberFacts> = {}): MemberFacts {
   const name = `m${number}`;
   const url = `http://${name}:2379`;
@@ -46,7 +46,7 @@ export function member(number: number, change: Partial<MemberFacts> = {}): Membe
   };
 }
 
-/** A member that does not answer. */
+/** Returns a member that does not respond. */
 export function silent(number: number, change: Partial<MemberFacts> = {}): MemberFacts {
   const problem = "nobody is there";
   const nobody = unknown(problem);

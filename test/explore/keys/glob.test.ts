@@ -1,4 +1,4 @@
-/** Patterns of `find`: which keys fit, and what is known of them before any is read. */
+/** Tests the glob patterns of `find`: which keys match, and the literal prefix that limits the scan. */
 import { describe, expect, it } from "vitest";
 import { globOf } from "../../../src/explore/keys/glob.js";
 
@@ -16,13 +16,13 @@ describe("a pattern", () => {
     ["\\*.\\[a]", ["*.[a]"], ["x.[a]", "*xa"]],
     ["a.b+(c)$", ["a.b+(c)$"], ["axb+(c)$", "a.bb(c)"]],
     ["tail\\", ["tail\\"], ["tail"]],
-  ])("%s fits %j, and not %j", (pattern, fitting, others) => {
+  ])("%s matches %j but not %j", (pattern, fitting, others) => {
     const { fits } = globOf(pattern, "/");
     expect(fitting.filter((key) => !fits(key))).toEqual([]);
     expect(others.filter(fits)).toEqual([]);
   });
 
-  it("keeps to the levels of another separator", () => {
+  it("respects the levels of a custom separator", () => {
     const { fits } = globOf("a::*::c", "::");
     expect(["a::b::c", "a::b:b::c", "a::b::b::c", "a/b::c"].map(fits)).toEqual([true, true, false, false]);
   });
@@ -32,14 +32,14 @@ describe("a pattern", () => {
     ["a\\*b?", "a*b", false],
     ["greeting", "greeting", true],
     ["**", "", false],
-  ])("%s is looked for where keys begin with %s", (pattern, start, isKey) => {
+  ])("%s has the literal prefix %s", (pattern, start, isKey) => {
     expect(globOf(pattern, "/")).toMatchObject({ start, isKey });
   });
 
   it.each([
-    ["a[b", "the pattern has a [ without a ]; \\[ stands for the character"],
-    ["[z-a]", "the pattern has the range z-a, which ends before it begins"],
-  ])("%s is refused with the reason", (pattern, message) => {
+    ["a[b", "the pattern has a [ without a closing ]; use \\[ for a literal ["],
+    ["[z-a]", "the pattern has an invalid range z-a: its end is before its start"],
+  ])("%s is rejected with a reason", (pattern, message) => {
     expect(() => globOf(pattern, "/")).toThrow(message);
   });
 });

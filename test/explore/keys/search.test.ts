@@ -1,4 +1,4 @@
-/** The search of `find`, with expressions that try more ways than there is time for. */
+/** Tests the search behind `find` with expressions that backtrack catastrophically. */
 import { once } from "node:events";
 import { describe, expect, it } from "vitest";
 import type { EtcdClient } from "../../../src/client/index.js";
@@ -7,7 +7,7 @@ import { type FindPlan, type Found, Search } from "../../../src/explore/keys/sea
 
 const endless = `${"a".repeat(60)}b`;
 
-/** Searches a page of keys, which are given with their values. */
+/** Searches a single page that contains `pairs`. */
 async function search(pairs: Readonly<Record<string, string>>, plan: Partial<FindPlan>): Promise<readonly Found[]> {
   const kvs = Object.entries(pairs).map(([key, value]) => {
     return { keyBytes: Buffer.from(key), value: Buffer.from(value), modRevision: 1n };
@@ -21,20 +21,20 @@ async function search(pairs: Readonly<Record<string, string>>, plan: Partial<Fin
 }
 
 describe("a search", () => {
-  it("names the expression and the key if they come to no end", async () => {
+  it("names the expression and the key if matching times out", async () => {
     await expect(search({ a: "a", b: endless, c: "a" }, { value: /^(a+)+$/ })).rejects.toThrow(
-      '--value "^(a+)+$" takes more than 0.02s on the key "b": a simpler one may find the same',
+      'matching --value "^(a+)+$" against key "b" timed out after 0.02s: try a simpler expression',
     );
     await expect(search({ ["a".repeat(400)]: "" }, { pattern: globOf("*a*a*a*a*a*a*a*b", "/") })).rejects.toThrow(
-      /^the pattern takes more than 0\.02s on the key "aaa/,
+      /^matching the pattern against key "a+" timed out after 0\.02s/,
     );
   });
 
-  it("ends with Ctrl-C in the middle of an expression, which whoever listens to it then hears", async () => {
+  it("stops on Ctrl-C in the middle of a match, and still delivers the signal to listeners", async () => {
     const heard = once(process, "SIGINT");
     let looks = 0;
     const fits = (): boolean => {
-      // The first look ends when the turn does. With the second one the search is patient.
+      // The first attempt ends with its time slice. The second runs with the full timeout.
       if (++looks === 2) process.kill(process.pid, "SIGINT");
       return true;
     };
@@ -45,8 +45,8 @@ describe("a search", () => {
     expect(await heard).toContain("SIGINT");
   });
 
-  it("finds each key once, also when the page takes longer than a turn", async () => {
-    // Each takes a part of a second, and all together several turns.
+  it("finds each key once, even if a page takes longer than one time slice", async () => {
+    // Each value takes a fraction of a second, and together they take several time slices.
     const value = `${"a".repeat(23)}b`;
     const pairs = Object.fromEntries(Array.from({ length: 8 }, (_, at) => [`${at + 10}`, `${value}\nx`]));
     const found = await search(pairs, { value: /^(a+)+$|x/m, matchMsMax: 60_000 });

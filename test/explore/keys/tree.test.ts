@@ -1,4 +1,4 @@
-/** The sums of a tree, against a plain count of the same keys, and how little is read for them. */
+/** Tests the counts and sizes that `tree` computes, and how few keys it reads for them. */
 import { describe, expect, it } from "vitest";
 import type { EtcdClient } from "../../../src/client/index.js";
 import { type Branch, type Rest, Tree, type TreePlan } from "../../../src/explore/keys/tree.js";
@@ -10,7 +10,7 @@ interface Range {
   readonly to?: Buffer;
 }
 
-/** The part of the SDK that a tree uses, on keys of ASCII characters in memory, in pages of 500 keys. */
+/** Returns a fake of the SDK methods that a tree uses, over ASCII keys in memory, with pages of 500 keys. */
 function store(keys: readonly string[], values: (key: string) => string = () => ""): EtcdClient {
   const sorted = keys.toSorted();
   const within = ({ prefix, from, to }: Range): readonly string[] => {
@@ -59,7 +59,7 @@ function numbered(start: string, count: number, end = ""): string[] {
 describe("a level", () => {
   const keys = ["a", "a/b", "a/b/c", "a-b", "b/", "b/x/y", "/r/p/1", "/r/p/2", "//z"];
 
-  it("has the keys that end in it, and the prefixes that go on", async () => {
+  it("lists the keys that end at it and the prefixes that continue below it", async () => {
     expect(await namesOf(keys)).toEqual(["//z 1", "/r/ 2", "a 1", "a-b 1", "a/ 2", "b/ 2"]);
   });
 
@@ -70,16 +70,16 @@ describe("a level", () => {
     ["a", ["a 1", "a-b 1", "a/ 2"]],
     ["b/", ["b/ 1", "b/x/ 1"]],
     ["nosuch", []],
-  ])("below %s has what begins with it", async (prefix, expected) => {
+  ])("under %s lists the entries with that prefix", async (prefix, expected) => {
     expect(await namesOf(keys, { prefix })).toEqual(expected);
   });
 
-  it("is followed by the next one as deep as asked", async () => {
+  it("is followed by deeper levels up to the requested depth", async () => {
     const below = ["a 1", "a-b 1", "a/ 2", "a/b 1", "a/b/ 1", "a/b/c 1", "b/ 2", "b/ 1", "b/x/ 1", "b/x/y 1"];
     expect(await namesOf(keys.slice(0, 6), { depth: 3 })).toEqual(below);
   });
 
-  it("can have another separator of any length", async () => {
+  it("may use a separator of any length", async () => {
     expect(await namesOf(["a::b::c", "a::d", "a:e"], { separator: "::", depth: 2 })).toEqual([
       "a:: 2",
       "a::b:: 1",
@@ -88,13 +88,13 @@ describe("a level", () => {
     ]);
   });
 
-  it("is in the order of its counts, at every depth, where that is asked for", async () => {
+  it("is sorted by count at every depth on request", async () => {
     const some = ["a/1", "b/x", "b/y/1", "b/y/2", "c"];
     const order = ["b/ 3", "b/y/ 2", "b/x 1", "a/ 1", "a/1 1", "c 1"];
     expect(await namesOf(some, { order: "count", depth: 2 })).toEqual(order);
   });
 
-  it("tells the size of keys and values, and which key is the largest", async () => {
+  it("reports the size of keys and values, and the largest key", async () => {
     const client = store(["a/1", "a/2", "b"], (key) => (key === "a/2" ? "12345" : "1"));
     const branches = await told(new Tree(client, { ...plan, order: "size", withSizes: true }, {}));
     expect(branches).toMatchObject([
@@ -105,7 +105,7 @@ describe("a level", () => {
 });
 
 describe("a large store", () => {
-  it("is counted rather than read where a branch has most of it", async () => {
+  it("is counted instead of read if one branch has most of the keys", async () => {
     const keys = [...numbered("a/", 10), ...numbered("big/x/", 60_000), ...numbered("c/", 10)];
     for (const depth of [1, 2]) {
       const tree = new Tree(store(keys), { ...plan, depth }, {});
@@ -118,13 +118,13 @@ describe("a large store", () => {
     }
   });
 
-  it("is read on where little is left of a branch", async () => {
+  it("is read sequentially if little of a branch remains", async () => {
     const tree = new Tree(store([...numbered("a/", 1_100), ...numbered("b", 50_000)]), plan, {});
     expect((await told(tree)).length).toBe(50_001);
     expect(tree.state.read).toBe(51_100);
   });
 
-  it("has the same levels where they are too many to keep and are read again", async () => {
+  it("gives the same result if a level is too large to buffer and is read again", async () => {
     const keys = ["a/0", ...numbered("b/", 12_000, "/x"), "c/0"];
     const branches = await namesOf(keys, { depth: 3 });
     const below = numbered("b/", 12_000)
@@ -133,7 +133,7 @@ describe("a large store", () => {
     expect(branches).toEqual(["a/ 1", "a/0 1", "b/ 12000", ...below, "c/ 1", "c/0 1"]);
   });
 
-  it("is summed up behind the first ten thousand of a sorted level", async () => {
+  it("has the entries after the first 10,000 of a sorted level summed up", async () => {
     const branches = await namesOf([...numbered("k", 25_000), "z/1", "z/2"], { order: "count" });
     expect([branches.length, branches[0], branches.at(-1)]).toEqual([10_001, "z/ 2", "15001 others 15001"]);
   });

@@ -1,4 +1,4 @@
-/** The lines of an export: their form, that they keep every byte, and which lines are refused. */
+/** Tests the export file format: the form of its lines, lossless round trips, and the rejection of invalid input. */
 
 import { describe, expect, it } from "vitest";
 import { type ExportRecord, type KeyRecord, lineOf, recordOf } from "../../../src/explore/transfer/export-file.js";
@@ -17,7 +17,7 @@ const key: KeyRecord = {
 };
 const header = lineOf({ kind: "header", clusterId: 10n, revision: 7n, prefix: bytes(""), time: "", withTimes: false });
 
-/** A whole export of these lines, with a hash that is not checked. */
+/** Returns a complete export with these lines and an empty hash. */
 function exportOf(...lines: readonly string[]): string {
   return [header, ...lines, lineOf({ kind: "end", keys: 0, leases: 0, sha256: "" })].join("");
 }
@@ -33,21 +33,21 @@ async function* chunks(texts: readonly string[]): AsyncGenerator<Uint8Array> {
 }
 
 describe("a line", () => {
-  it("of a key can be read by people", () => {
+  it("for a key is human-readable", () => {
     expect(lineOf(key)).toBe(
       '{"key":"config/colour","value":"light \\"blue\\"\\n","lease":"0000000000001234","create_revision":2,"mod_revision":5,"version":3}\n',
     );
   });
 
   it.each([
-    ["no UTF-8", Uint8Array.of(0xff, 0xfe)],
+    ["invalid UTF-8", Uint8Array.of(0xff, 0xfe)],
     ["a control character", bytes("a\u001b[2J")],
-    ["a control character of the second kind", bytes("a\u0085")],
-  ])("has %s in base64", (_, value) => {
+    ["a C1 control character", bytes("a\u0085")],
+  ])("encodes %s in base64", (_, value) => {
     expect(lineOf({ ...key, value })).toContain(`"value_base64":"${Buffer.from(value).toString("base64")}"`);
   });
 
-  it("gives back every byte", () => {
+  it("round-trips every byte", () => {
     const characters = fc.constantFrom("a", "é", "€", "😀", '"', "\\", "\n", "\0", "\u007f", "\u2028", "\ufeff");
     const anyBytes = fc.oneof(fc.uint8Array(), fc.string({ unit: characters }).map(bytes));
     const anyKey = fc.record({ key: anyBytes.filter(({ length }) => length > 0), value: anyBytes });
@@ -83,42 +83,48 @@ describe("a line", () => {
     },
     { kind: "end", keys: 3, leases: 1, sha256: "ab" },
   ];
-  it.each(others)("gives back a $kind", (record) => {
+  it.each(others)("round-trips a $kind record", (record) => {
     expect(recordOf(lineOf(record))).toEqual(record);
   });
 
   it.each([
-    ["nonsense", "is no JSON"],
-    ["[]", "is no JSON object"],
-    [
-      '{"value":"x"}',
-      "is no line of an export: it has neither a key nor a lease_id, a role, a user, a format or an end",
-    ],
+    ["nonsense", "is not valid JSON"],
+    ["[]", "is not a JSON object"],
+    ['{"value":"x"}', "is not an export record: it has none of the fields key, lease_id, role, user, format and end"],
     ['{"key":"","value":"x"}', "has an empty key"],
-    ['{"key":"a"}', "has a key and no value"],
-    ['{"key":1,"value":"x"}', "has a key that is no text"],
+    ['{"key":"a"}', "has a key but no value"],
+    ['{"key":1,"value":"x"}', "has a key that is not a string"],
     ['{"key":"a","value":"x","value_base64":"eA=="}', "has both value and value_base64"],
-    ['{"key":"a","value_base64":"eA="}', "has a value_base64 that is no base64"],
-    ['{"key":"a","value":"\\ud800"}', "has half a character in its value"],
-    ['{"key":"a","value":"x","lease":"xyz"}', "has no id in hex under lease"],
-    ['{"lease_id":"1","granted_ttl":-1,"remaining_ttl":1}', "has no whole number under granted_ttl"],
-    ['{"key":"a","value":"x","mod_revision":9007199254740993}', "has no whole number under mod_revision"],
-    ['{"user":"\\ud800","roles":[]}', "has half a character in its user"],
-    ['{"user":"u","roles":[{"toString":1}]}', "has no text under roles"],
-    ['{"format":"\\u001b[2J","format_version":1}', String.raw`says that it is "\x1b[2J 1", and this litectl reads`],
+    ['{"key":"a","value_base64":"eA="}', "has a value_base64 that is not valid base64"],
+    ['{"key":"a","value":"\\ud800"}', "has a lone UTF-16 surrogate in the field value"],
+    ['{"key":"a","value":"x","lease":"xyz"}', "needs a hexadecimal ID in the field lease"],
+    ['{"lease_id":"1","granted_ttl":-1,"remaining_ttl":1}', "needs a non-negative integer in the field granted_ttl"],
+    [
+      '{"key":"a","value":"x","mod_revision":9007199254740993}',
+      "needs a non-negative integer in the field mod_revision",
+    ],
+    ['{"user":"\\ud800","roles":[]}', "has a lone UTF-16 surrogate in the field user"],
+    ['{"user":"u","roles":[{"toString":1}]}', "needs a string in the field roles"],
+    [
+      '{"format":"\\u001b[2J","format_version":1}',
+      String.raw`declares the unsupported format "\x1b[2J 1": this litectl reads`,
+    ],
     ['{"role":"r","permissions":[{"permission":"all"}]}', "has a permission that is not read, write or readwrite"],
-    ['{"format":"litectl-export","format_version":3}', 'says that it is "litectl-export 3", and this litectl reads'],
-  ])("%s is refused", (line, problem) => {
+    [
+      '{"format":"litectl-export","format_version":3}',
+      'declares the unsupported format "litectl-export 3": this litectl reads',
+    ],
+  ])("%s is rejected", (line, problem) => {
     expect(() => recordOf(line)).toThrow(problem);
   });
 
-  it("that is nested a hundred thousand times is refused like any other", () => {
+  it("with 100,000 levels of nesting is rejected with an ordinary error", () => {
     const roles = `${"[".repeat(1e5)}${"]".repeat(1e5)}`;
-    expect(() => recordOf(`{"user":"u","roles":[${roles}]}`)).toThrow("has no text under roles");
+    expect(() => recordOf(`{"user":"u","roles":[${roles}]}`)).toThrow("needs a string in the field roles");
   });
 });
 
-/** The line of a key, of this length with its line feed. */
+/** Returns a key line of `length` bytes, including the newline. */
 function lineOfLength(length: number): string {
   return `{"key":"a","value":"${"x".repeat(length - 23)}"}\n`;
 }
@@ -126,7 +132,7 @@ function lineOfLength(length: number): string {
 describe("an export", () => {
   const [a, b] = ['{"key":"a","value":"1"}\n', '{"key":"b","value":"2"}\n'];
 
-  it("is read however it is cut into pieces", async () => {
+  it("is read the same regardless of chunk boundaries", async () => {
     const text = exportOf(a, b);
     const whole = await read(text);
     expect(whole).toHaveLength(2);
@@ -134,20 +140,24 @@ describe("an export", () => {
   });
 
   it.each([
-    ["nothing at all", "", "it is empty"],
-    ["no first line", exportOf(a).slice(header.length), "it is cut off: its first line is missing"],
-    ["no last line", header + a, "it is cut off after line 2: its last line is missing"],
-    ["half a line at its end", `${header}${a.slice(0, 9)}`, "it is cut off in line 2"],
-    ["another one after its end", exportOf(a) + exportOf(b), "line 4 begins another export: two files in one?"],
-    ["two beginnings", exportOf(header), "line 2 begins another export: two files in one?"],
-  ])("with %s is refused", async (_, text, problem) => {
+    ["no content", "", "it is empty"],
+    ["no first line", exportOf(a).slice(header.length), "it is truncated: its first line is missing"],
+    ["no last line", header + a, "it is truncated after line 2: its last line is missing"],
+    ["a partial last line", `${header}${a.slice(0, 9)}`, "it is truncated in line 2"],
+    [
+      "a second export appended",
+      exportOf(a) + exportOf(b),
+      "line 4 starts a second export: were two files concatenated?",
+    ],
+    ["two headers", exportOf(header), "line 2 starts a second export: were two files concatenated?"],
+  ])("with %s is rejected", async (_, text, problem) => {
     await expect(read(text)).rejects.toMatchObject({
       exitCode: 3,
-      message: expect.stringContaining(`this export cannot be used: ${problem}`),
+      message: expect.stringContaining(`invalid export: ${problem}`),
     });
   });
 
-  it("with a line that is no UTF-8 is refused, for its bytes would become others", async () => {
+  it("with invalid UTF-8 is rejected, since decoding would change its bytes", async () => {
     const text = [bytes(header), Buffer.of(0xff, 0x0a)];
     await expect(
       contentOf(
@@ -156,20 +166,20 @@ describe("an export", () => {
         })(),
         { hash: "skip" },
       ).next(),
-    ).rejects.toThrow("line 2 is no UTF-8");
+    ).rejects.toThrow("line 2 is not valid UTF-8");
   });
 
-  it("is refused for what is wrong first, however it is cut into pieces", async () => {
+  it("is rejected for its first error, regardless of chunk boundaries", async () => {
     const options = { hash: "skip", lineBytesMax: header.length + 100 } as const;
     const tooLong = lineOfLength(options.lineBytesMax + 2);
     for (const text of [exportOf(tooLong, "nonsense\n"), exportOf(tooLong)]) {
       await expect(read(text, options)).rejects.toThrow("a line is longer");
       await expect(read(text.split(""), options)).rejects.toThrow("a line is longer");
     }
-    await expect(read(exportOf("nonsense\n", tooLong), options)).rejects.toThrow("line 2 is no JSON");
+    await expect(read(exportOf("nonsense\n", tooLong), options)).rejects.toThrow("line 2 is not valid JSON");
   });
 
-  it("may have lines as long as the limit, and no longer", async () => {
+  it("may have lines up to the length limit, but no longer", async () => {
     const lineBytesMax = header.length + 100;
     const text = (length: number): string[] => [
       header,

@@ -1,4 +1,4 @@
-/** Batches stay within the limits of the server, and never overwrite what another client has written meanwhile. */
+/** Tests that batches stay within the server's limits and never overwrite a concurrent write unless requested. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import type { EtcdClient } from "../../../src/client/index.js";
 import type { ClusterCalls } from "../../../src/explore/reached-cluster.js";
@@ -16,7 +16,7 @@ beforeAll(async () => {
 afterAll(() => server[Symbol.asyncDispose]());
 beforeEach(() => client.delete({ all: true }));
 
-/** Calls `before` once, ahead of the first transaction. */
+/** Returns a writer that calls `before` once, just before its first transaction. */
 function writer(existing: Existing, before?: () => Promise<unknown>): BatchWriter {
   let meanwhile = before;
   const txn: EtcdClient["raw"]["kv"]["txn"] = async (request, options) => {
@@ -38,14 +38,14 @@ const valuesOf = async (): Promise<string[]> => {
 };
 
 describe("a batch", () => {
-  it("is divided until the server takes it", async () => {
+  it("is split until the server accepts each transaction", async () => {
     const names = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
     const outcomes = await writer("refuse").write(names.map((name) => entry(name, name.repeat(4_000))));
     expect(outcomes).toEqual(names.map(() => "written"));
     await expect(client.count({ all: true })).resolves.toBe(names.length);
   });
 
-  it("has room for the largest value that a put has room for", async () => {
+  it("accepts the largest value that fits in a put", async () => {
     const key = "k".repeat(500);
     const largest = await largestValue(key);
     await client.delete({ all: true });
@@ -56,7 +56,7 @@ describe("a batch", () => {
     });
   });
 
-  it("does not touch what somebody has written meanwhile", async () => {
+  it("handles a concurrent write according to the policy for existing keys", async () => {
     const entries = [entry("a"), entry("b"), entry("c")];
     await expect(writer("refuse", () => client.put("b", "theirs")).write(entries)).resolves.toEqual([
       undefined,
@@ -75,7 +75,7 @@ describe("a batch", () => {
   });
 });
 
-/** Found by trying. */
+/** Returns the largest value that a put of `key` accepts, found by binary search. */
 async function largestValue(key: string): Promise<string> {
   let [fits, fails] = [0, limits.maxRequestBytes + 1];
   while (fails - fits > 1) {

@@ -1,4 +1,4 @@
-/** Keys in what etcdctl and the gateway print, read as an import reads them. */
+/** Tests how `import` reads keys from the JSON of etcdctl, the gateway and Consul. */
 import { Readable } from "node:stream";
 import { describe, expect, it, vi } from "vitest";
 import { contentOf } from "../../../src/explore/transfer/import-reader.js";
@@ -34,7 +34,7 @@ const pairs: readonly Pair[] = [
   { key: "b", value: "" },
   { key: "ü", value: "line\nend" },
 ];
-/** Without a value where that is empty, as etcd leaves it out. */
+/** Empty values are omitted, as in etcd's output. */
 const kvs = pairs.map(({ key, value }, at) => ({
   key: base64(key),
   create_revision: at + 2,
@@ -44,7 +44,7 @@ const kvs = pairs.map(({ key, value }, at) => ({
 }));
 const answer = { header: { cluster_id: 1, member_id: 2, revision: 4, raft_term: 2 }, kvs, count: 3 };
 const keysOnly = JSON.stringify({ kvs: [{ ...kvs[0], value: undefined }], count: 1 });
-/** The gateway has numbers of 64 bits as text. */
+/** The gateway encodes 64-bit integers as strings. */
 const ofGateway = JSON.parse(
   JSON.stringify(answer, (_, value: unknown) => (typeof value === "number" ? `${value}` : value)),
 );
@@ -52,12 +52,12 @@ const ofGateway = JSON.parse(
 describe("keys are read from", () => {
   it.each([
     ["one line", JSON.stringify(answer)],
-    ["many lines", JSON.stringify(answer, undefined, 4)],
+    ["indented JSON", JSON.stringify(answer, undefined, 4)],
     ["the gateway", JSON.stringify(ofGateway)],
     ["a list", JSON.stringify(kvs)],
-    ["a list in many lines", `\n${JSON.stringify(kvs, undefined, 2)}\n`],
+    ["an indented list", `\n${JSON.stringify(kvs, undefined, 2)}\n`],
     ["a document without a header", JSON.stringify({ kvs, count: 3 })],
-    ["lines of an export that were made a list", JSON.stringify(pairs)],
+    ["export lines collected in a list", JSON.stringify(pairs)],
     [
       "consul kv export",
       JSON.stringify(
@@ -71,7 +71,7 @@ describe("keys are read from", () => {
       JSON.stringify({ kvs: kvs.slice(0, 1), more: true, count: 3 }) + JSON.stringify({ kvs: kvs.slice(1), count: 2 }),
     ],
     ["kvs without revisions", JSON.stringify({ kvs: kvs.map(({ key, value }) => ({ key, value })) })],
-  ])("%s, however it is cut into pieces", async (_, text) => {
+  ])("%s, regardless of chunk boundaries", async (_, text) => {
     expect(await read(text)).toEqual(pairs);
     await fc.assert(
       fc.asyncProperty(fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }), async (sizes) => {
@@ -83,10 +83,10 @@ describe("keys are read from", () => {
 });
 
 it.each([
-  ["is cut off", JSON.stringify(answer).slice(0, -40), /it is cut off in line 1/],
+  ["is truncated", JSON.stringify(answer).slice(0, -40), /it is truncated in line 1/],
   ["has no keys", '{"header":{"revision":1}}', /it is empty/],
-  ["has something else in its list", '[{"secret":"x"}]', /line 1 is no line of an export/],
-  ["is no JSON", '[{"key":x}]', /line 1 has an object that is no JSON$/],
+  ["has an unrelated object in its list", '[{"secret":"x"}]', /line 1 is not an export record/],
+  ["is not valid JSON", '[{"key":x}]', /line 1 has an object that is not valid JSON$/],
   [
     "is from --keys-only",
     JSON.stringify({ ...answer, kvs: kvs.map((kv) => ({ ...kv, value: undefined })) }),
@@ -98,20 +98,24 @@ it.each([
   ["has a Consul entry without a value", '[{"key":"a","flags":0}]', /no value/],
   ["has null as a Consul value", '[{"key":"a","flags":0,"value":null}]', /no value/],
   ["has a line with flags and no value", '{"key":"a","flags":0}', /value/],
-  ["has a line that may be Consul's", '{"key":"f","value":"true","flags":0}', /may be an entry of consul kv export/],
-  ["has a line with other flags than 0", '{"key":"f","value":"a b","flags":1}', /the field "flags"/],
+  [
+    "has a line that may be Consul's",
+    '{"key":"f","value":"true","flags":0}',
+    /could be text or a consul kv export entry/,
+  ],
+  ["has a line with non-zero flags", '{"key":"f","value":"a b","flags":1}', /the field "flags"/],
   ["is from --count-only", JSON.stringify({ ...answer, kvs: undefined }), /--count-only/],
   ["is from --limit", JSON.stringify({ ...answer, more: true, count: 9 }), /--limit/],
   ["lacks a page", JSON.stringify({ ...answer, more: true, count: 9 }) + JSON.stringify(answer), /--limit/],
   ["is followed by an error message", `${JSON.stringify(answer)}\nError: timeout`, /line 2 has text after the JSON/],
   ["is followed by a line", `${JSON.stringify(answer)}\n{"key":"a","value":"b"}`, /line 2 has the field "key"/],
   ["has a string in its list", '[{"key":"a","value":"b"},"c"]', /not an object/],
-  ["has text in kvs", '{"kvs":[{"key":"a/b","value":"c","mod_revision":2}]}', /no key in base64/],
-  ["mixes base64 and text", JSON.stringify([...kvs, { key: "a/b", value: "c", mod_revision: 2 }]), /mixes keys/],
-  ["was split into lines", JSON.stringify(kvs[0]), /may be a key of etcd in base64/],
+  ["has text in kvs", '{"kvs":[{"key":"a/b","value":"c","mod_revision":2}]}', /has no base64 key/],
+  ["mixes base64 and text", JSON.stringify([...kvs, { key: "a/b", value: "c", mod_revision: 2 }]), /mixes base64 keys/],
+  ["was split into lines", JSON.stringify(kvs[0]), /could be text or an etcd key in base64/],
   ["has Consul flags", '[{"key":"a","flags":42,"value":""}]', /Consul flags/],
   ["has null as Consul flags", '[{"key":"a","flags":null,"value":"Yg=="}]', /Consul flags/],
-  ["has CR as line ends", '{"key":"a","value":""}\r{"key":"b","value":""}', /separated by CR/],
+  ["has CR line endings", '{"key":"a","value":""}\r{"key":"b","value":""}', /separated by CR/],
   ["has a Consul namespace", '[{"key":"a","flags":0,"value":"","namespace":"team"}]', /Consul namespace/],
   ["has a ttl", '{"key":"a","value":"b","ttl":5}', /the field "ttl"/],
   ["has an encoding", '[{"key":"a","value":"Yg==","encoding":"base64"}]', /the field "encoding"/],
@@ -120,7 +124,7 @@ it.each([
     '{"role":"r","permissions":[{"permission":"read","key":"a","prefix":true}]}',
     /field "prefix"/,
   ],
-])("a document that %s is refused", async (_, text, message) => {
+])("a document that %s is rejected", async (_, text, message) => {
   await expect(read(text)).rejects.toThrow(message);
 });
 
@@ -129,7 +133,7 @@ it.each([
   ['{"key":"a","value":"","flags":0}', ""],
   ['{"key":"a","value_base64":"eA==","flags":0}', "x"],
   ['[{"key":"a","value_base64":"eA==","flags":0}]', "x"],
-])("reads %s, whose value has only one meaning", async (text, value) => {
+])("reads %s, whose value is unambiguous", async (text, value) => {
   expect(await read(text)).toEqual([{ key: "a", value }]);
 });
 
@@ -141,12 +145,12 @@ it.each(["released", "throttle", "settle", "releaseDate", "obsession", "RELEASE_
 );
 
 it.each(["TTL", "TTLSeconds", "ttl_ms", "expiresAt", "expiry", "leaseID", "leaseid", "is-deleted", "valueB64", "Type"])(
-  "refuses a line with the field %s",
+  "rejects a line with the field %s",
   async (name) => await expect(read(withField(name))).rejects.toThrow(`the field "${name}"`),
 );
 
 it.each([{ ttl: 0 }, { lease: 0 }, { deleted: false }, { expires: null }, { type: "string" }, { op: "PUT" }])(
-  "imports a line with %j, which changes nothing",
+  "imports a line with %j, which has no effect",
   async (field) => expect(await read(JSON.stringify({ key: "a", value: "x", ...field }))).toHaveLength(1),
 );
 

@@ -1,10 +1,10 @@
-/** Exports and handwritten lines as editors save them: which changes are harmless, and how cut and edited files are found out. */
+/** Tests exports and handwritten lines as editors save them: which changes are harmless, and how truncation and edits are detected. */
 import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import type { ContentRecord } from "../../../src/explore/transfer/export-file.js";
 import { contentOf, type Findings, type ReadOptions } from "../../../src/explore/transfer/import-reader.js";
 
-/** Written by the first release with this format, and never to be written anew: such files must stay readable. */
+/** Written by the first release with this format. Never regenerate it, because such files must stay readable. */
 const released = readFileSync(new URL("released-export.jsonl", import.meta.url), "utf8");
 const releasedLines = released.trimEnd().split("\n");
 
@@ -23,19 +23,19 @@ async function read(bytes: string | Buffer, options: Partial<ReadOptions> = {}) 
   return { records, findings };
 }
 
-/** The bytes of a text, a character each. */
+/** Returns the UTF-8 bytes of `text` as a Latin-1 string. */
 const latin = (text: string): string => Buffer.from(text).toString("latin1");
 
 const untouched = { edit: undefined, isInOrder: true };
 
-/** The line with its members the other way round, and blanks between them. */
+/** Returns the line with its fields in reverse order and extra spaces. */
 function rearranged(line: string): string {
   const members = Object.entries(JSON.parse(line) as object).toReversed();
   return JSON.stringify(Object.fromEntries(members), undefined, 1).replaceAll("\n", " ");
 }
 
-describe("an export of the released version", () => {
-  it("opens, with all that was in it", async () => {
+describe("an export from the released version", () => {
+  it("is read completely", async () => {
     const { records, findings } = await read(released);
     expect(findings).toEqual(untouched);
     expect(records.map(({ kind }) => kind).join(" ")).toBe("role user lease key key key key key key key key lease");
@@ -57,51 +57,51 @@ describe("an export of the released version", () => {
   it.each<[string, string | Buffer]>([
     ["with a byte order mark", `\ufeff${released}`],
     ["with CRLF", released.replaceAll("\n", "\r\n")],
-    ["without its last line end", released.trimEnd()],
+    ["without a final newline", released.trimEnd()],
     ["with blank lines", `\n${released.replaceAll("\n", "\n \n")}\n\n`],
-    ["with members in another order", releasedLines.map(rearranged).join("\n")],
+    ["with its fields reordered", releasedLines.map(rearranged).join("\n")],
     ["in UTF-16LE", Buffer.from(`\ufeff${released}`, "utf16le")],
     ["in UTF-16BE with CRLF", Buffer.from(`\ufeff${released.replaceAll("\n", "\r\n")}`, "utf16le").swap16()],
     [
       "with its characters escaped",
       released.replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`),
     ],
-  ])("that was saved %s is the same to the last record", async (_, bytes) => {
+  ])("saved %s yields identical records", async (_, bytes) => {
     expect(await read(bytes)).toEqual(await read(released));
   });
 
   const changed = released.replace('"online"', '"offline"');
   const shorter = releasedLines.filter((line) => !line.includes("config/colour")).join("\n");
   it.each([
-    ["a value was changed", changed, "its hash is of other lines", 12],
-    ["a line was taken out", shorter, "it has 7 keys, and had 8", 11],
-    ["a lease was taken out", releasedLines.toSpliced(-2, 1).join("\n"), "it has 1 lease, and had 2", 11],
-    ["a line was appended", `${released}{"key":"z","value":"1"}`, "it has 9 keys, and had 8", 13],
-    ["a line was put before it", `{"user":"bob","roles":[]}\n${released}`, "its hash is of other lines", 13],
+    ["a value was changed", changed, "its content does not match its hash", 12],
+    ["a line was removed", shorter, "it has 7 keys instead of 8", 11],
+    ["a lease was removed", releasedLines.toSpliced(-2, 1).join("\n"), "it has 1 lease instead of 2", 11],
+    ["a line was appended", `${released}{"key":"z","value":"1"}`, "it has 9 keys instead of 8", 13],
+    ["a line was prepended", `{"user":"bob","roles":[]}\n${released}`, "its content does not match its hash", 13],
     [
-      "lines have changed places",
+      "two lines were swapped",
       releasedLines.toSpliced(5, 2, releasedLines[6] ?? "", releasedLines[5] ?? "").join("\n"),
-      "its hash is of other lines",
+      "its content does not match its hash",
       12,
     ],
-  ])("is known as edited when %s, and read", async (_, text, edit, records) => {
+  ])("is still read, but reported as edited, if %s", async (_, text, edit, records) => {
     const edited = await read(text);
     expect([edited.findings?.edit, edited.records.length]).toEqual([edit, records]);
     expect((await read(text, { hash: "skip" })).findings?.edit).toBeUndefined();
   });
 
-  it("is refused wherever it was cut", async () => {
+  it("is rejected if truncated at any byte", async () => {
     const bytes = Buffer.from(released);
-    // An export without its last line end is whole.
+    // An export without its final newline is still complete.
     for (let length = 1; length < bytes.length - 1; length += 1) {
       await expect(read(bytes.subarray(0, length)), `${length} bytes`).rejects.toMatchObject({ exitCode: 3 });
     }
-    await expect(read(releasedLines.slice(1).join("\n"))).rejects.toThrow("it is cut off: its first line is missing");
+    await expect(read(releasedLines.slice(1).join("\n"))).rejects.toThrow("it is truncated: its first line is missing");
   });
 });
 
-describe("lines by hand", () => {
-  it("need no more than a key and a value, in any order", async () => {
+describe("handwritten lines", () => {
+  it("need only a key and a value, in any order", async () => {
     const { records, findings } = await read('\ufeff{"value":"2","key":"b"}\r\n\r\n{"key":"a","value":"1"}');
     expect(records).toMatchObject([
       { kind: "key", key: Buffer.from("b"), value: Buffer.from("2"), lease: 0n },
@@ -110,7 +110,7 @@ describe("lines by hand", () => {
     expect(findings).toEqual({ edit: undefined, isInOrder: false });
   });
 
-  it("may name what they do not have, as jq does", async () => {
+  it("may have null fields, as jq writes them", async () => {
     const lines = '{"key":"a","value":null,"value_base64":"MQ==","lease":null}\n{"lease_id":"7","granted_ttl":60}';
     expect((await read(lines)).records).toMatchObject([
       { key: Buffer.from("a"), value: Buffer.from("1"), lease: 0n },
@@ -118,7 +118,7 @@ describe("lines by hand", () => {
     ]);
   });
 
-  it("may be joined from files that have a byte order mark each", async () => {
+  it("may be concatenated from files that each have a byte order mark", async () => {
     const file = '\ufeff{"key":"a","value":"1"}\r\n';
     expect((await read(file + file)).records).toHaveLength(2);
   });

@@ -1,4 +1,4 @@
-/** How values are shown, to people and as `--decode` asks. */
+/** Tests how values are shown on a terminal and with `--decode`. */
 import { gzipSync } from "node:zlib";
 import { describe, expect, it } from "vitest";
 import { decodingOf } from "../../../src/cli/output/decode-flag.js";
@@ -11,34 +11,34 @@ function shown(value: string | Uint8Array, decoding?: Decoding, isReadable = fal
 }
 const readable = (value: string | Uint8Array): string => shown(value, undefined, true);
 
-describe("a value for a person", () => {
+describe("a value on a terminal", () => {
   it.each([
     ["text", "hello\n\tworld", "hello\n\tworld"],
-    ["text with the sequences of a terminal", "\u001b[31mred\u0007", "\u001b[31mred\u0007"],
-    ["a word of JSON", "42", "42"],
-    ["what only begins as JSON", "[section]\na=1", "[section]\na=1"],
+    ["text with escape sequences", "\u001b[31mred\u0007", "\u001b[31mred\u0007"],
+    ["a JSON scalar", "42", "42"],
+    ["text that only starts like JSON", "[section]\na=1", "[section]\na=1"],
     ["JSON", '{"a":[1,{}]}\n', '{\n  "a": [\n    1,\n    {}\n  ]\n}'],
-  ])("that is %s is that text", (_, value, expected) => {
+  ])("that is %s is shown as text", (_, value, expected) => {
     expect(readable(value)).toBe(expected);
   });
 
   it.each([
-    ["of any kind", Buffer.from([0xff, 0xfe, 0x01]), "(binary, 3 B)"],
-    ["of gzip", zipped, `(binary, ${zipped.length} B, gzip)`],
-    ["of protobuf", Buffer.concat([field(1, "foo"), small(2, 3)]), "(binary, 7 B, looks like protobuf)"],
-    ["of Kubernetes", configMap, `(binary, ${configMap.length} B, Kubernetes ConfigMap shop/web-1)`],
+    ["data of an unknown format", Buffer.from([0xff, 0xfe, 0x01]), "(binary, 3 B)"],
+    ["gzip data", zipped, `(binary, ${zipped.length} B, gzip)`],
+    ["protobuf data", Buffer.concat([field(1, "foo"), small(2, 3)]), "(binary, 7 B, looks like protobuf)"],
+    ["Kubernetes data", configMap, `(binary, ${configMap.length} B, Kubernetes ConfigMap shop/web-1)`],
     [
-      "that Kubernetes has encrypted",
+      "data encrypted by Kubernetes",
       Buffer.concat([Buffer.from("k8s:enc:aescbc:v1:key1:"), Buffer.from([0, 1, 0xff])]),
       "(binary, 26 B, encrypted by Kubernetes with aescbc)",
     ],
-  ])("that is binary %s is told as that", (_, value, expected) => {
+  ])("that is binary %s is replaced by a description", (_, value, expected) => {
     expect(readable(value)).toBe(expected);
   });
 });
 
 describe("--decode", () => {
-  it("shows an object of Kubernetes with its metadata by name and the rest by number", () => {
+  it("shows a Kubernetes object with named metadata fields and numbered other fields", () => {
     expect(JSON.parse(shown(configMap, "k8s"))).toEqual({
       apiVersion: "v1",
       kind: "ConfigMap",
@@ -53,43 +53,45 @@ describe("--decode", () => {
     });
   });
 
-  it("unpacks gzip, and shows a person what was in it readably", () => {
+  it("decompresses gzip, and formats the result on a terminal", () => {
     expect(shown(zipped, "gzip")).toBe('{"a":1}');
     expect(shown(zipped, "gzip", true)).toBe('{\n  "a": 1\n}');
   });
 
-  it("leaves values of another kind alone", () => {
+  it("leaves a value in another format unchanged", () => {
     for (const decoding of ["json", "gzip", "k8s", "none"] as const) expect(shown("a: 1\n", decoding)).toBe("a: 1\n");
   });
 
-  it("says which value cannot be unpacked, and why", () => {
-    expect(() => shown(zipped.subarray(0, 12), "gzip")).toThrow('the value of "k" cannot be unpacked: unexpected end');
+  it("reports which value failed to decompress, and why", () => {
+    expect(() => shown(zipped.subarray(0, 12), "gzip")).toThrow(
+      'failed to decompress the value of "k": unexpected end',
+    );
     const bomb = gzipSync(Buffer.alloc(70_000_000), { level: 1 });
-    expect(() => shown(bomb, "gzip")).toThrow('the value of "k" cannot be unpacked: it is more than 67 MB');
+    expect(() => shown(bomb, "gzip")).toThrow('failed to decompress the value of "k": the result exceeds 67 MB');
   });
 
-  it("refuses a kind that there is not", () => {
+  it("rejects an unknown decoding", () => {
     expect(() => decodingOf("yaml")).toThrow('unknown --decode "yaml": expected json, k8s, gzip or none');
   });
 });
 
 describe("indented JSON", () => {
-  it("keeps every number and text as it was written", () => {
+  it("preserves the exact spelling of numbers and strings", () => {
     const text = '{"n":12345678901234567890,"f":1.50e+3,"s":"a\\"b{,\\\\","u":"\\u00e9","n":null}';
     expect(indentedJson(text)?.replaceAll(/\n */g, "").replaceAll(": ", ":")).toBe(text);
   });
 
-  it("is what JSON.stringify makes of ordinary JSON", () => {
+  it("matches JSON.stringify for ordinary JSON", () => {
     const data = { a: [1, [], {}, [[true]]], "b c": { d: "x: y, z", e: -0.5 }, f: "" };
     expect(indentedJson(` ${JSON.stringify(data)}`)).toBe(JSON.stringify(data, undefined, 2));
   });
 
-  it("is not made of text that would grow without end", () => {
+  it("is not produced if indentation would make the text far larger", () => {
     expect(indentedJson("[".repeat(100_000) + "]".repeat(100_000))).toBe(undefined);
     expect(indentedJson(`${"[".repeat(90)}${"1,".repeat(100_000)}1${"]".repeat(90)}`)).toBe(undefined);
   });
 
-  it("has a limit to messages in messages, too", () => {
+  it("also limits the depth of nested protobuf messages", () => {
     let message: Buffer = field(1, "x");
     for (let depth = 0; depth < 2_000; depth++) message = field(1, message);
     const object = Buffer.concat([Buffer.from("k8s\0"), field(1, field(2, "K")), field(2, field(2, message))]);

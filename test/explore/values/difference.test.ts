@@ -1,8 +1,8 @@
-/** Differences of texts, in the form that diff -u has. */
+/** Tests line diffs in the format of diff -u. */
 import { describe, expect, it } from "vitest";
 import { differenceLines } from "../../../src/explore/values/difference.js";
 
-/** What the first text becomes with the difference, read as patch(1) reads it. */
+/** Applies a diff to `before`, as patch(1) would. */
 function patched(before: string, difference: readonly string[]): string {
   const rest = before.split("\n");
   const made: string[] = [];
@@ -20,7 +20,7 @@ function patched(before: string, difference: readonly string[]): string {
   return [...made, ...rest.slice(taken)].join("\n");
 }
 
-/** Lines of a text in which every seventh is another one for each `turn`, and some are missing. */
+/** Returns a text in which every seventh line depends on `turn`, which also determines the lines that are missing. */
 function text(turn: number): string {
   const lines = Array.from({ length: 60 }, (_, at) =>
     at % 7 === 0 ? `line ${at}, turn ${turn * (at % 4)}` : `line ${at}`,
@@ -35,8 +35,8 @@ function large(word: string): string {
   return Array.from({ length: 5_000 }, (_, at) => `${word} ${at % 2 === 0 ? at : ""}`).join("\n");
 }
 
-describe("a difference", () => {
-  it("has the changed lines, and three around them", () => {
+describe("a diff", () => {
+  it("has the changed lines with three lines of context", () => {
     const before = "a\nb\nc\nd\ne\nf\ng\nh\ni\nj\nk\n";
     const after = before.replace("b", "B").replace("k\n", "");
     expect(differenceLines(before, after)).toEqual([
@@ -56,31 +56,31 @@ describe("a difference", () => {
     expect(differenceLines(before, before)).toEqual([]);
   });
 
-  it.each([1, 2, 3])("turns the one text into the other, with the numbers of its lines (%i)", (turn) => {
+  it.each([1, 2, 3])("transforms one text into the other, with correct line numbers (%i)", (turn) => {
     expect(patched(text(0), differenceLines(text(0), text(turn)))).toBe(text(turn));
     expect(patched(text(turn), differenceLines(text(turn), text(0)))).toBe(text(0));
   });
 
-  it("of a text that begins or ends to be has the lines of one side", () => {
+  it("handles an empty text on either side, and an added final newline", () => {
     expect(differenceLines("", "one\ntwo")).toEqual(["@@ -0,0 +1,2 @@", "+one", "+two"]);
     expect(differenceLines("one", "")).toEqual(["@@ -1 +0,0 @@", "-one"]);
     expect(differenceLines("one", "one\n")).toEqual(["@@ -1 +1,2 @@", " one", "+"]);
   });
 
-  it("shows of a long line the place where it differs", () => {
+  it("shortens a long line to the part that differs", () => {
     const long = "0123456789".repeat(100);
     const [, removed = "", added = ""] = differenceLines(`${long}old${long}`, `${long}new${long}`);
     expect([removed.length, removed.startsWith("-…"), removed.endsWith("…")]).toEqual([243, true, true]);
     expect([removed.includes("789old012"), added.includes("789new012")]).toEqual([true, true]);
   });
 
-  it("is as short as it can be", () => {
+  it("is minimal", () => {
     const shown = differenceLines("a\nb\nc\na\nb\nb\na", "c\nb\na\nb\na\nc");
     expect(shown.filter((line) => /^[-+]/.test(line)).length).toBe(5);
   });
 
-  it("turns any text into any other", () => {
-    // A generator with a fixed seed, so that every run tries the same texts.
+  it("transforms any text into any other", () => {
+    // A PRNG with a fixed seed, so that every run uses the same texts.
     let seed = 1;
     const below = (end: number): number => (seed = (seed * 48_271) % 2_147_483_647) % end;
     const some = (): string => Array.from({ length: 1 + below(12) }, () => "abc"[below(3)] ?? "").join("\n");
@@ -90,7 +90,7 @@ describe("a difference", () => {
     }
   });
 
-  it("of two large texts is one change, and takes no time", () => {
+  it("of two large, unrelated texts is a single hunk", () => {
     const shown = differenceLines(large("one"), large("two"));
     expect([shown.length, shown[0]]).toEqual([10_001, "@@ -1,5000 +1,5000 @@"]);
   });

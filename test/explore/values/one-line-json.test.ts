@@ -1,4 +1,4 @@
-/** JSON in one line, as it is edited and as it is stored. */
+/** Tests how single-line JSON is indented for editing and restored for storage. */
 
 import { expect, it } from "vitest";
 import { editedForm } from "../../../src/explore/values/one-line-json.js";
@@ -9,7 +9,7 @@ it.each([
   '{"log": "info", "limits": [1, 2]}\n',
   '{ "log": "info, {x: 1}", "limits": [1, 2] }',
   '{"a" : 12345678901234567890.10, "a" : "\\u00e9\\""}',
-])("of %j goes back to what it was, and a change to the same form", (stored) => {
+])("restores the original style of %j, with or without an edit", (stored) => {
   const form = editedForm(stored);
   expect(form.text.split("\n").length).toBeGreaterThan(2);
   expect(form.stored(form.text)).toBe(stored);
@@ -17,18 +17,18 @@ it.each([
 });
 
 it.each(["text", "12", "", "{}", "[]", '{\n  "a": 1\n}', '{"a":1,  "b":2}', '{"a":1', "a: 1"])(
-  "of %j is edited as it is stored",
+  "leaves %j unchanged for editing",
   (stored) => {
     const form = editedForm(stored);
     expect([form.text, form.stored("x")]).toEqual([stored, "x"]);
   },
 );
 
-it("is stored as typed if it is no JSON any more", () => {
+it("stores the text as typed if it is no longer valid JSON", () => {
   expect(editedForm('{"a":1,"b":2}').stored("{a: 1}")).toBe("{a: 1}");
 });
 
-it("of any JSON goes back to exactly what it was", () => {
+it("round-trips any JSON exactly", () => {
   fc.assert(
     fc.property(fc.json({ maxDepth: 4 }), (stored) => {
       const form = editedForm(stored);

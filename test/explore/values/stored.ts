@@ -1,7 +1,7 @@
-/** Values as programs store them, made by hand: an object of Kubernetes in its protobuf, and compressed text. */
+/** Sample binary values for tests: a Kubernetes object in protobuf, and gzip-compressed text. */
 import { gzipSync } from "node:zlib";
 
-/** A field of a protobuf message with a text or a message; both shorter than 16 KiB. */
+/** Encodes a length-delimited protobuf field, whose content must be shorter than 16 KiB. */
 export function field(number: number, ...parts: readonly (string | Uint8Array)[]): Buffer {
   const content = Buffer.concat(parts.map((part) => Buffer.from(part)));
   return Buffer.concat([Buffer.from([...varint((number << 3) | 2), ...varint(content.length)]), content]);
@@ -11,7 +11,7 @@ function varint(value: number): readonly number[] {
   return value < 128 ? [value] : [(value & 127) | 128, value >> 7];
 }
 
-/** A field with a number below 128. */
+/** Encodes a varint field whose value is below 128. */
 export function small(number: number, value: number): Buffer {
   return Buffer.from([number << 3, value]);
 }
@@ -28,7 +28,7 @@ const metadata = field(
   field(17, field(1, "kubectl")),
 );
 
-/** A ConfigMap as an API server writes it, with the entry "port". */
+/** A ConfigMap with the entry "port", as the Kubernetes API server stores it. */
 export const configMap = Buffer.concat([
   Buffer.from("k8s\0"),
   field(1, field(1, "v1"), field(2, "ConfigMap")),

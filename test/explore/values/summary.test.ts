@@ -1,4 +1,4 @@
-/** Changes of values in a few words, and none where words would lie. */
+/** Tests one-line summaries of value changes, and that there is no summary where one would mislead. */
 import { expect, it } from "vitest";
 import { changeSummary } from "../../../src/explore/values/summary.js";
 
