@@ -6,7 +6,8 @@
  *   npx --no -- litectl put flags/dark-mode '{"percent":50}'        # enable the flag for a fixed half of the users
  *   curl 'http://127.0.0.1:PORT/?flag=dark-mode&user=alice'
  *
- * Requests never wait for the server. A cache holds all flags, and serves the last known values during an outage.
+ * Requests never wait for the server. A cache holds all flags, and serves the last known values during an outage. If a flag is set
+ * to invalid JSON, its previous value stays in effect.
  * Set ETCDCTL_ENDPOINTS if the server is not at 127.0.0.1:2379.
  */
 import { createHash } from "node:crypto";
@@ -29,7 +30,7 @@ function bucket(/** @type {string} */ flag, /** @type {string} */ user) {
 const server = createServer((request, response) => {
   const { searchParams: query } = new URL(request.url ?? "/", "http://localhost");
   const flag = query.get("flag") ?? "";
-  const isOn = bucket(flag, query.get("user") ?? "") < (flags.peek(flag)?.value.percent ?? 0);
+  const isOn = bucket(flag, query.get("user") ?? "") < (flags.lastGood(flag)?.value.percent ?? 0);
   response.setHeader("x-flags-revision", String(flags.revision)).setHeader("x-flags-state", flags.state);
   response.end(isOn ? "on\n" : "off\n");
 });

@@ -218,6 +218,10 @@ describe("the feature flags", () => {
     await expect.poll(count).toBeLessThan(40);
     const half = await count();
     expect(half).toBeGreaterThan(5);
+    const { header } = await client.put("flags/dark-mode", "{not json");
+    const cachedRevision = async () => (await fetch(`http://127.0.0.1:${port}/`)).headers.get("x-flags-revision");
+    await expect.poll(cachedRevision).toBe(String(header.revision));
+    expect(await count()).toBe(half);
     await server.members[0]?.stop();
     expect(await count()).toBe(half);
     expect(await programs[0]?.stop()).toBe(0);
