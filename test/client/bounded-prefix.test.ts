@@ -13,6 +13,7 @@ import { fc } from "../support/fast-check.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { seedOr } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
+import { take } from "./watching.js";
 
 const keys = ["lob", "log/2024", "log/2025", "log/2026", "loh"];
 const middle = { prefix: "log/", from: "log/2025", to: "log/2026" };
@@ -102,10 +103,7 @@ onTargets("a prefix with bounds", (target) => {
     await using watch = client.watch(middle);
     await watch.started;
     await client.delete({ all: true });
-    for await (const { events } of watch) {
-      expect(events).toMatchObject([{ key: "log/2025" }]);
-      break;
-    }
+    expect(await take(watch, 1)).toMatchObject([{ events: [{ key: "log/2025" }] }]);
   });
 
   it("limits a cache and reads from it", async () => {

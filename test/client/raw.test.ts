@@ -1,4 +1,5 @@
 /** The raw API: every RPC, with etcd's own protobuf messages. */
+
 import { createHash } from "node:crypto";
 import { describe, expect, it } from "vitest";
 import { ElectionDefinition } from "../../proto/gen/etcd/election.js";
@@ -10,6 +11,7 @@ import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { type RealEtcd } from "../support/real-etcd.js";
 import { onlyServer } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
+import { take } from "./watching.js";
 
 interface Service {
   readonly methods: object;
@@ -165,10 +167,8 @@ onTargets("raw", (target) => {
     const lock = await client.raw.lock.lock({ name, lease: lease.id });
     await client.raw.lock.unlock({ key: lock.key });
     const { leader } = await client.raw.election.campaign({ name, lease: lease.id, value: encode("me") });
-    for await (const { kv } of client.raw.election.observe({ name })) {
-      expect(new TextDecoder().decode(kv?.value)).toBe("me");
-      break;
-    }
+    const [observed] = await take(client.raw.election.observe({ name }), 1);
+    expect(new TextDecoder().decode(observed?.kv?.value)).toBe("me");
     await client.raw.election.resign(leader === undefined ? {} : { leader });
     await expect(client.raw.election.leader({ name })).rejects.toMatchObject({
       code: "ElectionNoLeader",
@@ -178,10 +178,7 @@ onTargets("raw", (target) => {
   });
 
   it("watches the server's health", async () => {
-    for await (const { status } of client.raw.health.watch()) {
-      expect(status).toBe(1);
-      break;
-    }
+    expect(await take(client.raw.health.watch(), 1)).toMatchObject([{ status: 1 }]);
   });
 
   it("stops waiting for a lock when its signal is aborted", async () => {

@@ -63,13 +63,15 @@ onTargets("authentication", (target) => {
       serverMessage: "etcdserver: permission denied",
     });
     await using raw = client.raw.watch({ key: new TextEncoder().encode("x") });
-    for await (const response of raw) {
-      expect(response).toMatchObject({
+    const responses = [];
+    for await (const response of raw) responses.push(response);
+    expect(responses).toMatchObject([
+      {
         created: true,
         canceled: true,
         cancelReason: "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
-      });
-    }
+      },
+    ]);
   });
 
   it("reports that the server requires a user", async () => {

@@ -317,6 +317,15 @@ describe("lease checkpoints", () => {
     expect(sizes).toEqual([1000, 500]);
   });
 
+  it("are not written for a lease that expires before the next checkpoint", async () => {
+    const leader = await three({ leaseCheckpoint: true });
+    await grant(leader, 7n, 400n);
+    const { appliedIndex } = leader.replica.status();
+    await world.run(fiveMinutes + 1000);
+    expect(leader.replica.state.lease(7n)).toMatchObject({ remainingSeconds: 0 });
+    expect(leader.replica.status().appliedIndex).toBe(appliedIndex);
+  });
+
   it("are not written unless the option is enabled", async () => {
     const leader = await three();
     await grant(leader, 7n, 1000n);
