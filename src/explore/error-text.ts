@@ -83,11 +83,11 @@ export function inFlags(text: string): string {
 
 /** Patterns that match SDK option names in client messages, and their replacements for the command line. */
 const flagsFor: readonly (readonly [option: RegExp, flag: string])[] = [
-  [/the roots of Node \(tls\.ca is not set\)/g, "the roots of Node (there is no --cacert)"],
+  [/Node's root certificates \(tls\.ca is not set\)/g, "Node's root certificates (--cacert is not set)"],
   [/: set tls\.cert and tls\.key\b/g, ""],
   [/ \(tls\.cert, tls\.key\)/g, ""],
   [/: see tls\.serverName\b/g, ""],
-  [/, or give tls options\b/g, ""],
+  [/, or set the tls option\b/g, ""],
   [/\btls\.ca \(/g, "--cacert ("],
   [/\btls\.ca\b/g, "the system's roots"],
   [/\btls\.(cert|key)\b/g, "--$1"],

@@ -97,7 +97,7 @@ describe("invalid endpoints fail immediately with a specific error", () => {
     await using client = createClient({ endpoints: `https://127.0.0.1:${address.port}` });
     const said = await outcome(client);
     await new Promise((resolve) => void picky.close(resolve));
-    expect(said).toContain("the server does not speak TLS: use http://");
+    expect(said).toContain("the server does not use TLS: use http://");
     expect(said).not.toContain("timed out after");
   });
 });

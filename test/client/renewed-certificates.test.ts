@@ -48,13 +48,13 @@ const refusals: readonly Refusal[] = [
   {
     fault: "a certificate from an unknown CA",
     present: () => withCertificate(stranger.issue()),
-    text: /was not issued by anyone in tls\.ca/,
+    text: /was not issued by a CA in tls\.ca/,
     isLogged: true,
   },
   {
     fault: "a certificate for another name",
     present: () => withCertificate(authority.issue({ names: ["DNS:old.example"] })),
-    text: /is not for 127\.0\.0\.1/,
+    text: /is not valid for 127\.0\.0\.1/,
     isLogged: true,
   },
   {

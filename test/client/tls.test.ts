@@ -58,14 +58,14 @@ describe("a failed handshake names the certificate, the reason and the option", 
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
     const { message } = await failure(stub.endpoint, { ca: { file: stranger.caFile } });
     expect(message).toContain("(CN=the server, issued by CN=house CA");
-    expect(message).toContain(`was not issued by anyone in tls.ca (${stranger.caFile})`);
-    expect((await failure(stub.endpoint, undefined)).message).toContain("the roots of Node (tls.ca is not set)");
+    expect(message).toContain(`was not issued by a CA in tls.ca (${stranger.caFile})`);
+    expect((await failure(stub.endpoint, undefined)).message).toContain("Node's root certificates (tls.ca is not set)");
   });
 
   it("when it is for another name", async () => {
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
     const { message } = await failure(stub.endpoint, { ca: authority.ca, serverName: "db.example" });
-    expect(message).toContain("is not for db.example but for IP Address:127.0.0.1");
+    expect(message).toContain("is not valid for db.example, only for IP Address:127.0.0.1");
     expect(message).toContain("tls.serverName");
   });
 
@@ -85,13 +85,13 @@ describe("a failed handshake names the certificate, the reason and the option", 
       message: expect.stringContaining("it may reject the client certificate tls.cert"),
     });
     await using bare = createClient({ endpoints: stub.endpoint, tls: { ca: authority.ca } });
-    await expect(bare.get("x")).rejects.toThrow("the server wants a client certificate: set tls.cert and tls.key");
+    await expect(bare.get("x")).rejects.toThrow("the server requires a client certificate: set tls.cert and tls.key");
   });
 
   it("when the server uses plaintext", async () => {
     await using stub = await startGrpcStub();
     const { message } = await failure(stub.endpoint.replace("http:", "https:"), { ca: authority.ca });
-    expect(message).toContain("does not speak TLS: use http://");
+    expect(message).toContain("does not use TLS: use http://");
   });
 
   it("when the server resets the connection before the handshake", async () => {
@@ -109,7 +109,7 @@ describe("a failed handshake names the certificate, the reason and the option", 
   it("when the server uses TLS and the client does not", async () => {
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
     const { message } = await failure(stub.endpoint.replace("https:", "http:"), undefined);
-    expect(message).toContain("the server speaks TLS: use https://");
+    expect(message).toContain("the server uses TLS: use https://");
   });
 });
 

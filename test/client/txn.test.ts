@@ -87,7 +87,10 @@ onTargets("transactions", (target) => {
     expect((await client.put("size/fits", "")).header.revision).toBe((before ?? 0n) + 1n);
     // Exceeding the server's limit gives the same code with a different message.
     const refused = client.put("size/d", "x".repeat(1_700_000));
-    await expect(refused).rejects.toMatchObject({ code: "RequestTooLarge", serverMessage: /too large/ });
+    await expect(refused).rejects.toMatchObject({
+      code: "RequestTooLarge",
+      serverMessage: expect.stringContaining("too large") as string,
+    });
   });
 });
 

@@ -280,24 +280,24 @@ const trust =
   "Set the trusted CA with --cacert FILE (ETCDCTL_CACERT). For tests only, --insecure-skip-tls-verify skips the check.";
 
 const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
-  [/was not issued by anyone in|was signed with another key than/, trust],
+  [/was not issued by a CA in|was not signed with the key of/, trust],
   [
-    /is not for .* but for/,
+    /is not valid for .*, only for/,
     "Use one of those names in --endpoints, or issue a certificate that includes the name you use.",
   ],
   [
-    /the server's certificate .* (?:has expired|is not for servers|was revoked)|issuer's certificate .* has expired/,
+    /the server's certificate .* (?:has expired|is not a server certificate|was revoked)|issuer's certificate .* has expired/,
     "The server needs a new certificate. For tests only, --insecure-skip-tls-verify skips the check.",
   ],
   [
-    /is not valid yet: look at the clocks/,
+    /is not valid yet: check the clocks/,
     "Check the clocks of this machine and of the machine that issued the certificate.",
   ],
-  [/the server wants a client certificate|may want a client certificate/, ownCertificate],
+  [/the server requires a client certificate|may require a client certificate/, ownCertificate],
   [/the client certificate /, ownCertificate],
-  [/the server speaks TLS/, `Add https:// to the endpoint. ${trust}`],
+  [/the server uses TLS/, `Add https:// to the endpoint. ${trust}`],
   [
-    /does not speak TLS|it may speak plain text/,
+    /does not use TLS|it may use plaintext/,
     "Use http:// in the endpoint, and remove --cacert, --cert, --key and --insecure-transport=false.",
   ],
   [

@@ -25,7 +25,7 @@ export interface Patience {
 
 const patience = ["signal", "timeoutMs"] as const;
 const knownOfLocks = optionNames<LockOptions>()("the call", [...patience, "lease", "ttl"]).forWrite({
-  expiry: "for an expiry, pass { ttl } in seconds",
+  expiry: "to set an expiry, pass { ttl } in seconds",
   condition: "to limit the wait, pass { timeoutMs }, or use tryLock()",
 });
 const knownOfWaits = optionNames<Patience>()("the call", patience);

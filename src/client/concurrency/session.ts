@@ -25,7 +25,7 @@ export interface SessionOptions {
 }
 
 const known = optionNames<SessionOptions>()("session()", ["ttl", "leaseId", "signal", "timeoutMs"]).forWrite({
-  expiry: "for an expiry, pass { ttl } in seconds",
+  expiry: "to set an expiry, pass { ttl } in seconds",
   condition: "sessions do not support conditions",
 });
 

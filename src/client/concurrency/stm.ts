@@ -32,14 +32,14 @@ import {
 import { Bounds, identityOf, type Patience, textOf } from "./bounds.js";
 
 const attemptsMaxDefault = 100;
-const condition = "for a condition, read the key in the transaction and decide whether to write it";
+const condition = "for a conditional write, read the key in the transaction and decide whether to write it";
 const knownOfStm = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]).forWrite({
-  expiry: "for an expiry, grant a lease with keepAlive: false and pass it to the transaction's put()",
+  expiry: "to set an expiry, grant a lease with keepAlive: false and pass it to the transaction's put()",
   condition,
 });
 const knownOfPut = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
   ttl: "grant a lease with keepAlive: false and pass it as { lease }",
-}).forWrite({ expiry: "for an expiry, grant a lease with keepAlive: false and pass it as { lease }", condition });
+}).forWrite({ expiry: "to set an expiry, grant a lease with keepAlive: false and pass it as { lease }", condition });
 const knownOfDelete = optionNames<object>()("the transaction's delete()", []).forWrite({ condition });
 
 /**

@@ -146,7 +146,7 @@ class TlsConnector implements SocketConnector {
   private async plainTextTrouble(error: unknown, address: Address | undefined): Promise<TransportError | undefined> {
     const code = error instanceof HandshakeError && error.certificate === undefined ? codeOf(error.cause) : "";
     if (code !== "ECONNRESET" || address === undefined || !(await speaksPlain(address))) return undefined;
-    const message = "TLS: the server does not speak TLS: use http://";
+    const message = "TLS: the server does not use TLS: use http://";
     return refusal({ message, lasting: true }, error);
   }
 
@@ -188,7 +188,7 @@ class PlainConnector implements SocketConnector {
   async trouble(): Promise<TransportError | undefined> {
     const { silent: address } = this;
     if (address === undefined || !(await speaksTls(address))) return undefined;
-    const message = "the server speaks TLS: use https:// for it, or give tls options";
+    const message = "the server uses TLS: use https://, or set the tls option";
     return refusal({ message: `TLS: ${message}`, lasting: true }, undefined);
   }
 }

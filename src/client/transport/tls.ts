@@ -290,14 +290,14 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
   const said =
     aboutServerCertificate(code, handshake) ??
     (alert === "" ? undefined : aboutAlert(alert, handshake)) ??
-    (notTls.test(code) ? "the server does not speak TLS: use http:// (or unix:)" : undefined);
+    (notTls.test(code) ? "the server does not use TLS: use http:// (or unix:)" : undefined);
   if (said !== undefined) return { message: `TLS: ${said} [${code}]`, lasting: true };
   if (verification.test(code))
     return { message: `TLS: ${serverCertificate(handshake)}: ${error.message} [${code}]`, lasting: true };
   if (code === "ECONNRESET" || code === "EPIPE") {
     const { tls, own } = handshake;
     const refused = own === undefined ? "" : ` reject the client certificate ${shown(tls, own)},`;
-    const hint = `it may speak plain text (http://),${refused} or be shutting down`;
+    const hint = `it may use plaintext (http://),${refused} or be shutting down`;
     return { message: `TLS: the server closed the connection during the handshake: ${hint} [${code}]`, lasting: false };
   }
   return { message: `TLS: ${error.message}${code === "" ? "" : ` [${code}]`}`, lasting: false };
@@ -310,7 +310,7 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
 export function explainHangUp(tls: TlsOptions, own: X509Certificate | undefined): Explanation {
   const why =
     tls.cert === undefined
-      ? "it may want a client certificate (tls.cert, tls.key)"
+      ? "it may require a client certificate (tls.cert, tls.key)"
       : `it may reject the client certificate ${shown(tls, own)}, for example as revoked`;
   return {
     message: `TLS: the server closed the connection after the handshake: ${why}, or be shutting down`,
@@ -324,21 +324,21 @@ function aboutServerCertificate(code: string, handshake: Handshake): string | un
     case "CERT_HAS_EXPIRED":
       return `${outOfTime(certificate)} has expired`;
     case "CERT_NOT_YET_VALID":
-      return `${outOfTime(certificate)} is not valid yet: look at the clocks of both machines`;
+      return `${outOfTime(certificate)} is not valid yet: check the clocks of both machines`;
     case "CERT_REVOKED":
       return `${serverCertificate(handshake)} was revoked`;
     case "INVALID_PURPOSE":
-      return `${serverCertificate(handshake)} is not for servers: its extended key usage lacks serverAuth`;
+      return `${serverCertificate(handshake)} is not a server certificate: its extended key usage lacks serverAuth`;
     case "CERT_SIGNATURE_FAILURE":
-      return `${serverCertificate(handshake)} was signed with another key than that of ${trusted(tls)}: was the CA regenerated?`;
+      return `${serverCertificate(handshake)} was not signed with the key of ${trusted(tls)}: was the CA regenerated?`;
     case "ERR_TLS_CERT_ALTNAME_INVALID": {
       const names = certificate?.subjectaltname ?? "no names";
       const wanted = tls.serverName ?? host;
-      return `the server's certificate is not for ${wanted} but for ${names}: see tls.serverName`;
+      return `the server's certificate is not valid for ${wanted}, only for ${names}: see tls.serverName`;
     }
   }
   if (!unknownIssuer.has(code)) return undefined;
-  return `${serverCertificate(handshake)} was not issued by anyone in ${trusted(tls)}`;
+  return `${serverCertificate(handshake)} was not issued by a CA in ${trusted(tls)}`;
 }
 
 function serverCertificate({ certificate }: Handshake): string {
@@ -346,13 +346,13 @@ function serverCertificate({ certificate }: Handshake): string {
 }
 
 function trusted(tls: TlsOptions): string {
-  return tls.ca === undefined ? "the roots of Node (tls.ca is not set)" : pemLabel(tls, "ca");
+  return tls.ca === undefined ? "Node's root certificates (tls.ca is not set)" : pemLabel(tls, "ca");
 }
 
 /** Explains the server's rejection based on its TLS alert. */
 function aboutAlert(alert: string, { tls, host, own: certificate }: Handshake): string | undefined {
   const own = tls.cert === undefined ? undefined : shown(tls, certificate);
-  const demand = "the server wants a client certificate: set tls.cert and tls.key";
+  const demand = "the server requires a client certificate: set tls.cert and tls.key";
   switch (alert) {
     case "CERTIFICATE_REQUIRED":
       return demand;

@@ -178,7 +178,7 @@ const unanswered: readonly (readonly [endpoint: string, added: string])[] = [
   ["unix:///nowhere/socket", "unix:///nowhere/socket: no such socket\n"],
   ["{web}", "{web}: the server is not an etcd server\n"],
   ["{silent}", "{silent}: the server accepts connections but does not respond\n"],
-  ["{tls}", "speaks TLS"],
+  ["{tls}", "uses TLS"],
 ];
 
 describe("on a terminal", () => {

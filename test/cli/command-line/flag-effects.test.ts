@@ -99,7 +99,10 @@ describe("diff", () => {
     }
     await client.put("c/1", "x");
     expect(await diff(server.endpoint)).toMatchObject(same);
-    expect(await diff(server.endpoint, "--leases")).toMatchObject({ exitCode: 1, stdout: /^~ a\/1\n/ });
+    expect(await diff(server.endpoint, "--leases")).toMatchObject({
+      exitCode: 1,
+      stdout: expect.stringMatching(/^~ a\/1\n/) as string,
+    });
   });
 
   it("uses TLS for the destination with --dest-insecure-transport=false", async () => {

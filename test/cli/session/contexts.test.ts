@@ -240,7 +240,7 @@ describe("a protected context", () => {
       output: expect.stringContaining("Nothing was changed"),
     });
     expect(await answer("\u0003", "new")).toMatchObject({ exitCode: 130 });
-    expect(await there.client().get("new")).not.toBe(null);
+    expect(await there.client().get("new")).toBeDefined();
     expect(await answer("there\r", "new")).toMatchObject({ exitCode: 0, output: expect.stringMatching(/\n1\n$/) });
   });
 

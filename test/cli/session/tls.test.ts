@@ -221,8 +221,8 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       const bare = `get k --endpoints https://${endpoint("mutual")} --cacert {ca}`;
       expect(causeOf(await refusal(placed(bare)))).toMatch(
         isSingleFile && name === "litecd"
-          ? /closed the connection after the handshake: it may want a client certificate/
-          : /the server wants a client certificate \[/,
+          ? /closed the connection after the handshake: it may require a client certificate/
+          : /the server requires a client certificate \[/,
       );
     });
 
@@ -374,19 +374,19 @@ describe("a rejected server certificate is reported with the reason and a hint",
     [
       "issued for another name",
       () => house.issue({ names: ["DNS:db.example"] }),
-      /is not for 127\.0\.0\.1 but for DNS:db\.example \[/,
+      /is not valid for 127\.0\.0\.1, only for DNS:db\.example \[/,
       /one of those names in --endpoints/,
     ],
     [
       "issued for a client",
       () => house.issue({ commonName: "worker", usages: ["client"] }),
-      /server's certificate \(CN=worker, .*is not for servers/,
+      /server's certificate \(CN=worker, .*is not a server certificate/,
       /needs a new certificate/,
     ],
     [
       "issued by an untrusted CA",
       () => stranger.issue({ commonName: "mallory" }),
-      /server's certificate \(CN=mallory, issued by CN=another CA, .*was not issued by anyone in --cacert \(.*ca\.crt\)/,
+      /server's certificate \(CN=mallory, issued by CN=another CA, .*was not issued by a CA in --cacert \(.*ca\.crt\)/,
       /Set the trusted CA with --cacert FILE \(ETCDCTL_CACERT\)/,
     ],
     [
@@ -397,7 +397,7 @@ describe("a rejected server certificate is reported with the reason and a hint",
         again.remove();
         return issued;
       },
-      /server's certificate \(CN=impostor, .*was (?:signed with another key than that of|not issued by anyone in) --cacert \(/,
+      /server's certificate \(CN=impostor, .*was not (?:signed with the key of|issued by a CA in) --cacert \(/,
       /--cacert FILE/,
     ],
   ];
@@ -417,8 +417,8 @@ describe("a rejected server certificate is reported with the reason and a hint",
   });
 
   it.each([
-    ["https://", false, /does not speak TLS/, /Use http:\/\/ in the endpoint/],
-    ["http://", true, /the server speaks TLS/, /Add https:\/\/ to the endpoint|prefix the endpoint with https:\/\//],
+    ["https://", false, /does not use TLS/, /Use http:\/\/ in the endpoint/],
+    ["http://", true, /the server uses TLS/, /Add https:\/\/ to the endpoint|prefix the endpoint with https:\/\//],
   ])("%s is used for a server that expects the other scheme", async (scheme, tls, cause, advice) => {
     const { cert, key } = server;
     await using stub = await startGrpcStub(tls ? { tls: { cert, key } } : {});

@@ -94,11 +94,11 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
       const strangers = { SSL_CERT_FILE: authority.write("none.pem", "") };
       const untrusted = await get(["-d", "good.test"], strangers);
       expect(words(untrusted)).toEqual(deadline);
-      expect(untrusted.stderr).toContain("was not issued by anyone in");
+      expect(untrusted.stderr).toContain("was not issued by a CA in");
       zone.set("_etcd-client-ssl._tcp.renamed.test", [{ ...at(secure), target: "localhost" }]);
       const renamed = await get(["-d", "renamed.test", ...ca()]);
       expect(words(renamed)).toEqual(deadline);
-      expect(renamed.stderr).toContain("is not for localhost but for IP Address:127.0.0.1, DNS:good.test");
+      expect(renamed.stderr).toContain("is not valid for localhost, only for IP Address:127.0.0.1, DNS:good.test");
     });
 
     it("accepts only TLS endpoints with a certificate for the domain if --insecure-discovery=false", async () => {
@@ -106,18 +106,18 @@ describe.each(serverTargets)("DNS discovery of $name", ({ program }) => {
       const { exitCode, stdout, stderr } = await get(["-d", "both.test", ...strict]);
       expect({ exitCode, stdout }).toEqual({ exitCode: 1, stdout: "" });
       expect(stderr).toMatch(/^ignoring discovered insecure endpoint "http:\/\/localhost\.:1"\n/);
-      expect(stderr).toContain("is not for both.test but for");
+      expect(stderr).toContain("is not valid for both.test, only for");
       expect(await get(["-d", "good.test", ...strict])).toEqual(found);
       const foreign = await get(["-d", "bad.test", ...strict]);
       expect(words(foreign)).toEqual(deadline);
-      expect(foreign.stderr).toContain("is not for bad.test but for");
+      expect(foreign.stderr).toContain("is not valid for bad.test, only for");
     });
 
     it("falls back to --endpoints, with TLS, if all discovered endpoints are insecure", async () => {
       const argv = ["-d", "plain.test", "--insecure-discovery=false", "--endpoints", secure.endpoint, ...ca()];
       const { stderr } = await get([...argv]);
       expect(stderr).toMatch(/^ignoring discovered insecure endpoint "http:\/\/127\.0\.0\.1\.:\d+"\n/);
-      expect(stderr).toContain("is not for plain.test but for");
+      expect(stderr).toContain("is not valid for plain.test, only for");
     });
 
     it("reports the name, the DNS server and the error of each lookup if both fail", async () => {
