@@ -1,6 +1,6 @@
 /**
- * Flips bits of a member's files, one at a time, at rest and while it runs. The member may refuse to start, or end, with a
- * message that says what to do, or answer right, and nothing else.
+ * Flips single bits in a member's files, both while it is stopped and while it runs. The only acceptable outcomes are a correct response,
+ * or a refusal to start or an exit with an actionable error message.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,11 +10,11 @@ import { isNightly, repeatCommand, seedOr } from "../support/settings.js";
 import { type Outcome, rotDisks } from "./rot/rot.js";
 
 const count = isNightly ? 500 : 34;
-/** The flips of this seed, none of which leads to a wrong answer. */
+/** A seed for which no bit flip leads to a wrong response. */
 const strictSeed = 90_754_980;
 const seed = seedOr(strictSeed);
 const changes = 200;
-/** Flips only bits that are in use, in small tables as often as in large ones. */
+/** Targeted mode flips only bits that are in use, and hits small tables as often as large ones. */
 const aims = isNightly ? [false, true] : [false];
 
 /** How often each outcome happened, by file. */
@@ -31,7 +31,7 @@ function summary(outcomes: readonly Outcome[]): string {
 }
 
 it.each(aims)(
-  `answers right or not at all after each of ${count} flipped bits, aimed: %s`,
+  `returns correct data or fails after each of ${count} bit flips, targeted: %s`,
   {
     timeout: 180_000 + count * 2000,
   },
@@ -41,7 +41,7 @@ it.each(aims)(
       const outcomes = [...rotDisks(dir, { seed, count, changes, aimed })];
       console.log(`${repeatCommand("test/crash/bit-rot")}\n${summary(outcomes)}`);
       expect(outcomes.filter(({ fate }) => fate === "wrong" || fate === "unclear")).toEqual([]);
-      // Pointers inside a page have no checksum. Few of them can be damaged in a way that only the scrubber sees.
+      // Pointers inside a page have no checksum. In rare cases only the scrubber detects their corruption.
       const scrubbedMax = seed === strictSeed && !isNightly ? 0 : Math.ceil(count / 100);
       expect(outcomes.filter(({ fate }) => fate === "scrubbed").length).toBeLessThanOrEqual(scrubbedMax);
     } finally {

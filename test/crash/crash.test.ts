@@ -1,6 +1,6 @@
 /**
- * Kills the member with SIGKILL under load, again and again, and checks after each restart that nothing acknowledged is lost.
- * LITECD_TEST_SERVER=etcd runs the same loop against a real etcd, to check the loop itself.
+ * Repeatedly kills the member with SIGKILL under load, and checks after each restart that no acknowledged write is lost.
+ * LITECD_TEST_SERVER=etcd runs the same loop against a real etcd, to validate the test itself.
  */
 import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ const cycles = isNightly ? 500 : 20;
 const seed = seedOr(1);
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 
-/** Keeps a copy of the first dead member's data and gives the next ones that copy for their own. */
+/** Copies the data directory after the first kill, and restores that stale copy after each later kill. */
 async function putBack(directory: string, cycle: number): Promise<void> {
   const [data, copy] = [join(directory, "data"), join(directory, "copy")];
   if (cycle === 1) return cp(data, copy, { recursive: true });
@@ -24,11 +24,13 @@ async function putBack(directory: string, cycle: number): Promise<void> {
 
 describe("a member that is killed under load", () => {
   it(
-    `loses nothing acknowledged, repeats nothing and never goes back, over ${cycles} kills`,
+    `loses no acknowledged write, applies none twice and never lowers its revision over ${cycles} kills`,
     async () => {
       const again = repeatCommand("test/crash/crash");
       const report = await runCrashes({ program, seed, cycles }).catch((error: unknown) => {
-        throw new Error(`${error instanceof Error ? error.message : String(error)}\nAgain: ${again}`, { cause: error });
+        throw new Error(`${error instanceof Error ? error.message : String(error)}\nTo reproduce: ${again}`, {
+          cause: error,
+        });
       });
       console.log(
         `${report.kills} kills, ${report.revisions} revisions, slowest start ${Math.round(report.slowestStartMs)} ms; ${again}`,
@@ -39,7 +41,7 @@ describe("a member that is killed under load", () => {
     180_000 + cycles * 15_000,
   );
 
-  it("is found out when its disk is put back to an older state", async () => {
+  it("fails the check when its data directory is rolled back to an older state", async () => {
     const run = runCrashes({ program, seed, cycles: 2, whileDead: putBack });
     await expect(run).rejects.toThrow(/lost|went back|not ready|ended with/);
   });

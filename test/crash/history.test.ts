@@ -1,4 +1,4 @@
-/** Shows that the ledger of the crash loop finds every kind of wrong answer. */
+/** Checks that the crash test's ledger detects every kind of anomaly. */
 import { describe, expect, it } from "vitest";
 import { type Change, compareKeys, Ledger, type Revision, replay, type Write } from "./history.js";
 import { Dice, planCycle, Writer } from "./plan.js";
@@ -11,14 +11,14 @@ const one = write("w-1", put("a", "1"));
 const two = write("w-2", put("a", "2"), put("b", "2"));
 const three = write("w-3", put("a", "3"), { kind: "delete", key: "b" });
 
-/** The first choices of a run, as text. */
+/** Returns the first random choices of a run as JSON. */
 function choices(seed: number): string {
   const dice = new Dice(seed);
   const writer = new Writer("w", dice);
   return JSON.stringify(Array.from({ length: 50 }, () => [planCycle(dice), writer.next(() => true)]));
 }
 
-/** A ledger in which revisions 2 and 3 were acknowledged and the third write was left open. */
+/** Returns a ledger in which revisions 2 and 3 were acknowledged and the outcome of the third write is unknown. */
 function ledger(): Ledger {
   const result = new Ledger();
   result.acknowledged(2, one);
@@ -28,47 +28,47 @@ function ledger(): Ledger {
 }
 
 describe("the ledger", () => {
-  it("accepts that an open write happened, once", () => {
+  it("accepts that an indeterminate write was applied once", () => {
     const book = ledger();
     expect(book.settle(2, [at(2, one), at(3, two), at(4, three)])).toEqual([]);
     expect(book.told).toBe(4);
     expect(book.settle(2, [at(2, one), at(3, two), at(4, three)])).toEqual([]);
   });
 
-  it("accepts that an open write did not happen, and then never lets it happen", () => {
+  it("accepts that an indeterminate write was not applied, and rejects it if it appears later", () => {
     const book = ledger();
     expect(book.settle(2, [at(2, one), at(3, two)])).toEqual([]);
     expect(book.settle(2, [at(2, one), at(3, two), at(4, three)])).toEqual([expect.stringMatching(/^invented/)]);
   });
 
-  it("notices a lost acknowledged write", () => {
+  it("detects a lost acknowledged write", () => {
     expect(ledger().settle(2, [at(2, one)])).toEqual([expect.stringMatching(/^lost: write w-2/)]);
   });
 
-  it("notices that everything is lost", () => {
+  it("detects the loss of all writes", () => {
     expect(ledger().settle(2, [])).toHaveLength(2);
   });
 
-  it("notices an acknowledged write at another revision", () => {
+  it("detects an acknowledged write at a different revision", () => {
     expect(ledger().settle(2, [at(2, two), at(3, one)])).toHaveLength(2);
   });
 
-  it("notices half a transaction", () => {
+  it("detects a partially applied transaction", () => {
     const half = at(3, write("w-2", put("a", "2")));
     expect(ledger().settle(2, [at(2, one), half])).toEqual([expect.stringMatching(/^changed/)]);
   });
 
-  it("notices a write that was applied twice", () => {
+  it("detects a write that was applied twice", () => {
     const twice = [at(2, one), at(3, two), at(4, three), at(5, three)];
     expect(ledger().settle(2, twice)).toEqual([expect.stringMatching(/^repeated/)]);
   });
 
-  it("notices a revision that nobody wrote", () => {
+  it("detects a revision that no client wrote", () => {
     const stray = at(4, write("x", put("z", "1")));
     expect(ledger().settle(2, [at(2, one), at(3, two), stray])).toEqual([expect.stringMatching(/^invented/)]);
   });
 
-  it("notices a gap, a repetition and a late start in what a watch delivers", () => {
+  it("detects a gap, a duplicate and a late start in the watch events", () => {
     const book = new Ledger();
     for (const [position, done] of [one, two, three].entries()) book.acknowledged(position + 2, done);
     expect(book.settle(2, [at(2, one), at(4, three)])).toContainEqual(expect.stringMatching(/^out of order/));
@@ -78,20 +78,20 @@ describe("the ledger", () => {
     expect(book.settle(2, [at(3, two), at(4, three)])).toContainEqual(expect.stringMatching(/^out of order/));
   });
 
-  it("notices the loss of a revision that only a watch had seen", () => {
+  it("detects the loss of a revision that only a watch had observed", () => {
     const book = ledger();
     book.watched(at(4, three));
     expect(book.told).toBe(4);
     expect(book.settle(2, [at(2, one), at(3, two)])).toEqual([expect.stringMatching(/^lost: a watch had seen/)]);
   });
 
-  it("notices that a watch had seen something else", () => {
+  it("detects a revision that differs from the one that a watch had observed", () => {
     const book = ledger();
     book.watched(at(3, one));
     expect(book.settle(2, [at(2, one), at(3, two)])).toEqual([expect.stringMatching(/^changed: a watch/)]);
   });
 
-  it("starts in the middle when the beginning is compacted", () => {
+  it("starts at a later revision if the earlier ones are compacted", () => {
     expect(ledger().settle(3, [at(3, two)])).toEqual([]);
   });
 });
@@ -99,14 +99,14 @@ describe("the ledger", () => {
 describe("replaying a history", () => {
   const keys = replay([at(2, one), at(3, two), at(4, three), at(5, write("w-4", put("b", "4")))]);
 
-  it("counts versions and forgets deleted keys", () => {
+  it("counts versions and removes deleted keys", () => {
     expect(Object.fromEntries(keys)).toEqual({
       a: { value: "3", createRevision: 2, modRevision: 4, version: 3 },
       b: { value: "4", createRevision: 5, modRevision: 5, version: 1 },
     });
   });
 
-  it("is held against a range: missing, stray and different keys are named", () => {
+  it("reports missing, unexpected and different keys when compared with a range", () => {
     expect(compareKeys(keys, keys)).toEqual([]);
     const found = new Map(keys);
     found.delete("a");
@@ -122,7 +122,7 @@ describe("the plan", () => {
     expect(choices(7)).not.toBe(choices(8));
   });
 
-  it("holds every kind of write and of cycle", () => {
+  it("generates every kind of write and cycle", () => {
     const dice = new Dice(1);
     const writer = new Writer("w", dice);
     const writes = Array.from({ length: 200 }, () => writer.next(() => true));

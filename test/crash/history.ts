@@ -1,5 +1,5 @@
 /**
- * Compares what writers were told with what the member has after a restart. Pure, so that its own tests can feed it faults.
+ * Compares the writes that were acknowledged with the member's state after a restart. Does no I/O, so its own tests can inject anomalies.
  */
 
 /** One change inside a revision. */
@@ -7,11 +7,11 @@ export type Change =
   | { readonly kind: "put"; readonly key: string; readonly value: string }
   | { readonly kind: "delete"; readonly key: string };
 
-/** One request that changes keys: it becomes exactly one revision, or nothing at all. */
+/** A request that changes keys. It produces exactly one revision or has no effect. */
 export interface Write {
   /** Unique over the whole run. */
   readonly id: string;
-  /** In the order the member must report them. */
+  /** The changes, in the order in which the member must report them. */
   readonly changes: readonly Change[];
 }
 
@@ -21,7 +21,7 @@ export interface Revision {
   readonly changes: readonly Change[];
 }
 
-/** A key as a range reports it, and as replaying the history yields it. */
+/** The state of a key, from a range response or from replaying the history. */
 export interface KeyState {
   readonly value: string;
   readonly createRevision: number;
@@ -29,12 +29,12 @@ export interface KeyState {
   readonly version: number;
 }
 
-/** The first revision that a write gets: a fresh store stands at 1. */
+/** Revision of the first write. A new store is at revision 1. */
 export const firstRevision = 2;
 
 /**
- * Knows every write that was acknowledged or seen by a watch, with its revision, and every write whose outcome the
- * kill left open. {@link settle} holds them against a history and decides the open ones.
+ * Records every write that was acknowledged or observed by a watch, with its revision, and every write whose outcome is unknown because of
+ * a kill. {@link settle} checks them against a history and resolves the unknown outcomes.
  */
 export class Ledger {
   readonly #known = new Map<number, Write>();
@@ -45,22 +45,22 @@ export class Ledger {
     this.#known.set(revision, write);
   }
 
-  /** The call failed because the member died: the write may or may not have happened. */
+  /** Records an indeterminate write: the call failed because the member died, so the write may or may not have been applied. */
   leftOpen(write: Write): void {
     this.#open.push(write);
   }
 
-  /** A watch delivered this revision, so it was committed, whether or not its writer was told. */
+  /** Records a revision that a watch delivered. It is committed, whether or not its writer got a response. */
   watched(revision: Revision): void {
     this.#seen.set(revision.revision, revision.changes);
   }
 
-  /** The highest revision that any client has seen. The member may never be below it again. */
+  /** The highest revision that any client has seen. The member's revision must never drop below it. */
   get told(): number {
     return Math.max(firstRevision - 1, ...this.#lastOf(this.#known), ...this.#lastOf(this.#seen));
   }
 
-  /** Revisions of which the outcome is known, in order. */
+  /** The revisions whose write is known, in order. */
   get history(): readonly Revision[] {
     return [...this.#known]
       .toSorted(([a], [b]) => a - b)
@@ -68,9 +68,8 @@ export class Ledger {
   }
 
   /**
-   * Compares everything that is known with what a watch from `from` delivered up to the member's current revision.
-   * Open writes that turn up are known from here on; those that do not are forgotten and may never turn up.
-   * Returns what is wrong, in words; empty when nothing is.
+   * Compares the ledger with the revisions that a watch delivered, from `from` to the member's current revision. Indeterminate writes that
+   * appear become known; the others are dropped and must never appear later. Returns a description of each anomaly.
    */
   settle(from: number, delivered: readonly Revision[]): string[] {
     const wrong = outOfOrder(from, delivered);
@@ -79,13 +78,15 @@ export class Ledger {
     const last = delivered.at(-1)?.revision ?? from - 1;
     for (const [revision, write] of this.#known) {
       if (revision > last)
-        wrong.push(`lost: write ${write.id} was acknowledged at revision ${revision}, the last is ${last}`);
+        wrong.push(
+          `lost: write ${write.id} was acknowledged at revision ${revision}, but the latest revision is ${last}`,
+        );
     }
     for (const [revision, changes] of this.#seen) {
       const known = this.#known.get(revision);
       if (known === undefined) wrong.push(`lost: a watch had seen revision ${revision}`);
       else if (!same(known.changes, changes))
-        wrong.push(`changed: a watch had seen something else at revision ${revision}`);
+        wrong.push(`changed: a watch had seen different changes at revision ${revision}`);
     }
     this.#open = [];
     this.#seen.clear();
@@ -95,11 +96,11 @@ export class Ledger {
   #settleOne({ revision, changes }: Revision, used: Set<string>): string[] {
     const known = this.#known.get(revision);
     const write = known ?? this.#open.find((candidate) => same(candidate.changes, changes));
-    if (write === undefined) return [`invented: nobody wrote revision ${revision} ${JSON.stringify(changes)}`];
+    if (write === undefined) return [`invented: no client wrote revision ${revision} ${JSON.stringify(changes)}`];
     if (!same(write.changes, changes)) {
       return [`changed: revision ${revision} is not write ${write.id}: ${JSON.stringify(changes)}`];
     }
-    if (used.has(write.id)) return [`repeated: write ${write.id} again at revision ${revision}`];
+    if (used.has(write.id)) return [`repeated: write ${write.id} was applied again at revision ${revision}`];
     used.add(write.id);
     this.#known.set(revision, write);
     return [];
@@ -110,7 +111,7 @@ export class Ledger {
   }
 }
 
-/** The keys that a whole history leaves behind. */
+/** Returns the keys that exist after applying a complete history. */
 export function replay(history: readonly Revision[]): Map<string, KeyState> {
   const keys = new Map<string, KeyState>();
   for (const { revision, changes } of history) {
@@ -122,12 +123,12 @@ export function replay(history: readonly Revision[]): Map<string, KeyState> {
   return keys;
 }
 
-/** What is wrong with the keys that a range returned, held against the history. */
+/** Describes each difference between the keys of a range response and those expected from the history. */
 export function compareKeys(expected: ReadonlyMap<string, KeyState>, found: ReadonlyMap<string, KeyState>): string[] {
   const keys = [...new Set([...expected.keys(), ...found.keys()])];
   return keys.flatMap((key) => {
     const [want, have] = [expected.get(key), found.get(key)].map((state) => JSON.stringify(state ?? "absent"));
-    return want === have ? [] : [`key ${key}: the history says ${want}, the range says ${have}`];
+    return want === have ? [] : [`key ${key}: expected ${want} from the history, but the range returned ${have}`];
   });
 }
 

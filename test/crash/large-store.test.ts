@@ -1,24 +1,27 @@
-/** kill -9 while new keys of a large store are moved to their places: what was acknowledged is there, once, and nothing else. */
+/**
+ * Sends SIGKILL while a large store merges its staging table. Every acknowledged key must exist exactly once, and no key that was never
+ * written.
+ */
 import { expect, it } from "vitest";
 import { litecd, Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { Dice } from "./plan.js";
 
 const megabyte = new Uint8Array(2 ** 20);
-/** More than the size from which on new keys are kept apart. */
+/** In MiB. Exceeds the store size above which new keys go to the staging table. */
 const ballast = 70;
 const writers = 8;
 const keysPerWrite = 100;
-/** New keys of each life. With those of the first one, moves begin. */
+/** New keys written between restarts. The first batch is large enough to start merging. */
 const lives = [31_000, 6_000, 6_000];
 const prefix = { key: Buffer.from("new/"), rangeEnd: Buffer.from("new0") };
 
-/** Numbers that follow each other lie far apart in the order of keys, so that each write changes many places. */
+/** Maps consecutive numbers to keys that sort far apart, so that each write touches many pages. */
 function keyOf(n: number): string {
   return `new/${Math.imul(n + 1, 0x9e3779b1) >>> 0}-${n}`;
 }
 
-/** Writes new keys until the member is gone. `acknowledged` gets all of an answered write, `open` those of others. */
+/** Writes new keys until the member dies. Keys of successful writes go to `acknowledged`, those of failed writes to `open`. */
 async function fill(client: RawClient, next: () => number, { acknowledged, open }: Keys): Promise<void> {
   for (;;) {
     const keys = Array.from({ length: keysPerWrite }, () => keyOf(next()));
@@ -40,7 +43,7 @@ interface Keys {
   readonly open: Set<string>;
 }
 
-it("A large store keeps its new keys when it is killed again and again", async () => {
+it("a large store keeps its new keys across repeated kills", async () => {
   const dice = new Dice(30);
   await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
   const keys: Keys = { acknowledged: new Set(), open: new Set() };

@@ -1,4 +1,4 @@
-/** Writers and a watch against one running member, until it dies. */
+/** The crash test's workload: writers and a watch that run against one member until it dies. */
 import { type Event, Event_EventType } from "../../proto/gen/etcd/kv.js";
 import type { RequestOp, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import type { RawClient } from "../support/raw-client.js";
@@ -7,22 +7,22 @@ import type { Writer } from "./plan.js";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
-/** All keys of a run begin with this. */
+/** Prefix of all keys of a run. */
 const prefix = { key: encoder.encode("crash/"), rangeEnd: encoder.encode("crash0") };
 
-/** What the writers share while one life of the member lasts. */
+/** State that the writers share from one start of the member until its kill. */
 export interface Life {
   readonly client: RawClient;
   readonly ledger: Ledger;
   /** Keys that exist, kept up to date by the writer that owns them. */
   readonly keys: Set<string>;
-  /** True from the moment the kill is on its way: failures are expected from then on. */
+  /** True once the kill has been initiated. Failures are expected after that. */
   dying: boolean;
   /** Called after each acknowledged write. */
   acknowledged(): void;
 }
 
-/** Writes one thing after another until a call fails. Rejects if a call fails although the member was not killed. */
+/** Writes sequentially until a call fails. Rejects if a call fails although the member was not killed. */
 export async function keepWriting(writer: Writer, life: Life): Promise<void> {
   for (;;) {
     const write = writer.next((key) => life.keys.has(key));
@@ -32,7 +32,7 @@ export async function keepWriting(writer: Writer, life: Life): Promise<void> {
     } catch (error) {
       life.ledger.leftOpen(write);
       if (life.dying) return;
-      throw new Error(`a write failed although nobody killed the member`, { cause: error });
+      throw new Error(`a write failed although the member was not killed`, { cause: error });
     }
     for (const change of write.changes) {
       if (change.kind === "put") life.keys.add(change.key);
@@ -42,7 +42,10 @@ export async function keepWriting(writer: Writer, life: Life): Promise<void> {
   }
 }
 
-/** Watches everything from `from` on, tells the ledger, and resolves to the next revision to ask for when it ends. */
+/**
+ * Watches all keys starting at revision `from` and records the events in the ledger. When the watch ends, resolves to the revision to
+ * resume from.
+ */
 export async function keepWatching(from: number, life: Life): Promise<number> {
   const stream = life.client.watch();
   stream.send({ requestUnion: { $case: "createRequest", value: { ...prefix, startRevision: BigInt(from) } } });
@@ -54,7 +57,7 @@ export async function keepWatching(from: number, life: Life): Promise<number> {
     } catch (error) {
       stream.cancel();
       if (life.dying) return next;
-      throw new Error("the watch ended although nobody killed the member", { cause: error });
+      throw new Error("the watch ended although the member was not killed", { cause: error });
     }
     for (const revision of revisionsOf(response)) {
       if (revision.revision !== next) throw new Error(`the watch delivered ${revision.revision} instead of ${next}`);
@@ -64,30 +67,30 @@ export async function keepWatching(from: number, life: Life): Promise<number> {
   }
 }
 
-/** Everything from `from` to `to`, read by a watch of its own. */
+/** Reads the revisions from `from` to `to` with a new watch. */
 export async function readHistory(client: RawClient, { from, to }: { from: number; to: number }): Promise<Revision[]> {
   const stream = client.watch();
   stream.send({ requestUnion: { $case: "createRequest", value: { ...prefix, startRevision: BigInt(from) } } });
   const delivered: Revision[] = [];
   const created = await stream.next();
-  if (created.canceled) throw new Error(`the watch from ${from} was refused: ${created.cancelReason}`);
+  if (created.canceled) throw new Error(`the watch from revision ${from} was canceled: ${created.cancelReason}`);
   delivered.push(...revisionsOf(created));
   while ((delivered.at(-1)?.revision ?? from - 1) < to) delivered.push(...revisionsOf(await stream.next()));
   stream.cancel();
   return delivered;
 }
 
-/** The revision below which a watch is refused as compacted, as the member itself says it; 0 if nothing is. */
+/** Returns the compact revision that the member reports to a watch, or 0 if nothing is compacted. */
 export async function compactedBelow(client: RawClient): Promise<number> {
   const stream = client.watch();
   stream.send({ requestUnion: { $case: "createRequest", value: { ...prefix, startRevision: 1n } } });
-  // The refusal follows the created message.
+  // The cancellation follows the `created` response.
   const { compactRevision } = (await stream.take(2)).at(-1) ?? { compactRevision: 0n };
   stream.cancel();
   return Number(compactRevision);
 }
 
-/** All keys of the run and the revision of the store, by a linearizable range. */
+/** Reads all keys of the run and the store revision with a linearizable range. */
 export async function readKeys(client: RawClient): Promise<{ revision: number; keys: Map<string, KeyState> }> {
   const response = await client.range(prefix);
   const keys = response.kvs.map((kv): [string, KeyState] => [
@@ -125,7 +128,7 @@ function operation(change: Change): RequestOp {
   }
 }
 
-/** The revisions of one response. A revision that is split over two responses shows as a repetition. */
+/** Groups the events of one response by revision. A revision that is split across two responses appears as a duplicate. */
 function revisionsOf({ events }: WatchResponse): Revision[] {
   const revisions: { revision: number; changes: Change[] }[] = [];
   for (const event of events) {

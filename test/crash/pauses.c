@@ -54,7 +54,7 @@ ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
 
 ssize_t pwrite64(int file, const void *buffer, size_t bytes, off64_t offset) {
   ssize_t (*real)(int, const void *, size_t, off64_t) = (ssize_t(*)(int, const void *, size_t, off64_t))dlsym(RTLD_NEXT, "pwrite64");
-  /* Whole pages at their place: a checkpoint. */
+  /* A page-aligned write of a whole page comes from a checkpoint. */
   if (bytes == PAGE_BYTES && offset % PAGE_BYTES == 0) pause_sometimes(100, 20);
   return real(file, buffer, bytes, offset);
 }

@@ -1,7 +1,7 @@
-/** The seeded choices of a crash run: what each writer does, and when the member dies. */
+/** The seeded random choices of a crash run: the writes of each writer, and when the member is killed. */
 import type { Change, Write } from "./history.js";
 
-/** A small generator of 32-bit state, so that a printed seed brings the same choices back. */
+/** A small PRNG with 32 bits of state, so that a printed seed reproduces the same choices. */
 export class Dice {
   #state: number;
 
@@ -21,7 +21,7 @@ export class Dice {
 
 const keysOfWriter = 6;
 
-/** One writer: it owns its keys, so it always knows which of them exist. */
+/** Generates the writes of one writer. No other writer touches its keys, so the set of existing keys is always known. */
 export class Writer {
   readonly #name: string;
   readonly #dice: Dice;
@@ -32,7 +32,7 @@ export class Writer {
     this.#dice = dice;
   }
 
-  /** The next write. `exists` tells which of this writer's keys there are. */
+  /** Returns the next write. `exists` reports whether one of this writer's keys exists. */
   next(exists: (key: string) => boolean): Write {
     const id = `${this.#name}-${++this.#sequence}`;
     const draw = this.#dice.below(10);
@@ -58,13 +58,13 @@ export class Writer {
   }
 }
 
-/** What happens in one cycle besides writing. */
+/** The events of one cycle other than writes. */
 export interface CyclePlan {
-  /** The member is killed once this many writes of the cycle are acknowledged … */
+  /** Number of acknowledged writes in the cycle after which the member is killed. */
   readonly killAfterAcks: number;
-  /** … and this much later, so that the kill meets every stage of a write. */
+  /** Additional delay before the kill, so that kills hit every stage of a write. */
   readonly killDelayMs: number;
-  /** Kill the restarting member after this long, before it may be ready. */
+  /** Delay after which the restarting member is killed again, possibly before it is ready. */
   readonly killAgainAfterMs: number | undefined;
   readonly compact: boolean;
   readonly defragment: boolean;

@@ -11,11 +11,11 @@ export interface CrashRun {
   readonly seed: number;
   readonly cycles: number;
   readonly flags?: readonly string[];
-  /** Done to the member's directory while it is dead, after each kill; for showing that the loop notices. */
+  /** Called with the member's directory after each kill. Used to check that the loop detects data loss. */
   readonly whileDead?: (directory: string, cycle: number) => Promise<void>;
 }
 
-/** What a run did, for a line in the test's output. */
+/** Statistics of a run, for the test's output. */
 export interface CrashReport {
   readonly kills: number;
   readonly revisions: number;
@@ -24,7 +24,7 @@ export interface CrashReport {
 
 const writerCount = 4;
 
-/** Runs all cycles; rejects with everything that was wrong after the first restart that shows anything wrong. */
+/** Runs all cycles. Rejects at the first restart that shows anomalies, and lists them. */
 export async function runCrashes({ program, seed, cycles, flags = [], whileDead }: CrashRun): Promise<CrashReport> {
   await using member = await Member.create(program, flags);
   const loop = new CrashLoop(member, new Dice(seed));
@@ -37,7 +37,9 @@ export async function runCrashes({ program, seed, cycles, flags = [], whileDead 
       await loop.verify();
     } catch (error) {
       const why = error instanceof Error ? error.message : String(error);
-      throw new Error(`cycle ${cycle}: ${why}\nThe member's log ends:\n${lastLines(member.log)}`, { cause: error });
+      throw new Error(`cycle ${cycle}: ${why}\nLast lines of the member's log:\n${lastLines(member.log)}`, {
+        cause: error,
+      });
     }
   }
   return { kills: loop.kills, revisions: loop.revision, slowestStartMs };
@@ -47,14 +49,14 @@ function lastLines(log: string): string {
   return log.trimEnd().split("\n").slice(-15).join("\n");
 }
 
-/** The hash of everything up to a revision: must be the same in the next life, unless a compaction came between. */
+/** The KV hash up to a revision. It must be the same after a restart, unless a compaction happened in between. */
 interface Fingerprint {
   readonly revision: number;
   readonly hash: number;
   readonly compacted: number;
 }
 
-/** A request whose outcome the kill may have left open. */
+/** A lease grant or compaction, whose outcome may be unknown because of the kill. */
 interface Upkeep<T> {
   readonly value: T;
   acknowledged: boolean;
@@ -70,7 +72,7 @@ class CrashLoop {
   #leases: Upkeep<bigint>[] = [];
   #compaction: Upkeep<number> | undefined;
   #compacted = 0;
-  /** Where the watch that lives over all kills goes on. */
+  /** Revision at which the watch resumes after a restart. */
   #watchFrom = firstRevision;
   #term = 0n;
   #identity: string | undefined;
@@ -86,7 +88,7 @@ class CrashLoop {
     this.#writers = Array.from({ length: writerCount }, (_, at) => new Writer(`w${at}`, new Dice(dice.below(2 ** 31))));
   }
 
-  /** One life: writers, a watch and upkeep, until enough writes are acknowledged; then kill -9. */
+  /** Runs the writers, a watch and maintenance requests until enough writes are acknowledged, then kills the member. */
   async live(): Promise<void> {
     this.#plan = planCycle(this.#dice);
     const client = rawClient(this.#member.endpoint);
@@ -110,11 +112,11 @@ class CrashLoop {
     }
   }
 
-  /** Starts the member again, sometimes after killing it while it starts. Resolves to how long the start took. */
+  /** Restarts the member, sometimes killing it once more during startup. Resolves to the startup time in ms. */
   async rise(): Promise<number> {
     const { killAgainAfterMs } = this.#plan;
     if (killAgainAfterMs !== undefined) {
-      // Killed before it was ready or just after: both are what we want.
+      // The kill may come before or just after the member is ready; both cases are wanted.
       const starting = this.#member.start().catch(() => undefined);
       await delay(killAgainAfterMs);
       await this.#kill();
@@ -123,7 +125,7 @@ class CrashLoop {
     return this.#member.start();
   }
 
-  /** Rejects with everything that is not as it was promised. */
+  /** Checks the durability guarantees and rejects with the violations. */
   async verify(): Promise<void> {
     const client = rawClient(this.#member.endpoint);
     try {
@@ -148,7 +150,7 @@ class CrashLoop {
     await this.#member.end("SIGKILL");
   }
 
-  /** Leases, compaction and defragmentation in the middle of the writes. */
+  /** Grants a lease, compacts and defragments concurrently with the writes. */
   async #upkeep(life: Life): Promise<void> {
     try {
       if (this.#plan.grantLease) {
@@ -158,7 +160,7 @@ class CrashLoop {
         lease.acknowledged = true;
       }
       if (this.#plan.compact && this.revision > this.#compacted + 1) {
-        // A compaction at revision 1 takes nothing away, and no watch is refused for it.
+        // A compaction at revision 1 removes nothing and cancels no watch.
         const last = Math.max(this.#compacted, firstRevision - 1);
         this.#compaction = { value: last + 1 + this.#dice.below(this.revision - last), acknowledged: false };
         await life.client.compact({ revision: BigInt(this.#compaction.value) });
@@ -166,7 +168,8 @@ class CrashLoop {
       }
       if (this.#plan.defragment) await life.client.defragment();
     } catch (error) {
-      if (!life.dying) throw new Error("upkeep failed although nobody killed the member", { cause: error });
+      if (!life.dying)
+        throw new Error("a maintenance request failed although the member was not killed", { cause: error });
     }
   }
 
@@ -175,7 +178,8 @@ class CrashLoop {
     const term = header?.raftTerm ?? 0n;
     const identity = `${header?.clusterId}/${header?.memberId}`;
     const wrong = term < this.#term ? [`the term went back from ${this.#term} to ${term}`] : [];
-    if (identity !== (this.#identity ?? identity)) wrong.push(`the member was ${this.#identity} and is ${identity}`);
+    if (identity !== (this.#identity ?? identity))
+      wrong.push(`the member's identity changed from ${this.#identity} to ${identity}`);
     this.#term = term;
     this.#identity = identity;
     return wrong;
@@ -207,7 +211,8 @@ class CrashLoop {
     const wrong: string[] = [];
     if (before !== undefined && before.compacted === this.#compacted) {
       const { hash } = await client.hashKv({ revision: BigInt(before.revision) });
-      if (hash !== before.hash) wrong.push(`the hash of revision ${before.revision} was ${before.hash} and is ${hash}`);
+      if (hash !== before.hash)
+        wrong.push(`the hash of revision ${before.revision} changed from ${before.hash} to ${hash}`);
     }
     const { hash } = await client.hashKv({ revision: BigInt(revision) });
     this.#fingerprint = { revision, hash, compacted: this.#compacted };

@@ -1,6 +1,6 @@
 /**
- * Snapshots taken under write load, with the member's threads paused at random: each is one consistent state and has every write that was
- * acknowledged before it began.
+ * Takes snapshots under write load while the member's threads are paused at random. Each snapshot must be a consistent state and contain
+ * every write that was acknowledged before it began.
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -67,7 +67,7 @@ it.skipIf(!canPreload)(
     const write = async () => {
       while (!run.isOver) {
         const revision = await put();
-        // Keeps the snapshots small, and has free pages reused.
+        // Keeps the snapshots small and causes free pages to be reused.
         if (revision % keptRevisions === 0) await writer.compact(BigInt(revision - keptRevisions / 2));
       }
     };

@@ -1,4 +1,4 @@
-/** Bundles the worker with every source file of the product instrumented: its branches count how often they are taken. */
+/** Bundles the fuzz worker, with every product source file instrumented for branch coverage. */
 import { readFile } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";

@@ -1,21 +1,21 @@
-/** Which branches of the code under test an input reached: the counters that its instrumented source keeps. */
+/** Coverage feedback for the fuzzer: reads the branch counters of the instrumented source after each input. */
 
 /** The global that instrumented files write to. */
 export const counterVariable = "__litecdFuzzCounters";
 
 interface FileCounters {
-  /** Of each branching, how often each way was taken. */
+  /** For each branch statement, the hit count of each branch. */
   readonly b: Readonly<Record<string, number[]>>;
   /** How often each function was called. */
   readonly f: Record<string, number>;
 }
 
-/** How many classes of counts are told apart: once, twice, three times, up to 7, 15, 31, 127, more. */
+/** Upper bounds of the hit count buckets. Larger counts share one more bucket. */
 const bounds = [1, 2, 3, 7, 15, 31, 127] as const;
 
-/** Remembers what was reached by any input so far. */
+/** Accumulates the coverage of all inputs so far. */
 export class Coverage {
-  /** The counters of all files, and beside each counter the classes of counts that were seen. */
+  /** The counters of all files, each with a bit mask of the buckets seen so far. */
   readonly #lists: readonly { readonly counts: number[]; readonly seen: Uint8Array }[];
   #reached = 0;
 
@@ -26,12 +26,12 @@ export class Coverage {
     this.takeNew();
   }
 
-  /** How many ways are known, by class of count. */
+  /** Number of distinct pairs of branch and bucket seen so far. */
   get reached(): number {
     return this.#reached;
   }
 
-  /** Whether the counters show anything that was not seen before; sets them to zero. */
+  /** Returns whether the counters show new coverage, and resets them to zero. */
   takeNew(): boolean {
     const before = this.#reached;
     for (const { counts, seen } of this.#lists) {

@@ -1,4 +1,4 @@
-/** The fuzz targets as tests: all seeds, all findings of the past, and a first few thousand mutations of each. */
+/** Runs the fuzz targets as tests: all seeds, all regression inputs, and mutations up to 1000 runs per target. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { search } from "./fuzzer.js";
@@ -14,7 +14,7 @@ function knownOf(name: string): readonly Uint8Array[] {
 
 const blind = { seed: 1, begins: () => undefined, coverage: undefined };
 
-describe("bytes of strangers", () => {
+describe("fuzz targets", () => {
   it.each(targetNames)("%s", async (name) => {
     const target = await loadTarget(name);
     const { runs, finding } = await search({ ...blind, target, known: knownOf(name), goesOn: (count) => count < 1000 });
@@ -23,21 +23,21 @@ describe("bytes of strangers", () => {
   });
 });
 
-describe("the search", () => {
+describe("the fuzzer", () => {
   const broken: Target = {
     name: "broken",
     seeds: [Buffer.from("one two three four five six")],
     words: ["needle"],
-    run: (input) => must(!Buffer.from(input).includes("needle"), "there is no needle"),
+    run: (input) => must(!Buffer.from(input).includes("needle"), "the input does not contain the needle"),
   };
 
-  it("finds what is wrong, and gives back no more of it than it takes", async () => {
+  it("finds a failing input and minimizes it", async () => {
     const { finding } = await search({ ...blind, target: broken, known: [], goesOn: (count) => count < 10_000 });
     expect(Buffer.from(finding?.input ?? []).toString()).toBe("needle");
-    expect(String(finding?.error)).toContain("there is no needle");
+    expect(String(finding?.error)).toContain("the input does not contain the needle");
   });
 
-  it("runs what failed once before anything else", async () => {
+  it("runs regression inputs before any mutation", async () => {
     const known = [Buffer.from("a needle of old")];
     const { runs, finding } = await search({ ...blind, target: broken, known, goesOn: () => false });
     expect([runs, Buffer.from(finding?.input ?? []).toString()]).toEqual([3, "a needle of old"]);

@@ -1,4 +1,4 @@
-/** The search: runs a target on its seeds and on mutations of what reached something new, until time is up. */
+/** The fuzzing loop: runs a target on its seeds and then on mutations of the inputs that increased coverage, until time is up. */
 import { Prng } from "../../src/server/raft/state.js";
 import type { Coverage } from "./coverage.js";
 import { type Material, mutate } from "./mutate.js";
@@ -6,14 +6,14 @@ import type { Target } from "./target.js";
 
 export interface Search {
   readonly target: Target;
-  /** Inputs that failed once, or were kept for what they reach. */
+  /** Regression inputs, and inputs saved for their coverage. */
   readonly known: readonly Uint8Array[];
   readonly seed: number;
-  /** Asked after each run. */
+  /** Called after each run. Fuzzing stops when it returns false. */
   readonly goesOn: (runs: number) => boolean;
-  /** Told of each input before it runs: a run that never ends can tell of nothing afterwards. */
+  /** Called with each input before it runs, so that the input of a hung run can be reported. */
   readonly begins: (input: Uint8Array) => void;
-  /** Undefined for code that keeps no counters: then nothing is kept. */
+  /** Undefined for uninstrumented code, in which case the corpus does not grow. */
   readonly coverage: Coverage | undefined;
 }
 
@@ -24,12 +24,12 @@ export interface Finding {
 
 export interface Findings {
   readonly runs: number;
-  /** How many inputs were kept, seeds included. */
+  /** Corpus size, including seeds. */
   readonly corpus: number;
   readonly finding: Finding | undefined;
 }
 
-/** Longest input. Long enough for every rule, short enough for many runs. */
+/** Maximum input size. Large enough to reach every rule, and small enough for fast runs. */
 const bytesMax = 4096;
 
 /** Stops at the first finding. */
@@ -60,7 +60,7 @@ export async function search(order: Search): Promise<Findings> {
 async function outcome({ target, begins }: Search, input: Uint8Array): Promise<Finding | undefined> {
   begins(input);
   try {
-    // A parser may keep views of what it was given; it must not see the next input through them.
+    // Copy the input: a parser may retain views of its buffer, and must not see the next input through them.
     const running = target.run(Uint8Array.from(input));
     if (running !== undefined) await running;
     return undefined;
@@ -69,7 +69,7 @@ async function outcome({ target, begins }: Search, input: Uint8Array): Promise<F
   }
 }
 
-/** The same kind of finding from fewer bytes: takes out ever shorter pieces as long as it still fails. */
+/** Minimizes a failing input by removing ever shorter chunks, as long as it fails with the same kind of error. */
 async function smaller(order: Search, finding: Finding): Promise<Finding> {
   let best = finding;
   for (let length = best.input.length >> 1; length > 0; length >>= 1) {

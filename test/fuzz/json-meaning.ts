@@ -1,9 +1,9 @@
-/** What JSON says, worked out in other ways than the gateway's: to hold its parser and its mapping against. */
+/** Oracles for the gateway's JSON parser and protobuf mapping, implemented independently of both. */
 import type { JsonField } from "../../proto/gen/etcd/json-fields.js";
 import { JsonNumber, type JsonValue } from "../../src/server/gateway/json-text.js";
 import { enumType, type MessageType, messageType } from "../../src/server/gateway/messages.js";
 
-/** Whether a value is what JSON.parse made of the same text. */
+/** Returns whether `value` equals `plain`, the result of `JSON.parse` on the same text. */
 export function isSameValue(value: JsonValue | undefined, plain: unknown): boolean {
   if (value instanceof JsonNumber) return Object.is(Number(value.text), plain);
   if (typeof value !== "object" || value === null) return value === plain;
@@ -13,7 +13,7 @@ export function isSameValue(value: JsonValue | undefined, plain: unknown): boole
   return members.length === found.size && members.every(([name, member]) => isSameValue(found.get(name), member));
 }
 
-/** Whether a message that was written says all that was given, and nothing else. */
+/** Returns whether the re-encoded message `written` has exactly the field values of the input `given`. */
 export function saysTheSame(type: MessageType, given: JsonValue, written: JsonValue): boolean {
   if (!(given instanceof Map && written instanceof Map)) return false;
   const names = new Set<string>();
@@ -59,11 +59,11 @@ function textOf(value: JsonValue): string {
   return typeof value === "string" ? value : "";
 }
 
-/** A number in the one way that has no zeros at its ends: `1200`, `12e2` and `1.2E+3` are `12e2`. */
+/** Normalizes a number to a form without leading or trailing zeros: `1200`, `12e2` and `1.2E+3` all become `12e2`. */
 function decimal(text: string): string {
   const [, sign = "", whole, fraction = "", exponent = "0"] =
     /^(-?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/.exec(text) ?? [];
-  if (whole === undefined) return `no number: ${text}`;
+  if (whole === undefined) return `not a number: ${text}`;
   const digits = `${whole}${fraction}`.replace(/^0+/, "");
   const short = digits.replace(/0+$/, "");
   return short === "" ? "0" : `${sign}${short}e${Number(exponent) - fraction.length + digits.length - short.length}`;

@@ -1,6 +1,6 @@
 /**
- * `npm run fuzz`: searches each target for inputs that break it, some at a time. A finding is written to
- * test/fuzz/regressions/TARGET/, where the tests run it from then on, and the exit code is 1.
+ * `npm run fuzz`: fuzzes each target, several in parallel. A failing input is written to test/fuzz/regressions/TARGET/, where the tests
+ * pick it up as a regression input, and the exit code is 1.
  */
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -26,7 +26,7 @@ export interface WorkerReport {
   readonly finding: { readonly input: Uint8Array; readonly what: string } | undefined;
 }
 
-/** A run that takes more of a processor than this is a finding: a parser that can be made slow can be made to hold the server. */
+/** A run that takes more CPU time than this is a finding, because a slow parser lets a client block the server. */
 const hangMs = 5_000;
 const lookMs = 500;
 const heapMaxMiB = 512;
@@ -51,7 +51,7 @@ if (findings > 0) process.exitCode = 1;
 async function work(): Promise<void> {
   for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
     const { runs, corpus, reached, finding } = await fuzz(name);
-    const what = `${runs} runs, ${reached} branches by count, ${corpus} inputs kept`;
+    const what = `${runs} runs, ${reached} coverage features, ${corpus} inputs in the corpus`;
     console.log(`${finding === undefined ? "ok   " : "FAIL "} ${name.padEnd(12)} seed ${seed}: ${what}`);
     if (finding !== undefined) tell(name, finding);
   }
@@ -81,17 +81,17 @@ function fuzz(name: string): Promise<WorkerReport> {
       end({ runs: shared.runs, corpus: 0, reached: 0, finding: { input: shared.input, what } });
     };
     let busyMs = 0;
-    // Time of processors and not of the clock: beside other work a thread may have to wait. All threads count together.
+    // Measure CPU time rather than wall-clock time, since a thread may be descheduled on a busy machine. The total covers all threads.
     const watch = setInterval(() => {
       const { user, system } = process.cpuUsage();
       const nowMs = (user + system) / 1000;
       if (shared.runs !== runs) busyMs = nowMs;
-      else if (nowMs - busyMs > hangMs * jobs) broke(`a run takes longer than ${hangMs} ms`);
+      else if (nowMs - busyMs > hangMs * jobs) broke(`a run took longer than ${hangMs} ms`);
       runs = shared.runs;
     }, lookMs);
     worker.on("message", end);
     worker.on("error", (error) => broke(String(error)));
-    worker.on("exit", () => broke("the thread ended"));
+    worker.on("exit", () => broke("the worker thread exited"));
   });
 }
 
@@ -111,11 +111,11 @@ function known(name: string): readonly Uint8Array[] {
 function chosen(list: string): string[] {
   const asked = list === "" ? [...targetNames] : list.split(",");
   const unknown = asked.find((name) => !targetNames.includes(name));
-  if (unknown !== undefined) throw new Error(`there is no target ${unknown}; there are ${targetNames.join(", ")}`);
+  if (unknown !== undefined) throw new Error(`unknown target ${unknown}; available targets: ${targetNames.join(", ")}`);
   return asked;
 }
 
 function wholeNumber(flag: string, text: string): number {
-  if (!/^\d+$/.test(text)) throw new Error(`--${flag} must be a whole number, not ${text}`);
+  if (!/^\d+$/.test(text)) throw new Error(`--${flag} must be a non-negative integer, got ${text}`);
   return Number(text);
 }

@@ -1,17 +1,17 @@
-/** New inputs from known ones: the changes that find the edges of binary formats and of small languages. */
+/** The fuzzer's mutations, chosen to reach edge cases of binary formats and small text grammars. */
 import type { Prng } from "../../src/server/raft/state.js";
 
-/** What mutations are made from. */
+/** The inputs and dictionary that mutations draw from. */
 export interface Material {
   readonly corpus: readonly Uint8Array[];
   readonly words: readonly Uint8Array[];
-  /** Longest input in bytes. */
+  /** Maximum input size in bytes. */
   readonly bytesMax: number;
 }
 
 type Mutation = (input: Buffer, material: Material, random: Prng) => Buffer;
 
-/** Bytes at which formats change their mind, and numbers as protobuf writes them at their ends. */
+/** Boundary and delimiter bytes, and protobuf varints at the limits of their ranges. */
 const edges = [0, 1, 0x7f, 0x80, 0xff, 0x0a, 0x20, 0x22, 0x27, 0x2c, 0x5c].map((byte) => Buffer.of(byte));
 const varints = ["00", "01", "7f", "8001", "ffffffff0f", "ffffffffffffffffff01", "80808080808080808001"].map((hex) =>
   Buffer.from(hex, "hex"),
@@ -34,7 +34,7 @@ const mutations: readonly Mutation[] = [
   (input, { corpus }, random) => Buffer.concat([part(input, random), part(pick(corpus, random), random)]),
 ];
 
-/** One of the corpus, changed one to five times. */
+/** Returns a random corpus entry with one to five mutations applied. */
 export function mutate(material: Material, random: Prng): Uint8Array {
   let input: Buffer = Buffer.from(pick(material.corpus, random));
   for (let left = 1 + random.below(5); left > 0; left -= 1) {
@@ -45,7 +45,7 @@ export function mutate(material: Material, random: Prng): Uint8Array {
 
 function pick<T>(list: readonly T[], random: Prng): T {
   const one = list[random.below(list.length)];
-  if (one === undefined) throw new Error("there is nothing to pick from");
+  if (one === undefined) throw new Error("cannot pick from an empty list");
   return one;
 }
 
@@ -54,7 +54,7 @@ interface Spot {
   readonly length: number;
 }
 
-/** A short stretch of the input, mostly. */
+/** Returns a random span of the input, usually a short one. */
 function spot(input: Buffer, random: Prng): Spot {
   const at = random.below(input.length + 1);
   const longest = input.length - at;

@@ -1,8 +1,8 @@
-/** Streams come in pieces, and may be long: what a parser makes of one must not depend on the first, nor suffer from the second. */
+/** Support for fuzzing stream parsers, whose result must not depend on chunk boundaries and which must cope with long inputs. */
 import { isDeepStrictEqual } from "node:util";
 import { must } from "./target.js";
 
-/** How far a stream was read, and why it was read no further. */
+/** The items parsed from a stream, and the error that stopped parsing, if any. */
 export interface Reading<T> {
   readonly items: readonly T[];
   readonly refusal: string | undefined;
@@ -10,7 +10,7 @@ export interface Reading<T> {
 
 const piecesMax = 256;
 
-/** The same bytes in pieces of this length, or in longer ones when there would be too many for a quick run. */
+/** Splits `bytes` into chunks of `shortest` bytes, or into longer ones if there would be too many for a fast run. */
 export function cut(bytes: Buffer, shortest: number): readonly Buffer[] {
   const length = Math.max(shortest, Math.ceil(bytes.length / piecesMax));
   return Array.from({ length: Math.ceil(bytes.length / length) }, (_, at) =>
@@ -18,19 +18,28 @@ export function cut(bytes: Buffer, shortest: number): readonly Buffer[] {
   );
 }
 
-/** Throws unless both readings of one stream say the same. */
+/** Throws unless parsing a stream whole and in chunks gave the same result. */
 export function agree<T>(whole: Reading<T>, inPieces: Reading<T>): void {
-  must(whole.refusal === inPieces.refusal, `${whole.refusal} is ${inPieces.refusal}, however the bytes come`);
-  // Pieces may give an item before what is wrong arrives; the items before it are the same.
+  must(
+    whole.refusal === inPieces.refusal,
+    `the error does not depend on chunk boundaries (${whole.refusal} vs. ${inPieces.refusal})`,
+  );
+  // Chunked parsing may yield extra items before the invalid bytes arrive. The earlier items must match.
   const same = isDeepStrictEqual(whole.items, inPieces.items.slice(0, whole.items.length));
-  must(same, "items do not depend on how the bytes come");
-  must(whole.refusal !== undefined || whole.items.length === inPieces.items.length, "pieces give no item more");
+  must(same, "items do not depend on chunk boundaries");
+  must(
+    whole.refusal !== undefined || whole.items.length === inPieces.items.length,
+    "chunked parsing yields no extra items",
+  );
 }
 
-/** Long enough that recursion without a bound overflows. */
+/** Long enough that unbounded recursion overflows the stack. */
 const repeatedBytes = 32 * 1024;
 
-/** Each second stretch between zero bytes stands there many times: inputs are short, and depth and length break parsers, too. */
+/**
+ * Splits the input at zero bytes and repeats every second segment many times. Fuzz inputs are short, but deep nesting and length also break
+ * parsers.
+ */
 export function lengthened(input: Uint8Array): Buffer {
   const stretches = Buffer.from(input).toString("latin1").split("\0");
   const isRepeated = (at: number): boolean => at % 2 === 1 && at < stretches.length - 1;

@@ -1,4 +1,4 @@
-/** The input that is running, in memory that the watching thread sees too: a run that hangs cannot be asked for it. */
+/** The current fuzz input, in memory shared with the watchdog thread, since a hung worker cannot report its input. */
 
 const headerBytes = 8;
 const lengthAt = 0;
@@ -21,7 +21,7 @@ export class SharedInput {
     Atomics.add(this.#header, runsAt, 1);
   }
 
-  /** Changes with each run. */
+  /** Number of runs started so far. */
   get runs(): number {
     return Atomics.load(this.#header, runsAt);
   }

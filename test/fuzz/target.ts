@@ -1,23 +1,22 @@
-/** What a fuzz target is: a parser of bytes that anybody may send, and what must hold whatever they are. */
+/** The definition of a fuzz target: a parser of untrusted input, and the invariants that must hold for any input. */
 
 /** One parser under test. */
 export interface Target {
   readonly name: string;
-  /** Inputs that the parser takes, and some that it refuses, to begin with. */
+  /** Initial corpus: valid inputs and some invalid ones. */
   readonly seeds: readonly Uint8Array[];
-  /** Words that chance alone would not find. */
+  /** Dictionary of tokens that random mutation would not find. */
   readonly words?: readonly string[];
-  /** Returns for every input, refused or taken; throws when something is wrong. */
+  /** Returns normally whether the input is accepted or rejected. Throws if an invariant is violated. */
   readonly run: (input: Uint8Array) => void | Promise<void>;
 }
 
-/** A class of errors. */
-// The arguments of its constructor do not matter, and `never` is what every list of them takes.
+// The constructor's arguments do not matter; `never[]` matches any parameter list.
 export type ErrorClass = abstract new (...args: never[]) => Error;
 
 const refused = Symbol("refused");
 
-/** What `parse` returns, or `undefined` if it refuses its input with one of `errors`; any other error is a finding. */
+/** Returns the result of `parse`, or `undefined` if it throws one of `errors`. Any other error is a finding. */
 export function taken<T>(errors: readonly ErrorClass[], parse: () => T): T | undefined {
   const value = attempt(errors, parse);
   return value === refused ? undefined : value;
@@ -32,7 +31,7 @@ function attempt<T>(errors: readonly ErrorClass[], parse: () => T): T | typeof r
   }
 }
 
-/** As {@link taken}, for a parser that answers later. */
+/** Like {@link taken}, for an asynchronous parser. */
 export async function takenLater<T>(errors: readonly ErrorClass[], parse: () => Promise<T>): Promise<T | undefined> {
   try {
     return await parse();
@@ -42,7 +41,7 @@ export async function takenLater<T>(errors: readonly ErrorClass[], parse: () => 
   }
 }
 
-/** As {@link taken}, for a parser whose refusals people read: each is one line that a terminal can show. */
+/** Like {@link taken}, for a parser whose errors are shown to users: each message must be one printable line. */
 export function takenOrTold<T>(errors: readonly ErrorClass[], parse: () => T): T | undefined {
   return taken(errors, () => {
     try {
@@ -54,12 +53,12 @@ export function takenOrTold<T>(errors: readonly ErrorClass[], parse: () => T): T
   });
 }
 
-/** Throws for a message that is empty, has more than one line, or could move a cursor. */
+/** Throws if the message is empty, has more than one line, or contains control characters. */
 export function mustBePrintable({ message }: Error): void {
   must(/^[^\p{Cc}\p{Cs}\p{Zl}\p{Zp}]+$/u.test(message), `${JSON.stringify(message)} is one printable line`);
 }
 
-/** A refusal is an error of just that class: a TypeError is no Error that somebody chose to throw. */
+/** Returns whether the error has exactly one of the given classes. Subclasses do not count: a TypeError is a bug, not an intended Error. */
 function isRefusal(error: unknown, errors: readonly ErrorClass[]): error is Error {
   const isDeep = error instanceof RangeError && error.message.includes("call stack");
   return !isDeep && error instanceof Error && errors.some((refusal) => error.constructor === refusal);
@@ -67,5 +66,5 @@ function isRefusal(error: unknown, errors: readonly ErrorClass[]): error is Erro
 
 /** Throws unless `condition` holds. */
 export function must(condition: boolean, what: string): asserts condition {
-  if (!condition) throw new Error(`this must hold and does not: ${what}`);
+  if (!condition) throw new Error(`invariant violated: ${what}`);
 }

@@ -1,4 +1,4 @@
-/** One target in a thread of its own, with the code under test instrumented (build.ts). */
+/** The worker thread that fuzzes one target, with the code under test instrumented by build.ts. */
 import { parentPort, workerData } from "node:worker_threads";
 import { Coverage } from "./coverage.js";
 import { search } from "./fuzzer.js";

@@ -1,4 +1,7 @@
-/** The data of a member before its disk is damaged, and the questions and commands that it gets then. */
+/**
+ * The workload of the bit rot test: commands that fill a member before its files are corrupted, and the reads and commands that run
+ * afterwards.
+ */
 import { PutRequest, RangeRequest, type TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
 import type { Applied, CommandBody, StateReader } from "../../../src/server/state/types.js";
@@ -38,7 +41,7 @@ function oneCommand(dice: Dice, at: number): CommandBody {
   return { $case: "put", value: put(n, value, draw === 2 ? BigInt(1 + dice.below(leaseCount)) : 0n) };
 }
 
-/** Commands that fill a store: `count` changes of keys among them. */
+/** Returns the commands that populate a store, including `count` key changes. */
 export function filling(seed: number, count: number): readonly CommandBody[] {
   const dice = new Dice(seed);
   const leases = Array.from({ length: leaseCount }, (_, n): CommandBody => {
@@ -74,7 +77,7 @@ function replacement(n: number): CommandBody {
   return { $case: "put", value: { ...put(n, "later"), prevKv: true } };
 }
 
-/** Ordinary commands for a store that was damaged. */
+/** Returns ordinary commands to run against a corrupted store. */
 export function furtherWork(seed: number): readonly CommandBody[] {
   const dice = new Dice(seed);
   return [
@@ -86,7 +89,7 @@ export function furtherWork(seed: number): readonly CommandBody[] {
   ];
 }
 
-/** Answers by the question. */
+/** Serialized results by query name. */
 export type Answers = ReadonlyMap<string, string>;
 
 function asText(value: unknown): string {
@@ -96,7 +99,7 @@ function asText(value: unknown): string {
   });
 }
 
-/** The result of every command. */
+/** Serializes the result of each applied command. */
 export function resultsOf(applied: readonly Applied[]): Answers {
   return new Map(
     applied.map(({ index, result, changes, leases }) => [
@@ -110,17 +113,17 @@ export function resultsOf(applied: readonly Applied[]): Answers {
   );
 }
 
-/** Asks for all that a client can learn. */
+/** Runs queries that cover all state visible to a client. */
 export function ask(state: StateReader): Answers {
   const answers = new Map<string, string>();
   const add = (question: string, answer: () => unknown): void => {
     answers.set(question, asText(attempt(answer)));
   };
   add("counters", () => [state.revision(), state.compactRevision(), state.appliedIndex(), state.appliedTerm()]);
-  // Point reads come first: a range finds more of what is wrong.
+  // Point reads come first, because a range detects more kinds of corruption.
   for (let n = 0; n < keyCount + 5; n += 4) add(`get ${n}`, () => state.range(range(keyAt(n), none)));
   add("count", () => state.range(range(toEnd, toEnd, { countOnly: true })));
-  add("count of some", () => state.range(range(keyAt(30), keyAt(60), { countOnly: true })));
+  add("count of a subrange", () => state.range(range(keyAt(30), keyAt(60), { countOnly: true })));
   add("keys", () => state.range(range(toEnd, toEnd, { keysOnly: true })));
   add("one page", () => state.range(range(keyAt(30), keyAt(60), { limit: 5n })));
   add("leases", () => state.leases());
@@ -151,7 +154,7 @@ function attempt(answer: () => unknown): unknown {
   }
 }
 
-/** Questions whose answers differ. */
+/** Returns the names of the queries whose results differ. */
 export function differences(expected: Answers, found: Answers): readonly string[] {
   return [...expected.keys()].filter((question) => expected.get(question) !== found.get(question));
 }

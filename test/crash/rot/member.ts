@@ -1,6 +1,6 @@
 /**
- * One member's log and state, opened, asked and written to as a member would, but without ports and threads: so that hundreds
- * of damaged disks can be tried in seconds. The state is written by one connection and read by another, as in production.
+ * One member's Raft log and state, opened, read and written as in a real member but without sockets or threads, so that hundreds of
+ * corrupted directories can be tested in seconds. As in production, one connection writes the state and another reads it.
  */
 import { createCore } from "../../../src/server/member/assemble.js";
 import type { Entry } from "../../../src/server/raft/types.js";
@@ -22,7 +22,7 @@ const founding: Bootstrap = {
   founders: [founder],
 };
 
-/** The failure also reaches the read or write that caused it. */
+/** A no-op, because the read or write that caused the failure also throws it. */
 const onFailure = (): void => undefined;
 
 export class RotMember {
@@ -32,7 +32,7 @@ export class RotMember {
   #last: number;
   #term: number;
 
-  /** Opens the directory and applies what its log holds beyond the state: a cluster of one has committed all of it. */
+  /** Opens the directory and applies the log entries that the state lacks. In a single-member cluster, all of them are committed. */
   constructor(dir: string) {
     this.log = openLogStore({ dir, bootstrap: founding, unsafeNoFsync: true });
     try {
@@ -59,7 +59,7 @@ export class RotMember {
     }
   }
 
-  /** One batch of commands, through the log into the state. */
+  /** Appends a batch of commands to the log and applies it to the state. */
   perform(bodies: readonly CommandBody[]): readonly Applied[] {
     const entries = bodies.map((body): Entry => {
       this.#last += 1;
@@ -73,7 +73,7 @@ export class RotMember {
     return applied;
   }
 
-  /** Forgets history, and deletes what is forgotten. */
+  /** Compacts the history and physically deletes the compacted rows. */
   compact(revision: number): void {
     this.perform([{ $case: "compact", value: { revision: BigInt(revision), physical: false } }]);
     while (this.state.compactStep());

@@ -22,20 +22,24 @@ import { RotMember } from "./member.js";
 export const files = ["raft.db", "raft.db-wal", "state-1.db", "state-1.db-wal", "raft.sentinel"] as const;
 export type RottenFile = (typeof files)[number];
 
-/** How the member ended before: one that is stopped leaves nothing in its write-ahead logs. */
+/** How the member was last shut down. A clean stop leaves its WAL files empty. */
 export type Ending = "killed" | "stopped";
 
 export interface Flip {
   readonly ending: Ending;
   readonly file: RottenFile;
   readonly when: "at rest" | "running";
-  /** Of the file's bits. */
+  /** Bit offset in the file. */
   readonly bit: number;
 }
 
 /**
- * `right`: every answer was. `refused` and `stopped`: the member did not start, or ended, with a word that says what to do.
- * `scrubbed`: a running member gave a wrong answer, but its scrubber finds the damage. `wrong` and `unclear` must never be.
+ * The outcome of a bit flip.
+ *
+ * - `right`: every result was correct.
+ * - `refused`, `stopped`: the member did not start, or exited, with an actionable error message.
+ * - `scrubbed`: a running member returned a wrong result, but its scrubber detects the corruption.
+ * - `wrong`, `unclear`: a wrong result, or an error without advice. Both fail the test.
  */
 export type Fate = "right" | "refused" | "stopped" | "scrubbed" | "wrong" | "unclear";
 
@@ -49,13 +53,13 @@ export interface Outcome extends Flip {
 export interface RotRun {
   readonly seed: number;
   readonly count: number;
-  /** Changes of keys in the store. */
+  /** Number of key changes in the store. */
   readonly changes: number;
-  /** Flip only what is used, and as often in a small table as in a large one. */
+  /** Whether to flip only bits that are in use, hitting small tables as often as large ones. */
   readonly aimed: boolean;
 }
 
-/** Tries `count` flips: files take turns, and so do rest and work. */
+/** Tests `count` bit flips. Cycles through the files, and alternates between a stopped and a running member. */
 export function* rotDisks(dir: string, { seed, count, changes, aimed }: RotRun): Generator<Outcome> {
   const dice = new Dice(seed);
   const disks = new Disks(dir, changes);
@@ -75,11 +79,11 @@ const fillingSeed = 1;
 
 type Place = Pick<Flip, "ending" | "file">;
 
-/** A member's disk as it was when the member ended, and what it answers when nothing is wrong with it. */
+/** A member's files after a kill and after a clean stop, and the results expected from uncorrupted files. */
 class Disks {
   readonly #dirs: Readonly<Record<Ending, string>>;
   readonly #expected: readonly Answers[];
-  /** Tables by the pages that they have. */
+  /** For each file, the table name by page number. */
   readonly #tables: Readonly<Record<string, ReadonlyMap<number, string>>>;
 
   constructor(dir: string, changes: number) {
@@ -87,7 +91,7 @@ class Disks {
     const live = join(dir, "live");
     fill(live, changes);
     const member = new RotMember(live);
-    // The first part is in the files, the second one in the write-ahead logs.
+    // The initial data is in the database files; this batch stays in the WAL files.
     member.perform(furtherWork(fillingSeed));
     copyFiles(live, this.#dirs.killed);
     member.close();
@@ -114,7 +118,7 @@ class Disks {
     }
   }
 
-  /** Tries one flip in a copy of the disk. */
+  /** Tests one bit flip on a copy of the files. */
   try(dir: string, flip: Flip): Outcome {
     copyFiles(this.#dirs[flip.ending], dir);
     const rot = (): void => flipBit(join(dir, flip.file), flip.bit);
@@ -153,7 +157,7 @@ class Disks {
   }
 }
 
-/** What a member answers in two lives, with work in each of them; `rot` is called while the first one runs. */
+/** Opens the member twice, runs commands each time, and yields the results. `rot` is called while the member is first open. */
 function* twoLives(dir: string, rot: () => void): Generator<Answers> {
   const first = new RotMember(dir);
   try {
@@ -188,7 +192,7 @@ function scrubberFinds(dir: string): boolean {
   }
 }
 
-/** What was found first counts. */
+/** Ignores a storage failure on close, so that it does not mask the first failure. */
 function closeQuietly(member: RotMember): void {
   try {
     member.close();

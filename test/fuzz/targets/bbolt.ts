@@ -1,4 +1,7 @@
-/** Backups of etcd: a bbolt file, and what etcd keeps in it. The meta pages are put right, or no change would get past their checksum. */
+/**
+ * Fuzzes the reader of etcd backups: the bbolt file and etcd's data in it. Each input also runs with valid meta pages, since otherwise no
+ * mutation would get past their checksum.
+ */
 import { Permission, Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease } from "../../../proto/gen/etcd/lease.js";
@@ -35,7 +38,7 @@ function inline(title: string, pairs: readonly BboltPair[]): BboltPair {
   return { key: title, value: inlineBucket(pairs), isBucket: true };
 }
 
-/** The pages of a small etcd; the root comes first and takes two pages. */
+/** Builds a small etcd database. The root comes first and takes two pages. */
 function seed(): Buffer {
   const pages = new BboltPages(pageBytes);
   const permission = Permission.fromPartial({ key, rangeEnd: Uint8Array.of(0), permType: 2 });
@@ -67,7 +70,7 @@ function seed(): Buffer {
 }
 
 const file = seed();
-must(backendStatus(new EtcdBackend(bytesInMemory(file))).revision === 4, "the search begins with a whole database");
+must(backendStatus(new EtcdBackend(bytesInMemory(file))).revision === 4, "the seed is a valid database");
 
 export const bbolt: Target = {
   name: "bbolt",
@@ -79,7 +82,7 @@ export const bbolt: Target = {
   },
 };
 
-/** The input as pages from number 2 on. */
+/** Returns a file with valid meta pages and the input as its content from page 2 on. */
 function withMeta(input: Buffer): Buffer {
   const pages = new BboltPages(pageBytes);
   const content = Buffer.alloc(Math.ceil(input.length / pageBytes) * pageBytes);
@@ -91,10 +94,10 @@ function read(bytes: Buffer): void {
   taken([BboltDamaged, NoEtcd], () => {
     const backend = new EtcdBackend(bytesInMemory(bytes));
     const status = backendStatus(backend);
-    must(status.sizeBytes <= bytes.length, "a database is no longer than its file");
-    must(Number.isSafeInteger(status.revision) && status.revision >= 0, "a revision is a number");
+    must(status.sizeBytes <= bytes.length, "the database size does not exceed the file size");
+    must(Number.isSafeInteger(status.revision) && status.revision >= 0, "the revision is a non-negative integer");
     const buckets = backend.buckets();
-    for (const lease of leasesOf(buckets.get("lease"))) must(lease.ttlSeconds >= 0, "a lease has a time to live");
+    for (const lease of leasesOf(buckets.get("lease"))) must(lease.ttlSeconds >= 0, "a lease has a non-negative TTL");
     authOf(buckets);
   });
 }

@@ -1,4 +1,4 @@
-/** Log entries: what a member reads from its disk and from its peers. */
+/** Fuzzes the decoder of Raft log commands, which a member reads from disk and receives from peers. */
 import { isDeepStrictEqual } from "node:util";
 import { InvariantError } from "../../../src/base/invariant.js";
 import { decodeCommand, encodeCommand } from "../../../src/server/state/command.js";
@@ -39,6 +39,6 @@ export const command: Target = {
     const decoded = taken([Error, RangeError, InvariantError], () => decodeCommand(input));
     if (decoded === undefined) return;
     const again = decodeCommand(encodeCommand(decoded.request, decoded.body, decoded.caller));
-    must(isDeepStrictEqual(decoded, again), "a command that was read reads the same once it is written");
+    must(isDeepStrictEqual(decoded, again), "a decoded command survives an encode/decode round trip");
   },
 };

@@ -1,11 +1,11 @@
-/** What litecd is started with: a config file, flags, environment. */
+/** Fuzzes the server's configuration parsers: config file, flags, environment and certificate revocation lists. */
 
 import { DerError } from "../../../src/certificates/certificate.js";
 import { type ParsedConfig, parseConfig } from "../../../src/server/config/parse.js";
 import { revokedSerials } from "../../../src/server/tls/revocation.js";
 import { must, type Target, taken } from "../target.js";
 
-/** The first byte says what the rest is. */
+/** The first byte of an input selects the kind of the remaining bytes. */
 const kinds = ["file", "flags", "environment", "revocations"] as const;
 const seed = (kind: (typeof kinds)[number], content: string | Uint8Array): Uint8Array =>
   Buffer.concat([Buffer.of(kinds.indexOf(kind)), Buffer.from(content)]);
@@ -72,7 +72,7 @@ function parse(kind: "file" | "flags" | "environment", text: string): ParsedConf
 }
 
 function noFile(path: string): string {
-  throw new Error(`there is no file ${path}`);
+  throw new Error(`no such file: ${path}`);
 }
 
 function assignment(line: string): readonly [string, string] {
@@ -82,5 +82,5 @@ function assignment(line: string): readonly [string, string] {
 
 function isOneLine(parsed: ParsedConfig): void {
   if (parsed.kind !== "error") return;
-  must(parsed.message !== "" && !parsed.message.includes("\n"), "an error is one line");
+  must(parsed.message !== "" && !parsed.message.includes("\n"), "an error message is one line");
 }

@@ -1,4 +1,4 @@
-/** gRPC's frames: whatever the bytes are and however they are cut. */
+/** Fuzzes gRPC message framing with arbitrary bytes and chunk boundaries. */
 import { gzipSync } from "node:zlib";
 import { WireError } from "../../../proto/status.js";
 import { MessageReader, metadataOf, timeoutMsOf } from "../../../src/grpc/frames.js";
@@ -17,7 +17,7 @@ const frame = (message: Uint8Array, flag = 0): Buffer => {
 const hello = Buffer.from("hello");
 const packed = gzipSync(Buffer.alloc(4000));
 
-/** The first byte says what encoding was announced and how the rest is cut into pieces. */
+/** The first byte selects the declared encoding and the chunk size for the remaining bytes. */
 const input = (head: number, ...frames: readonly Buffer[]): Buffer => Buffer.concat([Buffer.of(head), ...frames]);
 
 export const frames: Target = {
@@ -40,14 +40,14 @@ export const frames: Target = {
     splitPath(text);
     metadataOf(text.split("\n"));
     const timeoutMs = timeoutMsOf(text);
-    must(timeoutMs === undefined || timeoutMs >= 0, "a timeout is a number");
+    must(timeoutMs === undefined || timeoutMs >= 0, "a timeout is a non-negative number");
   },
 };
 
 function noneTooLong(found: Reading<Buffer>): Reading<Buffer> {
   must(
     found.items.every(({ length }) => length <= bytesMax),
-    "no message is longer than it may be",
+    "no message exceeds the size limit",
   );
   return found;
 }

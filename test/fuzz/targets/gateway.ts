@@ -1,4 +1,4 @@
-/** JSON of strangers: a stream that is cut into objects, and each of them as every message of etcd. */
+/** Fuzzes the JSON gateway: splits an untrusted stream into objects and decodes each as one of etcd's message types. */
 import { isDeepStrictEqual } from "node:util";
 import * as authpb from "../../../proto/gen/etcd/auth.js";
 import * as v3electionpb from "../../../proto/gen/etcd/election.js";
@@ -22,9 +22,9 @@ import { isSameValue, saysTheSame } from "../json-meaning.js";
 import { agree, cut, lengthened, type Reading } from "../pieces.js";
 import { must, mustBePrintable, type Target, takenOrTold } from "../target.js";
 
-/** Longest object: one of these, as the input wants it. What stands between zero bytes grows beyond the first. */
+/** Object size limits; the input selects one. Segments between zero bytes are repeated, so an object can exceed even the larger limit. */
 const limits = [64 * 1024, 1024] as const;
-/** A caller is told what is wrong, and not all that was sent once more. */
+/** An error message must describe the problem without echoing the whole input. */
 const refusalCharactersMax = 300;
 
 const packages: Readonly<Record<string, object>> = {
@@ -41,16 +41,16 @@ const types = Object.keys(messages);
 const codecs = types.map((type) => {
   const dot = type.lastIndexOf(".");
   const codec: unknown = Reflect.get(packages[type.slice(0, dot)] ?? {}, type.slice(dot + 1));
-  must(codec !== undefined, `there is generated code for ${type}`);
+  must(codec !== undefined, `generated code exists for ${type}`);
   return codec as Codec<unknown>;
 });
 const responses = new Set(Object.values(methods).map(({ response }) => response));
 
-/** The first byte says which message it is, the second how the stream is cut and how long an object may be. */
+/** The first byte selects the message type. The second selects the chunk size and the object size limit. */
 const seed = (type: string, text: string): Uint8Array =>
   Buffer.concat([Buffer.of(types.indexOf(type), 2), Buffer.from(text)]);
 
-/** A message with all of its fields, and with those of messages in it as far down as this. */
+/** Builds a message with all fields set, including nested messages down to `levels`. */
 function sampleOf(type: string, levels = 2): object {
   const fields = [...messageType(type).byNumber.values()].filter(({ kind }) => kind !== "message" || levels > 0);
   return Object.fromEntries(
@@ -122,15 +122,15 @@ export const gateway: Target = {
     const whole = reading([stream], bytesMax);
     must(
       whole.items.every((text) => Buffer.byteLength(text) <= bytesMax),
-      "no object is longer than it may be",
+      "no object exceeds the size limit",
     );
     agree(whole, reading(cut(stream, 1 + (pieceBytes >> 1)), bytesMax));
     for (const text of whole.items) take(type % types.length, text);
-    must(Reflect.ownKeys(Object.prototype).length === ownKeys, "no name means anything to JavaScript");
+    must(Reflect.ownKeys(Object.prototype).length === ownKeys, "no field name pollutes Object.prototype");
   },
 };
 const ownKeys = Reflect.ownKeys(Object.prototype).length;
-// The search begins with whole messages: this throws for one that is refused.
+// Check that the seeds are valid messages: this throws if one is rejected.
 for (const type of types) encodeJson(type, parseJson(JSON.stringify(sampleOf(type))));
 
 function reading(pieces: readonly Buffer[], bytesMax: number): Reading<string> {
@@ -138,7 +138,7 @@ function reading(pieces: readonly Buffer[], bytesMax: number): Reading<string> {
   const items: string[] = [];
   try {
     for (const piece of pieces) for (const text of splitter.push(piece)) items.push(text);
-    return { items, refusal: splitter.leftBytes > 0 ? `${splitter.leftBytes} bytes too few` : undefined };
+    return { items, refusal: splitter.leftBytes > 0 ? `incomplete object of ${splitter.leftBytes} bytes` : undefined };
   } catch (error) {
     if (!(error instanceof JsonProblem || error instanceof TooLong)) throw error;
     mustBePrintable(error);
@@ -148,22 +148,26 @@ function reading(pieces: readonly Buffer[], bytesMax: number): Reading<string> {
 
 function take(index: number, text: string): void {
   const [type = "", codec] = [types[index], codecs[index]];
-  must(codec !== undefined, "each message has its code");
+  must(codec !== undefined, "every message type has a codec");
   const given = valueOf(text);
   if (given === undefined) return;
   const bytes = toldShortly(() => encodeJson(type, given));
   if (bytes === undefined) return;
   const written = parseJson(decodeToJson(type, bytes));
-  must(saysTheSame(messageType(type), given, written), "a message says what its JSON said, to the last digit");
-  must(Buffer.compare(encodeJson(type, written), bytes) === 0, "a message that was taken reads the same once written");
+  must(saysTheSame(messageType(type), given, written), "the encoded message has exactly the values of its JSON");
+  must(Buffer.compare(encodeJson(type, written), bytes) === 0, "an accepted message survives a JSON round trip");
   const message = decodeMessage(codec, bytes);
   const frame = encodeFrame(codec, message).subarray(5);
   const answer = parseJson(decodeToJson(type, frame));
-  must(isDeepStrictEqual(decodeMessage(codec, encodeJson(type, answer)), message), "what gRPC reads is the same, too");
-  if (responses.has(type)) must(isDeepStrictEqual(inPieces(type, frame), answer), "a long answer says the same");
+  must(
+    isDeepStrictEqual(decodeMessage(codec, encodeJson(type, answer)), message),
+    "the message survives a round trip through the gRPC codec",
+  );
+  if (responses.has(type))
+    must(isDeepStrictEqual(inPieces(type, frame), answer), "chunked encoding of a response gives the same JSON");
 }
 
-/** The value, if it is JSON; JavaScript's own parser has to think the same. */
+/** Parses `text` and checks the result against `JSON.parse`. Returns `undefined` if the text is rejected. */
 function valueOf(text: string): JsonValue | undefined {
   let refusal = "";
   const value = toldShortly(() => {
@@ -179,11 +183,11 @@ function valueOf(text: string): JsonValue | undefined {
   try {
     plain = JSON.parse(text);
   } catch {
-    must(value === undefined, "what is no JSON is refused");
+    must(value === undefined, "invalid JSON is rejected");
     return undefined;
   }
-  must(value !== undefined, `JSON is taken, and not refused with ${refusal}`);
-  must(isSameValue(value, plain), "a value is what JavaScript makes of it");
+  must(value !== undefined, `valid JSON is accepted (got ${refusal})`);
+  must(isSameValue(value, plain), "the value equals the result of JSON.parse");
   return value;
 }
 
@@ -192,7 +196,7 @@ function toldShortly<T>(parse: () => T): T | undefined {
     try {
       return parse();
     } catch (error) {
-      must(String(error).length <= refusalCharactersMax, "a refusal is short");
+      must(String(error).length <= refusalCharactersMax, "an error message is short");
       throw error;
     }
   });

@@ -1,4 +1,7 @@
-/** Header blocks of HTTP/2, some in a row: what they say, and that it comes back from our own encoder. */
+/**
+ * Fuzzes HPACK with sequences of header blocks: compares the decoder with a reference decoder, and round-trips the fields through litecd's
+ * encoder.
+ */
 import { isDeepStrictEqual } from "node:util";
 import { CompressionError, HeaderDecoder } from "../../../src/http2/hpack/decoder.js";
 import { HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
@@ -6,14 +9,14 @@ import { ReferenceDecoder, Refusal } from "../../http2/hpack/reference.js";
 import { must, type Target, taken } from "../target.js";
 
 const limits = { bytesMax: 8192 };
-/** Table sizes that are offered, in steps: the first byte of an input says how many. */
+/** Unit of the dynamic table size. The first byte of an input gives the number of units. */
 const sizeStep = 32;
-/** A block of this length takes all that is left. */
+/** A length byte with this value means that the block extends to the end of the input. */
 const lastBlock = 255;
 
 const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(" ", ""), "hex");
 
-/** Each block behind a byte with its length. */
+/** Each block is prefixed with a length byte. */
 const input = (head: number, ...blocks: readonly string[]): Buffer =>
   Buffer.concat([Buffer.of(head), ...blocks.map(hex).flatMap((block) => [Buffer.of(block.length), block])]);
 
@@ -46,13 +49,22 @@ export const hpack: Target = {
     for (const [at, block] of blocksOf(bytes.subarray(1)).entries()) {
       const expected = taken([Refusal], () => reference.decode(block));
       const fields = taken([CompressionError], () => decoder.decode(block));
-      must((fields === undefined) === (expected === undefined), "a block is refused if the text refuses it");
+      must(
+        (fields === undefined) === (expected === undefined),
+        "a block is rejected exactly if the reference decoder rejects it",
+      );
       if (fields === undefined || expected === undefined) return;
-      must(isDeepStrictEqual(fields, withinLimits(expected)), "a block says what the text says");
+      must(
+        isDeepStrictEqual(fields, withinLimits(expected)),
+        "a block decodes to the same fields as in the reference decoder",
+      );
       if (fields === "too large") continue;
-      // Now and then the reader of what we write asks for another table.
+      // Occasionally simulate a peer that changes the table size.
       if (at % 4 === 3) encoder.setTableBytesMax(block.length * sizeStep);
-      must(isDeepStrictEqual(returning.decode(encoder.encode(fields)), fields), "what is written again reads the same");
+      must(
+        isDeepStrictEqual(returning.decode(encoder.encode(fields)), fields),
+        "the fields survive an encode/decode round trip",
+      );
     }
   },
 };

@@ -1,6 +1,6 @@
 /**
- * HTTP/2 with somebody who sends anything, to a server and to a client of ours: nothing is thrown but what ends the connection, what is
- * sent back is bounded, and a connection that is left keeps nothing.
+ * Fuzzes litecd's HTTP/2 server and client with a peer that sends arbitrary bytes. Errors may only close the connection, the output must be
+ * bounded, and a closed connection must leave no open stream.
  */
 import { ClientConnection } from "../../../src/http2/client.js";
 import { ServerConnection } from "../../../src/http2/server.js";
@@ -14,7 +14,7 @@ const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 const whole = 5;
 const more = 4;
 const options = { streamWindowBytes: 65_535, connectionWindowBytes: 1 << 20, headerListBytesMax: 65_536 };
-/** Inputs have 4 KiB: answers to all of their frames, and the data that they ask for, are less. */
+/** Inputs are at most 4 KiB, so the responses to all their frames, including data, stay below this limit. */
 const sentBytesMax = 1 << 20;
 
 const of = (kind: number, rest: Omit<Frame, "type"> = {}): Buffer => frame({ type: kind, ...rest });
@@ -23,7 +23,7 @@ const greeting = Buffer.concat([settings([[4, 100]]), of(type.settings, { flags:
 const data = of(type.data, { flags: 1, stream: 1, payload: Buffer.from("hello") });
 const answer = Buffer.concat([headers(1, [[":status", "200"]], more), data]);
 
-/** The first byte says who listens, in its last bit, and how the rest is cut into pieces. */
+/** The lowest bit of the first byte selects server or client. The other bits select the chunk size. */
 const to = (who: "server" | "client", pieces: number, ...frames: readonly Buffer[]): Buffer =>
   Buffer.concat([Buffer.of((pieces << 1) | (who === "client" ? 1 : 0)), ...frames]);
 
@@ -76,16 +76,16 @@ export const http2: Target = {
     if (head % 2 === 0) other.write(preface);
     for (const piece of pieces) other.write(piece);
     await quiet();
-    must(sentBytes <= sentBytesMax, "what is sent back is bounded");
-    must(connection.hasEnded || !other.readableEnded, "a connection that is closed has ended");
+    must(sentBytes <= sentBytesMax, "the output is bounded");
+    must(connection.hasEnded || !other.readableEnded, "a connection that closed its socket has ended");
     other.destroy();
     await quiet();
-    must(connection.hasEnded && heard.ends === 1, "a connection that is left ends, once");
-    must(heard.open === 0, "no stream is left when it has ended");
+    must(connection.hasEnded && heard.ends === 1, "a connection ends exactly once when the peer disconnects");
+    must(heard.open === 0, "no stream is open after the connection has ended");
   },
 };
 
-/** Counts what is told of a connection. */
+/** Counts the open streams and the close events of a connection. */
 class Heard {
   open = 0;
   ends = 0;
@@ -93,7 +93,7 @@ class Heard {
     this.ends += 1;
   };
 
-  /** Answers with what comes, in the server's place, and otherwise takes it. */
+  /** Echoes the stream's data if `echoes` is set (the server), and otherwise discards it. */
   listen(stream: Stream, echoes: boolean): void {
     this.open += 1;
     stream.listen({
@@ -119,7 +119,7 @@ function answering(socket: ReturnType<typeof duplexPair>[0], heard: Heard): Serv
   });
 }
 
-/** Has asked twice, and once more after that. */
+/** Creates a client with three requests: one ended, one still sending and one reset. */
 function asking(socket: ReturnType<typeof duplexPair>[0], heard: Heard): ClientConnection {
   const client = new ClientConnection(socket, { ...options, onClose: heard.onClose });
   const fields = grpcFields("/").flat();

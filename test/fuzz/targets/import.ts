@@ -1,4 +1,4 @@
-/** Lines that `litectl import` reads: a file that anybody may have written, cut off or changed. */
+/** Fuzzes the input of `litectl import`, a file that may be handwritten, truncated or modified. */
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { InputError } from "../../../src/base/go.js";
@@ -13,9 +13,9 @@ import {
 import { agree, cut, lengthened, type Reading } from "../pieces.js";
 import { must, mustBePrintable, type Target, takenOrTold } from "../target.js";
 
-/** Longest line: one of these, as the input wants it. What stands between zero bytes grows beyond the first. */
+/** Line length limits; the input selects one. Segments between zero bytes are repeated, so a line can exceed even the larger limit. */
 const limits = [64 * 1024, 1024] as const;
-/** How many are read one by one: thousands that are refused would take all the time. */
+/** Maximum number of lines that are parsed individually, since thousands of rejected lines would dominate the run time. */
 const linesMax = 16;
 const bytes = (text: string): Buffer => Buffer.from(text);
 
@@ -58,7 +58,7 @@ const content: readonly ContentRecord[] = [
   },
 ];
 
-/** The first byte says how the lines are cut into pieces, and how long one may be. */
+/** The first byte selects the chunk size and the line length limit. */
 const seed = (text: string): Uint8Array => Buffer.concat([Buffer.of(6), bytes(text)]);
 
 export const importLines: Target = {
@@ -94,12 +94,12 @@ export const importLines: Target = {
       if (whole.refusal === undefined) await comesBack(whole.items);
     }
     for (const line of text.toString().split("\n", linesMax)) readsAsWritten(line);
-    must(Reflect.ownKeys(Object.prototype).length === ownKeys, "no name means anything to JavaScript");
+    must(Reflect.ownKeys(Object.prototype).length === ownKeys, "no field name pollutes Object.prototype");
   },
 };
 const ownKeys = Reflect.ownKeys(Object.prototype).length;
 
-/** The text of a whole export, as litectl writes it. */
+/** Formats a complete export, as litectl writes it. */
 function exportOf(records: readonly ContentRecord[]): string {
   const lines = [header, ...records].map(lineOf).join("");
   const count = (kind: string): number => records.filter((record) => record.kind === kind).length;
@@ -114,7 +114,7 @@ async function reading(pieces: readonly Buffer[], options: ReadOptions): Promise
     return { items, refusal: undefined };
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    must(error.exitCode === ExitCode.InvalidInput, "what is wrong is the input");
+    must(error.exitCode === ExitCode.InvalidInput, "a parse error has the exit code for invalid input");
     mustBePrintable(error);
     return { items, refusal: error.message };
   }
@@ -131,21 +131,21 @@ async function comesBack(items: readonly Numbered<ContentRecord>[]): Promise<voi
     edit = findings.edit;
   };
   const again = await reading([bytes(exportOf(records))], { hash: "check", onEnd });
-  must(again.refusal === undefined, `what was read can be written: ${again.refusal}`);
-  must(edit === undefined, `what was written was not edited: ${edit}`);
+  must(again.refusal === undefined, `accepted records can be exported and read again (got ${again.refusal})`);
+  must(edit === undefined, `a fresh export is not reported as edited (got ${edit})`);
   const found = again.items.map(({ record }) => record);
-  must(isSame(found, records), "an export that was read reads the same once it is written");
+  must(isSame(found, records), "an export survives a write/read round trip");
 }
 
 function readsAsWritten(line: string): void {
   const record = takenOrTold([InputError], () => recordOf(line));
   if (record === undefined) return;
   const written = lineOf(record);
-  must(written.indexOf("\n") === written.length - 1, "a record is one line");
-  must(isSame(recordOf(written), record), "a line that was read reads the same once it is written");
+  must(written.indexOf("\n") === written.length - 1, "a record is written as one line");
+  must(isSame(recordOf(written), record), "a record survives a write/read round trip");
 }
 
-/** Bytes are the same in a Buffer and in a plain array, which is what copies have. */
+/** Deep equality that treats a Buffer and a Uint8Array with the same bytes as equal. Cloning turns both into a Uint8Array. */
 function isSame(one: unknown, other: unknown): boolean {
   return isDeepStrictEqual(structuredClone(one), structuredClone(other));
 }

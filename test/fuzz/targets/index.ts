@@ -1,6 +1,6 @@
 /**
- * All fuzz targets: every parser of bytes that a stranger, a peer or a file may hold. Each is loaded alone, so that the
- * search looks at no counters of code that its target does not use.
+ * All fuzz targets: every parser of input from a client, a peer or a file. Each is loaded separately, so that the fuzzer does not scan the
+ * counters of code that the target does not use.
  */
 import type { Target } from "../target.js";
 
@@ -21,9 +21,9 @@ const loaders: Readonly<Record<string, () => Promise<Target>>> = {
 
 export const targetNames: readonly string[] = Object.keys(loaders);
 
-/** Throws for a name that is none. */
+/** Throws if there is no target with this name. */
 export async function loadTarget(name: string): Promise<Target> {
   const load = loaders[name];
-  if (load === undefined) throw new Error(`there is no fuzz target ${name}; there are ${targetNames.join(", ")}`);
+  if (load === undefined) throw new Error(`unknown fuzz target ${name}; available targets: ${targetNames.join(", ")}`);
   return load();
 }

@@ -1,4 +1,4 @@
-/** What members send each other: frames of Raft messages, snapshots, greetings. */
+/** Fuzzes the peer protocol: frames of Raft messages, snapshot streams and handshake headers. */
 import { isDeepStrictEqual } from "node:util";
 import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
 import { decodeFrame, FrameError } from "../../../src/server/peer/frames.js";
@@ -35,7 +35,7 @@ const messages: readonly Message[] = [
 const start = { $case: "start", value: { from: 1n, senderTerm: 2n, index: 3n, term: 2n, sizeBytes: 4n } } as const;
 const part = (kind: SnapshotPart["kind"]): Uint8Array => SnapshotPart.encode({ kind }).finish();
 
-/** The first byte says what the rest is. */
+/** The first byte of an input selects the kind of the remaining bytes. */
 const kinds = { frame: 0, snapshot: 1, hello: 2 } as const;
 const seed = (kind: number, bytes: Uint8Array): Buffer => Buffer.concat([Buffer.of(kind), bytes]);
 
@@ -60,11 +60,11 @@ export const peer: Target = {
 function readFrame(bytes: Uint8Array): void {
   const content = taken([FrameError], () => decodeFrame(bytes, 1n));
   if (content === undefined) return;
-  must(content.messages.every(hasSafeNumbers), "no number of a message is beyond 2^53");
+  must(content.messages.every(hasSafeNumbers), "every number in a message is a safe integer");
   const again = decodeFrame(encodeFrame(content), 1n);
   must(
     isDeepStrictEqual({ ...content, pingMs: content.pingMs + 0 }, again),
-    "a frame that was read reads the same once it is written",
+    "a decoded frame survives an encode/decode round trip",
   );
 }
 
@@ -94,8 +94,8 @@ async function readSnapshot(bytes: Buffer): Promise<void> {
     return sink;
   };
   await takenLater([SnapshotBroken], () => receiveSnapshotParts(byLengths(bytes), 1n, open));
-  must(ending !== "finished" || written === sizeBytes, "a snapshot that is taken is whole");
-  must(written <= sizeBytes || ending === "none", "nothing is written beyond the size that was announced");
+  must(ending !== "finished" || written === sizeBytes, "an accepted snapshot is complete");
+  must(written <= sizeBytes || ending === "none", "nothing is written beyond the declared snapshot size");
 }
 
 function readGreeting(text: string): void {

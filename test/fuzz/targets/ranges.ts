@@ -1,4 +1,4 @@
-/** Arithmetic of key ranges: permissions, watches, reads and the command line must mean the same keys. */
+/** Fuzzes key range arithmetic: permissions, watches, reads and the CLI must agree on which keys a range contains. */
 
 import { byteText } from "../../../src/base/go.js";
 import * as watch from "../../../src/base/keys.js";
@@ -8,10 +8,10 @@ import { contains as readContains, intervalOf as readInterval } from "../../../s
 import { IntervalTree } from "../../../src/server/watch/hub.js";
 import { must, type Target } from "../target.js";
 
-/** Every piece meets every other, so more of them show nothing new and take long. */
+/** Every key is checked against every range, so more keys only slow the run down. */
 const piecesMax = 24;
 
-/** A list of keys and range ends, each after a byte with its length (0 to 3: most ranges should touch). */
+/** Parses keys and range ends, each prefixed with a length byte. Lengths are 0 to 3, so that most ranges overlap. */
 function piecesOf(input: Uint8Array): readonly Uint8Array[] {
   const pieces: Uint8Array[] = [];
   for (let at = 0; at < input.length && pieces.length < piecesMax; ) {
@@ -50,7 +50,9 @@ function holds(range: KeyRange, key: Uint8Array): boolean {
   return readContains(readInterval(range), key);
 }
 
-/** A range is covered when there is a key in it and no first key that nobody grants: a gap begins at its start or at an end. */
+/**
+ * Model: a range is covered if it is not empty and has no gap. A gap can only begin at the range's start or at the end of a granted range.
+ */
 function coversAsTheModelDoes(granted: readonly KeyRange[], asked: KeyRange): void {
   const after = granted.map(({ key, rangeEnd }) =>
     rangeEnd.length === 0 ? Buffer.concat([key, Buffer.alloc(1)]) : rangeEnd,
@@ -58,20 +60,23 @@ function coversAsTheModelDoes(granted: readonly KeyRange[], asked: KeyRange): vo
   const candidates = [asked.key, ...after].filter((key) => holds(asked, key));
   const isEmpty = !holds(asked, asked.key);
   const expected = !isEmpty && candidates.every((key) => granted.some((range) => holds(range, key)));
-  must(new KeySet(granted).covers(asked) === expected, `permission is ${expected}`);
+  must(new KeySet(granted).covers(asked) === expected, `the permission check returns ${expected}`);
 }
 
 function meansTheSame(range: KeyRange, key: Uint8Array): void {
   const interval = watch.intervalOf(range.key, range.rangeEnd);
-  must(watch.contains(interval, watch.keyText(key)) === holds(range, key), "a watch and a read mean the same keys");
-  must(new KeySet([range]).covers({ key, rangeEnd: new Uint8Array() }) === holds(range, key), "so does a permission");
+  must(watch.contains(interval, watch.keyText(key)) === holds(range, key), "a watch and a read match the same keys");
+  must(
+    new KeySet([range]).covers({ key, rangeEnd: new Uint8Array() }) === holds(range, key),
+    "a permission and a read match the same keys",
+  );
 }
 
 function hasPrefix(prefix: Uint8Array, key: Uint8Array): void {
   const begins = Buffer.compare(key.subarray(0, prefix.length), prefix) === 0;
   const ends = [watch.prefixEnd(prefix), keyRange({ key: byteText(prefix), prefix: true }).rangeEnd];
   for (const rangeEnd of ends)
-    must(holds({ key: prefix, rangeEnd }, key) === begins, "a prefix means what begins with it");
+    must(holds({ key: prefix, rangeEnd }, key) === begins, "a prefix range contains exactly the keys with that prefix");
 }
 
 function treeAsTheListDoes(list: readonly KeyRange[], keys: readonly Uint8Array[]): void {
@@ -80,7 +85,7 @@ function treeAsTheListDoes(list: readonly KeyRange[], keys: readonly Uint8Array[
   for (const [index, { key, rangeEnd }] of list.entries()) {
     const interval = watch.intervalOf(key, rangeEnd);
     const name = JSON.stringify([interval.start, interval.end]);
-    // One that comes again goes: removal is as common as insertion.
+    // A repeated interval is deleted, so that deletions are as common as insertions.
     if (inside.delete(name)) tree.delete(interval);
     else {
       tree.insert(interval, index);
@@ -91,7 +96,10 @@ function treeAsTheListDoes(list: readonly KeyRange[], keys: readonly Uint8Array[
     const hit: number[] = [];
     tree.forEachHolding(key, (index) => hit.push(index));
     const expected = [...inside.values()].filter(({ interval }) => watch.contains(interval, key));
-    must(hit.length === expected.length && expected.every(({ index }) => hit.includes(index)), "a tree finds them all");
-    must(tree.holds(key) === hit.length > 0, "a tree knows whether there is any");
+    must(
+      hit.length === expected.length && expected.every(({ index }) => hit.includes(index)),
+      "the tree finds every interval that contains the key",
+    );
+    must(tree.holds(key) === hit.length > 0, "the tree reports whether any interval contains the key");
   }
 }

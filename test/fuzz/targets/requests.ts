@@ -1,4 +1,4 @@
-/** Requests of clients: every message that a method of the server takes, and the checks behind it. */
+/** Fuzzes client requests: decoding and validation of the request message of every server method. */
 import { isDeepStrictEqual } from "node:util";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
@@ -14,7 +14,7 @@ import type { Services } from "../../../src/server/api/types.js";
 import { methodTable } from "../../../src/server/grpc/methods.js";
 import { must, type Target, taken } from "../target.js";
 
-/** The table asks for handlers and calls none of them here. */
+/** The method table needs handlers, but none is called here. */
 const nobody: Services = new Proxy({} as Services, { get: () => ({}) });
 const codecs: readonly Codec<unknown>[] = [...methodTable(nobody).values()].map(({ request }) => request);
 const opsMax = 8;
@@ -44,18 +44,18 @@ export const requests: Target = {
   ],
   run: (input) => {
     const codec = codecs[(input[0] ?? 0) % codecs.length];
-    must(codec !== undefined, "there are codecs");
+    must(codec !== undefined, "the codec exists");
     let message: unknown;
     try {
       message = decodeMessage(codec, input.subarray(1));
     } catch (error) {
       must(error instanceof Error && (error.constructor === Error || error instanceof RangeError), String(error));
-      must(!error.message.includes("call stack"), "a message cannot be so deep that nobody can read it");
-      must(decodeProblem(error) !== "", "a message that is refused is refused with a reason");
+      must(!error.message.includes("call stack"), "a deeply nested message does not overflow the stack");
+      must(decodeProblem(error) !== "", "a rejected message has a non-empty reason");
       return;
     }
     const again = decodeMessage(codec, encodeFrame(codec, message).subarray(5));
-    must(isDeepStrictEqual(message, again), "a request that was read reads the same once it is written");
+    must(isDeepStrictEqual(message, again), "a decoded request survives an encode/decode round trip");
     validate(codec, message);
   },
 };
@@ -76,7 +76,8 @@ function validate(codec: Codec<unknown>, message: unknown): void {
         validateTxn(request, opsMax);
         return true;
       });
-      if (isValid === true) must(depthOf(request) <= opsMax, "what passes is no deeper than it may be long");
+      if (isValid === true)
+        must(depthOf(request) <= opsMax, "the nesting depth of a valid txn is within the operation limit");
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Lines that litectl reads: the txn language, interactive watch, words, flags, durations. */
+/** Fuzzes litectl's line parsers: the txn syntax, interactive watch, word splitting, flags and durations. */
 
 import { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { bytesOf, byteText, formatDuration, InputError, parseDuration } from "../../../src/base/go.js";
@@ -45,7 +45,7 @@ export const txn: Target = {
   ],
   run: async (input) => {
     const line = byteText(input);
-    must(Buffer.compare(bytesOf(line), input) === 0, "a line has the bytes that were typed");
+    must(Buffer.compare(bytesOf(line), input) === 0, "a line preserves its input bytes");
     const compare = taken([Failure], () => parseCompare(line));
     if (compare !== undefined) Compare.encode(compare).finish();
     const request = await takenLater([Failure], () => parseRequest(line));
@@ -57,7 +57,7 @@ export const txn: Target = {
     if (words !== undefined) readFlags(words);
     const duration = taken([InputError], () => parseDuration(line));
     if (duration !== undefined)
-      must(parseDuration(formatDuration(duration)) === duration, "a duration reads as written");
+      must(parseDuration(formatDuration(duration)) === duration, "a duration survives a format/parse round trip");
   },
 };
 
