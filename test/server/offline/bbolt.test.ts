@@ -1,4 +1,4 @@
-/** Reading bbolt files: what sound ones hold, and that others end in an error. */
+/** Tests of the bbolt reader: valid files yield their content, and invalid files an error. */
 import { describe, expect, it } from "vitest";
 import { BboltDamaged, BboltDatabase, type Bucket } from "../../../src/server/offline/bbolt.js";
 import { BboltPages, type BboltPair, bucketAt, bytesInMemory, inlineBucket } from "../../support/bbolt-file.js";
@@ -18,7 +18,7 @@ function contentOf(found: Bucket): Content {
 const open = (file: Buffer, limits = {}): BboltDatabase => new BboltDatabase(bytesInMemory(file), limits);
 const read = (file: Buffer): Content => contentOf(open(file).walk());
 
-/** The error that reading the file ends in. */
+/** Returns the message of the error that reading the file throws, or "none". */
 function complaint(file: Buffer): string {
   try {
     read(file);
@@ -30,7 +30,7 @@ function complaint(file: Buffer): string {
 }
 
 describe("a bbolt file", () => {
-  it("gives its pairs in order, from leaves, branches, pages that flow over, and buckets inside of buckets", () => {
+  it("yields its pairs in order from leaves, branches, overflow pages and nested buckets", () => {
     const pages = new BboltPages();
     const long = "x".repeat(3000);
     const left = pages.leaf([pair("a"), pair("b", long)]);
@@ -48,7 +48,7 @@ describe("a bbolt file", () => {
     });
   });
 
-  it("is read as its newest sound meta page says", () => {
+  it("is read from its newest valid meta page", () => {
     const pages = new BboltPages();
     const [old, young] = [pages.leaf([pair("old")]), pages.leaf([pair("young")])];
     const rest = pages.file(old).subarray(2 * pages.pageBytes);
@@ -61,7 +61,7 @@ describe("a bbolt file", () => {
     expect(complaint(Buffer.concat([torn, torn, rest]))).toBe("both meta pages are damaged");
   });
 
-  it("that is cut off anywhere is an error", () => {
+  it("is rejected if it is truncated at any offset", () => {
     const pages = new BboltPages();
     const file = pages.file(pages.leaf([pair("a", "x".repeat(2000))]));
     for (let length = 0; length < file.length; length += 100) {
@@ -69,47 +69,75 @@ describe("a bbolt file", () => {
     }
   });
 
-  it("is read up to a longest page, and no further", () => {
+  it("is rejected if a page exceeds the size limit", () => {
     const pages = new BboltPages();
     const file = pages.file(pages.leaf([pair("a", "x".repeat(2000))]));
     expect(Object.keys(contentOf(open(file, { runBytesMax: 2048 }).walk()))).toEqual(["a"]);
     expect(() => contentOf(open(file, { runBytesMax: 2047 }).walk())).toThrow(
-      "page 2 is 2048 bytes long; at most 2047 are read",
+      "page 2 is 2048 bytes long; the limit is 2047",
     );
   });
 });
 
-describe("a bbolt file that was made to harm", () => {
-  it("has no pages that lead in a circle, or to two places", () => {
+describe("a maliciously crafted bbolt file", () => {
+  it("is rejected if pages form a cycle or a page is referenced twice", () => {
     const pages = new BboltPages();
     const circle = pages.branch([{ key: "a", page: 2 }]);
-    expect(complaint(pages.file(circle))).toBe("page 2 is in use twice");
+    expect(complaint(pages.file(circle))).toBe("page 2 is referenced twice");
     const shared = new BboltPages();
     const leaf = shared.leaf([pair("a")]);
     const root = shared.leaf([bucket("one", bucketAt(leaf)), bucket("two", bucketAt(leaf))]);
-    expect(complaint(shared.file(root))).toBe("page 2 is in use twice");
+    expect(complaint(shared.file(root))).toBe("page 2 is referenced twice");
   });
 
-  it("has no tree without end", () => {
+  it("is rejected if a tree is too deep", () => {
     const pages = new BboltPages();
     let page = pages.leaf([pair("a")]);
     for (let height = 1; height < 64; height++) page = pages.branch([{ key: "a", page }]);
     expect(Object.keys(read(pages.file(page)))).toEqual(["a"]);
-    expect(complaint(pages.file(pages.branch([{ key: "a", page }])))).toBe("a tree is higher than 64 pages");
+    expect(complaint(pages.file(pages.branch([{ key: "a", page }])))).toBe("a tree has more than 64 levels");
   });
 
   it.each([
-    ["a page that is not there", (file: Buffer) => file.writeUInt32LE(9, 1024 + 24), "page 9 is referred to"],
-    ["a meta page as a page", (file: Buffer) => file.writeUInt32LE(1, 1024 + 24), "page 1 is referred to"],
-    ["a page with another's number", (file: Buffer) => file.writeUInt32LE(7, 1536), "page 3 calls itself 7"],
-    ["a page of no kind", (file: Buffer) => file.writeUInt16LE(0x10, 1536 + 8), "its flags are 0x10"],
-    ["too many elements", (file: Buffer) => file.writeUInt16LE(0xffff, 1536 + 10), "no room for its 65535 elements"],
-    ["too many pages", (file: Buffer) => file.writeUInt32LE(0xffffffff, 1536 + 12), "flows over the end of the file"],
-    ["a key in front of it", (file: Buffer) => file.writeUInt32LE(0, 1536 + 20), "lies outside of it"],
-    ["a key behind it", (file: Buffer) => file.writeUInt32LE(0xffffffff, 1536 + 20), "lies outside of it"],
-    ["a value behind it", (file: Buffer) => file.writeUInt32LE(0xffffffff, 1536 + 28), "lies outside of it"],
+    [
+      "a reference to a missing page",
+      (file: Buffer) => file.writeUInt32LE(9, 1024 + 24),
+      "page 9 is referenced but out of range",
+    ],
+    [
+      "a reference to a meta page",
+      (file: Buffer) => file.writeUInt32LE(1, 1024 + 24),
+      "page 1 is referenced but out of range",
+    ],
+    [
+      "a page with the wrong ID",
+      (file: Buffer) => file.writeUInt32LE(7, 1536),
+      "page 3 has the wrong page ID 7 in its header",
+    ],
+    [
+      "a page of an unknown type",
+      (file: Buffer) => file.writeUInt16LE(0x10, 1536 + 8),
+      "neither a branch nor a leaf (flags 0x10)",
+    ],
+    ["too many elements", (file: Buffer) => file.writeUInt16LE(0xffff, 1536 + 10), "too short for its 65535 elements"],
+    [
+      "too many overflow pages",
+      (file: Buffer) => file.writeUInt32LE(0xffffffff, 1536 + 12),
+      "overflows past the end of the file",
+    ],
+    ["a key offset before the page's data", (file: Buffer) => file.writeUInt32LE(0, 1536 + 20), "is out of bounds"],
+    [
+      "a key beyond the end of the page",
+      (file: Buffer) => file.writeUInt32LE(0xffffffff, 1536 + 20),
+      "is out of bounds",
+    ],
+    [
+      "a value beyond the end of the page",
+      (file: Buffer) => file.writeUInt32LE(0xffffffff, 1536 + 28),
+      "is out of bounds",
+    ],
     ["keys out of order", (file: Buffer) => file.write("z", 1536 + 48), "keys are out of order"],
-  ])("is refused for %s", (_name, spoil, message) => {
+  ])("is rejected for %s", (_name, spoil, message) => {
     const pages = new BboltPages();
     pages.branch([{ key: "a", page: 3 }]);
     pages.leaf([pair("a"), pair("b")]);
@@ -122,7 +150,7 @@ describe("a bbolt file that was made to harm", () => {
   it.each([
     ["no header", Buffer.alloc(15), "a bucket has no header"],
     ["no page", Buffer.alloc(31), "an inline bucket has no page"],
-  ])("has no bucket with %s", (_name, value, message) => {
+  ])("is rejected if a bucket has %s", (_name, value, message) => {
     const pages = new BboltPages();
     expect(complaint(pages.file(pages.leaf([bucket("b", value)])))).toBe(message);
   });

@@ -1,4 +1,4 @@
-/** What a database of etcd can hold besides the usual, made by hand: no etcd leaves such files when it is asked to. */
+/** Tests with unusual etcd databases. They are built by hand, because etcd cannot be made to produce such files on demand. */
 import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -32,7 +32,7 @@ function remove(key: string, main: number): BboltPair {
 }
 
 let files = 0;
-/** Path of a database with these buckets. */
+/** Writes a database with these buckets and returns its path. */
 async function database(buckets: Readonly<Record<string, readonly BboltPair[]>>): Promise<string> {
   const pages = new BboltPages();
   const root = Object.entries(buckets).map(([key, pairs]) => ({ key, value: inlineBucket(pairs), isBucket: true }));
@@ -60,12 +60,13 @@ async function refusal(work: Promise<unknown>): Promise<string> {
     () => undefined,
     (reason: unknown) => reason,
   );
-  if (!(error instanceof OfflineRefused)) throw error instanceof Error ? error : new Error("nothing was refused");
+  if (!(error instanceof OfflineRefused))
+    throw error instanceof Error ? error : new Error("expected an OfflineRefused error");
   return error.message;
 }
 
-describe("a database of etcd", () => {
-  it("whose compaction was cut off counts as compacted, with what is left of it", async () => {
+describe("an etcd database", () => {
+  it("treats an interrupted compaction as finished and ignores the leftover changes", async () => {
     const rest = [put("a", 3, 2), remove("b", 4), put("c", 5), put("a", 6, 5)];
     const key = [put("a", 2), ...rest];
     const whole = await database({ key, meta: [{ key: "scheduledCompactRev", value: revision(5) }] });
@@ -84,46 +85,54 @@ describe("a database of etcd", () => {
     expect(await hashKvAt(await restore(whole), 0)).toEqual(hash);
   });
 
-  it("stands at the revision of its compaction if that has deleted the newest change", async () => {
+  it("is at its compact revision if the compaction removed the newest change", async () => {
     const meta = [{ key: "finishedCompactRev", value: revision(9) }];
     expect(await hashKvAt(await restore(await database({ key: [put("a", 2)], meta })), 0)).toMatchObject({
       revision: 9,
     });
   });
 
-  it("stands at the revision to which etcdutl has raised it with an empty pair", async () => {
+  it("is at the revision to which etcdutl bumped it with an empty pair", async () => {
     const key = [put("a", 2), { key: revision(1002), value: "" }];
     const raised = await database({ key, meta: [{ key: "scheduledCompactRev", value: revision(1002) }] });
     expect(await snapshotStatus(raised)).toMatchObject({ revision: 1002, keys: 1 });
     expect(await hashKvAt(await restore(raised), 0)).toMatchObject({ revision: 1002, compactRevision: 1002 });
   });
 
-  it("is refused, and nothing is left behind, when it is newer than 3.7 or does not fit", async () => {
+  it("is rejected, leaving no files behind, if it is newer than 3.7 or exceeds litecd's limits", async () => {
     const newer = await database({ key: [put("a", 2)], meta: [{ key: "storageVersion", value: "3.8.0" }] });
     const before = await readdir(directory);
     expect(await refusal(restore(newer))).toBe(
-      "the snapshot has storage version 3.8.0; this litectl reads those of etcd 3.7 and older",
+      "the snapshot has storage version 3.8.0; this litectl supports snapshots of etcd 3.7 and older",
     );
     expect(await readdir(directory)).toEqual(before);
     const last = 2 ** 20 - 2;
     await restore(await database({ key: [put("a", 2, 1, last)], meta: [{ key: "storageVersion", value: "3.7.1" }] }));
     expect(await refusal(restore(await database({ key: [put("a", 2, 1, last + 1)], meta: [] })))).toContain(
-      `change 2_${last + 1} has no place in litecd`,
+      `change 2_${last + 1} cannot be stored in litecd`,
     );
   });
 
-  it("is not what every bbolt file is", async () => {
+  it("is distinguished from other bbolt files", async () => {
     const path = await database({ buckets: [], of: [], others: [] });
-    const text = `${path} is a bbolt database, but none of etcd: it has no bucket "key"`;
+    const text = `${path} is a bbolt database, but not an etcd database: it has no bucket "key"`;
     expect(await refusal(snapshotStatus(path))).toBe(text);
     expect(await refusal(restore(path))).toBe(text);
   });
 
   it.each([
-    ["a change without a revision", [{ key: "x", value: "" }], "is no revision"],
-    ["a change that is no pair", [{ key: revision(2), value: "\xff\xff" }], "change 2_0 cannot be read"],
-    ["a change of another revision", [{ ...put("a", 3), key: revision(2) }], "holds no pair of this revision"],
-  ])("with %s is damaged", async (_name, key, message) => {
+    ["a change without a revision", [{ key: "x", value: "" }], "is not a valid revision key"],
+    [
+      "a change that is not a key-value pair",
+      [{ key: revision(2), value: "\xff\xff" }],
+      "change 2_0 cannot be decoded",
+    ],
+    [
+      "a change stored under the wrong revision",
+      [{ ...put("a", 3), key: revision(2) }],
+      "has a key-value pair that is invalid for its revision",
+    ],
+  ])("with %s is reported as damaged", async (_name, key, message) => {
     const path = await database({ key, meta: [] });
     for (const work of [snapshotStatus, (file: string) => hashKvAt(file, 0), restore]) {
       expect(await refusal(work(path))).toContain(`snapshot file integrity check failed. ${path}: `);

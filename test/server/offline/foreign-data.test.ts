@@ -1,6 +1,6 @@
 /**
- * Where a member cannot live: the directory of an etcd, a file, the inside of a data directory. The way out is told, and it
- * works.
+ * Tests of unusable data directories: an etcd data directory, a file, or a subdirectory of a data directory. The error must say how to
+ * proceed, and that advice must work.
  */
 import { execFileSync } from "node:child_process";
 import { closeSync, mkdirSync, mkdtempSync, openSync, readdirSync, rmSync, writeFileSync, writeSync } from "node:fs";
@@ -33,18 +33,18 @@ function start(flags: string): Promise<RunningServer> {
   return startServerWith({ config, logger: silentLogger, onFatal }, "inline");
 }
 
-/** What a start says that must fail, and change nothing. */
+/** Starts a server that must fail without changing any file, and returns the error message. */
 async function refusal(flags: string): Promise<string> {
   const before = readdirSync(directory, { recursive: true });
   const error = await start(flags).then(
-    async (server) => server.close().then(() => new Error("it started")),
+    async (server) => server.close().then(() => new Error("the server started unexpectedly")),
     (cause: unknown) => cause as Error,
   );
   expect(readdirSync(directory, { recursive: true })).toEqual(before);
   return error.message;
 }
 
-/** As much of an etcd's directory as there is in every one. */
+/** Creates a minimal etcd data directory. */
 function etcdDirectory(name: string): void {
   mkdirSync(at(name, "member", "snap"), { recursive: true });
   mkdirSync(at(name, "member", "wal"));
@@ -53,19 +53,19 @@ function etcdDirectory(name: string): void {
   writeFileSync(at(name, "member", "wal", "0000000000000000-0000000000000000.wal"), "");
 }
 
-describe("the data directory of an etcd", () => {
-  it("is named, wherever in it somebody points, and nothing is written there", async () => {
+describe("an etcd data directory", () => {
+  it("is recognized from any of its subdirectories, and is not modified", async () => {
     etcdDirectory("e");
     for (const inside of ["e", "e/member", "e/member/snap"]) {
       const message = await refusal(`--data-dir=${at(inside)} --auto-tls`);
-      expect(message).toContain(`${at(inside)} is the data directory of an etcd`);
+      expect(message).toContain(`${at(inside)} is an etcd data directory`);
       expect(message).toContain(`: litectl snapshot restore ${at("e/member/snap/db")} --skip-hash-check --data-dir `);
     }
     rmSync(at("e", "member", "snap", "db"));
-    expect(await refusal(`--data-dir=${at("e")}`)).toMatch(/holds only its log: .*`etcdctl snapshot save`/);
+    expect(await refusal(`--data-dir=${at("e")}`)).toMatch(/contains only a WAL: .*`etcdctl snapshot save`/);
   });
 
-  it("comes with a command that has the flags of this member, as a shell reads them", async () => {
+  it("is reported with a shell-quoted restore command that has this member's flags", async () => {
     etcdDirectory("e");
     const founders =
       "--initial-cluster=a=http://h:1,a=http://h:2,b=http://i:1 --initial-advertise-peer-urls=http://h:1,http://h:2";
@@ -75,15 +75,15 @@ describe("the data directory of an etcd", () => {
     const identity =
       "--initial-cluster a=http://h:1,a=http://h:2,b=http://i:1 --initial-advertise-peer-urls http://h:1,http://h:2";
     expect(message).toContain(`${places} --name a ${identity} --initial-cluster-token 'it'\\''s'; `);
-    expect(message).toMatch(/Do so for every member, from a copy of this one file\.$/);
+    expect(message).toMatch(/Repeat for every member, using a copy of the same file\.$/);
   });
 
-  it("is no place for a log either", async () => {
+  it("is also rejected as --wal-dir", async () => {
     etcdDirectory("e");
-    expect(await refusal(`--data-dir=${at("d")} --wal-dir=${at("e/member/wal")}`)).toMatch(/holds the log of an etcd/);
+    expect(await refusal(`--data-dir=${at("d")} --wal-dir=${at("e/member/wal")}`)).toMatch(/contains an etcd WAL/);
   });
 
-  it("is brought over by the command that is told, typed as it is", async () => {
+  it("is migrated by running the suggested command verbatim", async () => {
     await using member = await Member.create(etcdIn(realEtcdDirectory));
     await member.start();
     {
@@ -106,7 +106,7 @@ describe("the data directory of an etcd", () => {
 });
 
 describe("a file", () => {
-  it("is no directory, nor can it hold one", async () => {
+  it("is rejected as a directory and as the parent of a directory", async () => {
     writeFileSync(at("f"), "text");
     expect(await refusal(`--data-dir=${at("f")}`)).toBe(
       `--data-dir ${at("f")} cannot be a directory: ${at("f")} is a file`,
@@ -117,13 +117,13 @@ describe("a file", () => {
     expect(await refusal(`--data-dir=${at("d")} --wal-dir=${at("f")}`)).toMatch(/^--wal-dir .*\/f is a file$/);
   });
 
-  it("is told from a snapshot, which can be restored", async () => {
+  it("is recognized if it is a snapshot, with the command to restore it", async () => {
     const server = await start(`--data-dir=${at("d")}`);
     await using client = createClient({ endpoints: server.clientUrls });
     await client.maintenance.snapshot().save(at("s.db"));
     await server.close();
     const told = (name: string, check = ""): string =>
-      `${at(name)} is a snapshot, and no directory. To bring its keys over: ` +
+      `${at(name)} is a snapshot, not a directory. To migrate its keys, run: ` +
       `litectl snapshot restore ${at(name)} ${check}--data-dir ${at(`${name}.litecd`)}`;
     expect(await refusal(`--data-dir=${at("s.db")}`)).toContain(told("s.db"));
     etcdDirectory("e");
@@ -134,21 +134,23 @@ describe("a file", () => {
   });
 });
 
-describe("a data directory of litecd", () => {
-  it("is not begun anew by a start inside of it", async () => {
+describe("a litecd data directory", () => {
+  it("is not bootstrapped again if --data-dir points inside it", async () => {
     await (await start(`--data-dir=${at("d")}`)).close();
     expect(await refusal(`--data-dir=${at("d/member")}`)).toBe(
-      `${at("d/member")} is a part of a data directory; use --data-dir ${at("d")}`,
+      `${at("d/member")} is inside a data directory; use --data-dir ${at("d")}`,
     );
   });
 
-  it.each(["raft.db", "state-1.db"])("that is newer by its %s says what to do", async (name) => {
+  it.each(["raft.db", "state-1.db"])("whose %s has a newer schema is rejected with advice", async (name) => {
     await (await start(`--data-dir=${at("d")}`)).close();
     const file = openSync(at("d/member", name), "r+");
-    // SQLite's user_version, which is the version of the tables.
+    // SQLite's user_version, which holds the schema version.
     writeSync(file, Buffer.of(0, 0, 0, 99), 0, 4, 60);
     closeSync(file);
     const message = await start(`--data-dir=${at("d")}`).then(String, (error: Error) => error.message);
-    expect(message).toMatch(/has schema version 99 and this litecd knows versions up to \d: upgrade this litecd, or /);
+    expect(message).toMatch(
+      /has schema version 99, but this litecd supports only versions up to \d: upgrade litecd, or /,
+    );
   });
 });

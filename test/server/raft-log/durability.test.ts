@@ -81,7 +81,7 @@ describe("the durable index", () => {
     store.close();
   });
 
-  it("does not go back when an earlier asynchronous sync completes last", async () => {
+  it("does not decrease when an earlier asynchronous sync completes last", async () => {
     const store = open();
     store.write(entryAt(1));
     const earlier = new Promise((resolve) => store.syncAside(resolve));
@@ -102,7 +102,7 @@ describe("the log refuses to open", () => {
     const old = fs.readFileSync(path);
     storeVote(term, vote);
     fs.writeFileSync(path, old);
-    expect(open).toThrow(`has lost what this member promised in term ${term}`);
+    expect(open).toThrow(`has lost the term or vote that this member recorded in term ${term}`);
   });
 
   it.each(["ident", "hard", "base"])("if the page of table %s is damaged but its row is readable", (table) => {
@@ -114,6 +114,6 @@ describe("the log refuses to open", () => {
     // Byte 7 of a page header counts the fragmented free bytes, which reads do not use.
     bytes[(page - 1) * 4096 + 7] = 50;
     fs.writeFileSync(path, bytes);
-    expect(open).toThrow("do not fit together");
+    expect(open).toThrow("failed SQLite's integrity check");
   });
 });

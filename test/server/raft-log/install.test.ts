@@ -1,4 +1,4 @@
-/** A snapshot takes the place of the log: all or nothing, whenever the process or the power ends. */
+/** Installing a snapshot replaces the log atomically, whenever the process crashes or the power fails. */
 import { cpSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -39,7 +39,7 @@ afterEach(() => {
   for (const path of [dir, ...copies]) rmSync(path, { recursive: true });
 });
 
-/** The directory as a crash at this moment would leave it. */
+/** Returns a copy of the directory as a crash at this point would leave it. */
 function crashed(): string {
   const copy = mkdtempSync(join(tmpdir(), "litecd-install-crash-"));
   copies.push(copy);
@@ -51,7 +51,7 @@ function wal(at: string): string {
   return join(at, "raft.db-wal");
 }
 
-/** What a restart finds in a directory; throws what it would refuse to start with. */
+/** Opens the log in a directory and returns its initial state. Throws if the member would refuse to start. */
 function restart(at: string): InitialState {
   const restarted = openLogStore({ dir: at });
   restarted.close();
@@ -69,7 +69,7 @@ function joined(): void {
   });
 }
 
-/** Entries 2 to 10 of term 1, of which 5 are committed. */
+/** Bootstraps a log with entries 2 to 10 of term 1 and commit index 5. */
 function founded(): void {
   store = openLogStore({
     dir,
@@ -84,8 +84,8 @@ function install(meta: SnapshotMeta): void {
   store.append({ ...nothing, hardState, install: meta });
 }
 
-describe("an installation", () => {
-  it("leaves an empty log after the snapshot, its membership, its file and the hard state", () => {
+describe("installing a snapshot", () => {
+  it("leaves an empty log that starts after the snapshot, with its membership, its state file and the hard state", () => {
     founded();
     install(snapshot(40, 3));
     expect(restart(crashed())).toMatchObject({
@@ -98,14 +98,14 @@ describe("an installation", () => {
     });
   });
 
-  it("is how a joiner gets its start", () => {
+  it("initializes the log of a joining member", () => {
     joined();
     expect(store.initial).toMatchObject({ firstIndex: 1, previousTerm: 0, hardState: { term: 0, commit: 0 } });
     install(snapshot(12, 2));
     expect(restart(crashed())).toMatchObject({ firstIndex: 13, previousTerm: 2, membership: installed });
   });
 
-  it("is followed by entries, compactions and further installations", () => {
+  it("can be followed by entries, compactions and further snapshots", () => {
     founded();
     install(snapshot(40, 3));
     store.append({ ...nothing, entries: [entry(41, 3), entry(42, 4)] });
@@ -119,7 +119,7 @@ describe("an installation", () => {
     expect(restart(crashed())).toMatchObject({ firstIndex: 51, previousTerm: 6, stateFile: "state-3.db" });
   });
 
-  it("must be newer than the start of the log, alone in its write, and name a state file", () => {
+  it("requires a snapshot that is newer than the start of the log, is alone in its batch, and names a state file", () => {
     founded();
     store.append({ ...nothing, compact: { to: 4, membership: founders } });
     const refused = (more: Partial<LogBatch>): void => {
@@ -130,20 +130,20 @@ describe("an installation", () => {
     refused({ truncateFrom: 6 });
     refused({ compact: { to: 6, membership: founders } });
     refused({ install: { ...snapshot(40, 3), file: "../elsewhere.db" } });
-    // Nothing of that has reached the disk.
+    // None of the rejected batches reached the disk.
     expect(restart(crashed())).toMatchObject({ firstIndex: 5, membership: founders, stateFile: "state-1.db" });
   });
 });
 
-/** Where a snapshot may lie beside the log that it replaces; all of it conflicts with the entries after the commit index. */
+/** Positions of a snapshot relative to the log that it replaces. Each conflicts with the entries after the commit index. */
 const places: readonly (readonly [what: string, meta: SnapshotMeta])[] = [
   ["after the end of the log", snapshot(40, 3)],
-  ["at its last entry, in another term", snapshot(10, 3)],
-  ["in the middle of it", snapshot(7, 3)],
+  ["at the last entry of the log, with a different term", snapshot(10, 3)],
+  ["in the middle of the log", snapshot(7, 3)],
 ];
 
-describe.each(places)("a crash around an installation %s", (_what, meta) => {
-  it("before it leaves the old log; after it, the new one", () => {
+describe.each(places)("a crash around the installation of a snapshot %s", (_what, meta) => {
+  it("leaves the old log before the installation and the new log after it", () => {
     founded();
     const before = crashed();
     install(meta);
@@ -151,7 +151,7 @@ describe.each(places)("a crash around an installation %s", (_what, meta) => {
     expect(restart(crashed())).toMatchObject({ firstIndex: meta.index + 1, entries: [], stateFile: "state-2.db" });
   });
 
-  it("in the middle of the transaction leaves one of the two, whole, at whatever byte it ends", () => {
+  it("leaves either the complete old log or the complete new log, wherever the transaction is torn", () => {
     founded();
     const start = readFileSync(wal(dir)).length;
     const template = crashed();
@@ -177,17 +177,17 @@ describe.each(places)("a crash around an installation %s", (_what, meta) => {
     expect(outcomes).toEqual(["2 9 state-1.db 3", `${meta.index + 1} 0 state-2.db 4`]);
   });
 
-  it("right after the transaction, with the sentinel as it was before, leaves the new log", () => {
+  it("leaves the new log if it happens after the transaction but before the sentinel is updated", () => {
     founded();
     const template = crashed();
     install(meta);
     const late = crashed();
-    // As low as the installation puts it before it begins.
+    // The value that the installation writes before its transaction.
     const sentinel = new Sentinel(join(late, "raft.sentinel"));
     sentinel.write({ index: 1, term: 1 }, { term: 1, vote: undefined });
     sentinel.close();
     expect(restart(late)).toMatchObject({ firstIndex: meta.index + 1, stateFile: "state-2.db" });
-    // And with the old log as well: the position is the one that its first entry follows.
+    // That value also fits the old log, since it is the position just before its first entry.
     cpSync(join(late, "raft.sentinel"), join(template, "raft.sentinel"));
     const again = new Sentinel(join(template, "raft.sentinel"));
     again.write({ index: 1, term: 1 }, { term: 1, vote: undefined });
@@ -196,12 +196,12 @@ describe.each(places)("a crash around an installation %s", (_what, meta) => {
   });
 });
 
-describe("the sentinel of an installation", () => {
+describe("the sentinel during snapshot installation", () => {
   it("is lowered to the start of the old log before the transaction", () => {
     founded();
     store.append({ ...nothing, compact: { to: 4, membership: founders } });
     const before = readFileSync(join(dir, "raft.sentinel"));
-    // A hard state that does not fit its column stops the transaction in the middle.
+    // A hard state that violates a column constraint aborts the transaction midway.
     const hardState = { term: 4.5, vote: undefined, commit: 40 };
     expect(() => store.append({ ...nothing, hardState, install: snapshot(40, 3) })).toThrow("SQLITE_CONSTRAINT");
     const sentinel = new Sentinel(join(dir, "raft.sentinel"));
@@ -209,11 +209,11 @@ describe("the sentinel of an installation", () => {
     sentinel.close();
     const crashedHere = crashed();
     expect(restart(crashedHere)).toMatchObject({ firstIndex: 5, entries: { length: 6 }, stateFile: "state-1.db" });
-    // Had it not been lowered, the log in the middle of which the snapshot lies would look as if it had lost its tail.
+    // Without lowering the sentinel, a snapshot in the middle of the log would look like a lost tail.
     expect(before).not.toEqual(readFileSync(join(dir, "raft.sentinel")));
   });
 
-  it("follows the log afterwards, so that a lost entry is noticed", () => {
+  it("tracks the log afterwards, so that a lost entry is detected", () => {
     founded();
     install(snapshot(40, 3));
     store.append({ ...nothing, entries: [entry(41, 4)] });

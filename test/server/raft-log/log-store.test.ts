@@ -1,4 +1,4 @@
-/** raft.db: what was appended is there, what is damaged is found, what is in use stays locked. */
+/** Tests of the Raft log store (raft.db): persistence of appended entries, detection of corruption, and locking. */
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -58,7 +58,7 @@ function reopen(): PipelinedLogStore {
   return openStore();
 }
 
-/** A store with entries 1 to 5: two of term 1, three of term 2. */
+/** Opens a store with entries 1 to 5: two of term 1 and three of term 2. */
 function filled(): PipelinedLogStore {
   const store = openStore();
   store.append({ ...nothing, entries: [entry(1), entry(2), entry(3, 2), entry(4, 2), entry(5, 2)] });
@@ -69,7 +69,7 @@ function positions({ initial }: PipelinedLogStore): string[] {
   return initial.entries.map(({ index, term }) => `${index}@${term}`);
 }
 
-/** Changes a closed raft.db behind the store's back. */
+/** Modifies a closed raft.db directly, bypassing the store. */
 function tamper(sql: string): void {
   const database = new BetterSqlite3(join(dir, "raft.db"));
   expect(database.prepare(sql).run().changes).toBeGreaterThan(0);
@@ -77,7 +77,7 @@ function tamper(sql: string): void {
 }
 
 describe("a new log store", () => {
-  it("starts from its bootstrap", () => {
+  it("starts with the identity and membership of its bootstrap", () => {
     expect(openStore().initial).toEqual({
       identity: bootstrap.identity,
       hardState: { term: 0, vote: undefined, commit: 0 },
@@ -91,7 +91,7 @@ describe("a new log store", () => {
     });
   });
 
-  it("of a founder starts after the entry that stands for the founding, and knows the founders", () => {
+  it("of an initial member starts after the bootstrap entry and records the initial members", () => {
     const founders = [
       { id: 2n ** 64n - 1n, name: "", peerUrls: ["http://a:2380", "http://b:2380"], clientUrls: [], learner: false },
       { id: 1n, name: "", peerUrls: ["http://c:2380"], clientUrls: [], learner: false },
@@ -109,7 +109,7 @@ describe("a new log store", () => {
     });
   });
 
-  it("ignores the bootstrap once there is a member", () => {
+  it("ignores the bootstrap if the directory already contains a member", () => {
     openStore();
     close();
     const other = {
@@ -123,11 +123,11 @@ describe("a new log store", () => {
     expect(store.initial.membership).toEqual(bootstrap.membership);
   });
 
-  it("is not made without a bootstrap", () => {
-    expect(() => openLogStore({ dir })).toThrow(`data directory ${dir} holds no member`);
+  it("is not created without a bootstrap", () => {
+    expect(() => openLogStore({ dir })).toThrow(`data directory ${dir} contains no member`);
   });
 
-  it("keeps ids beyond 2^63 and learners", () => {
+  it("preserves IDs above 2^63, and learners", () => {
     const membership = { voters: [2n ** 64n - 1n, 1n], learners: [2n ** 63n] };
     const identity = { clusterId: 2n ** 64n - 2n, memberId: 2n ** 64n - 1n };
     openLogStore({ dir, bootstrap: { ...bootstrap, identity, membership } }).close();
@@ -135,7 +135,7 @@ describe("a new log store", () => {
     expect([initial.identity, initial.membership]).toEqual([identity, membership]);
   });
 
-  it("can be read by its owner only", () => {
+  it("is readable only by its owner", () => {
     openLogStore({ dir: join(dir, "deep", "member"), bootstrap }).close();
     const mode = (...path: string[]): number => statSync(join(dir, "deep", ...path)).mode & 0o777;
     expect([mode(), mode("member"), mode("member", "raft.db"), mode("member", "raft.sentinel")]).toEqual([
@@ -145,7 +145,7 @@ describe("a new log store", () => {
 });
 
 describe("a log store", () => {
-  it("gives back entries and hard state after it was closed", () => {
+  it("returns the entries and hard state after a reopen", () => {
     const hardState = { term: 2, vote: undefined, commit: 2 };
     openStore().append({
       ...nothing,
@@ -163,28 +163,28 @@ describe("a log store", () => {
     ]);
   });
 
-  it("counts its openings", () => {
+  it("increments the boot count on every open", () => {
     openStore();
     expect(reopen().initial.bootCount).toBe(2);
     expect(reopen().initial.bootCount).toBe(3);
   });
 
-  it("replaces the end of the log", () => {
+  it("replaces the tail of the log", () => {
     filled().append({ ...nothing, truncateFrom: 3, entries: [entry(3, 4)] });
     expect(positions(reopen())).toEqual(["1@1", "2@1", "3@4"]);
   });
 
-  it("only drops the end of the log", () => {
+  it("truncates the tail of the log without appending", () => {
     filled().append({ ...nothing, truncateFrom: 2 });
     expect(positions(reopen())).toEqual(["1@1"]);
   });
 
-  it("takes a truncation beyond its end as none", () => {
+  it("treats a truncation beyond the last entry as a no-op", () => {
     filled().append({ ...nothing, truncateFrom: 6, entries: [entry(6, 2)] });
     expect(positions(reopen())).toHaveLength(6);
   });
 
-  it("drops the start of the log and remembers the term before it", () => {
+  it("compacts the start of the log and records the term of the last compacted entry", () => {
     const store = filled();
     store.append({ ...nothing, compact: { to: 2, membership: alone } });
     store.append({ ...nothing, compact: { to: 1, membership: alone } });
@@ -197,22 +197,22 @@ describe("a log store", () => {
     ]);
   });
 
-  it("remembers the membership as of the last entry that it dropped", () => {
+  it("records the membership as of the last compacted entry", () => {
     const store = filled();
     const later = { voters: [1n, 2n ** 64n - 1n], learners: [3n] };
     store.append({ ...nothing, compact: { to: 2, membership: later } });
     expect(reopen().initial.membership).toEqual(later);
-    // What is dropped already changes nothing.
+    // Compacting to an index that is already compacted changes nothing.
     open[0]?.append({ ...nothing, compact: { to: 2, membership: alone } });
     expect(reopen().initial).toMatchObject({ firstIndex: 3, membership: later });
   });
 
-  it("keeps changes of the membership as a kind of their own", () => {
+  it("stores membership changes as a separate entry kind", () => {
     openStore().append({ ...nothing, entries: [{ ...entry(1), kind: "change" }] });
     expect(reopen().initial.entries[0]).toMatchObject({ kind: "change", data: Buffer.from("entry 1") });
   });
 
-  it("may be compacted whole and goes on", () => {
+  it("accepts appends after the whole log was compacted", () => {
     filled().append({ ...nothing, compact: { to: 5, membership: alone } });
     const store = reopen();
     expect([store.initial.firstIndex, store.initial.previousTerm, store.initial.entries]).toEqual([6, 2, []]);
@@ -220,14 +220,14 @@ describe("a log store", () => {
     expect(positions(reopen())).toEqual(["6@3"]);
   });
 
-  it("points at another state file once it is told", () => {
+  it("persists a switch to another state file", () => {
     const store = filled();
     store.switchStateFile("state-2.db");
     store.append({ ...nothing, compact: { to: 1, membership: alone } });
     expect(reopen().initial.stateFile).toBe("state-2.db");
   });
 
-  it("never points back at a file that a later one has replaced", () => {
+  it("never switches back to a state file that a later one has replaced", () => {
     const store = filled();
     store.switchStateFile("state-3.db");
     for (const file of ["state-2.db", "state-3.db", "elsewhere.db"]) {
@@ -238,7 +238,7 @@ describe("a log store", () => {
     expect(reopen().initial).toMatchObject({ stateFile: "state-3.db", firstIndex: 1 });
   });
 
-  it("keeps everything although the process ends without closing", () => {
+  it("loses nothing if the process exits without closing it", () => {
     filled();
     const copy = mkdtempSync(join(tmpdir(), "litecd-log-copy-"));
     cpSync(dir, copy, { recursive: true });
@@ -248,14 +248,14 @@ describe("a log store", () => {
     rmSync(copy, { recursive: true });
   });
 
-  it("works without waiting for the disk if told so", () => {
+  it("works with unsafeNoFsync", () => {
     const store = openLogStore({ dir, bootstrap, unsafeNoFsync: true });
     store.append({ ...nothing, entries: [entry(1)] });
     store.close();
     expect(positions(openStore())).toEqual(["1@1"]);
   });
 
-  it("is locked: a second opening is refused and names the directory", () => {
+  it("is locked: a second open fails with an error that names the directory", () => {
     openStore();
     expect(() => openLogStore({ dir, bootstrap })).toThrow(`data directory ${dir} is in use`);
     close();
@@ -264,17 +264,17 @@ describe("a log store", () => {
 
   it.each([
     ["a gap", [entry(7, 2)]],
-    ["an index that is there already", [entry(5, 2)]],
-    ["a term that goes back", [entry(6, 1)]],
+    ["an index that already exists", [entry(5, 2)]],
+    ["a decreasing term", [entry(6, 1)]],
     ["a gap inside the batch", [entry(6, 2), entry(8, 2)]],
-  ])("stops at %s", (_what, entries) => {
+  ])("throws an invariant error for %s", (_what, entries) => {
     const store = filled();
     expect(() => store.append({ ...nothing, entries })).toThrow(InvariantError);
-    // And does nothing after that: the outcome of the failed write is not known.
+    // The store then rejects further writes, because the outcome of the failed write is unknown.
     expect(() => store.append({ ...nothing, entries: [entry(6, 2)] })).toThrow(StorageFailure);
   });
 
-  it("stops at a truncation of what is compacted, and at a compaction beyond the end", () => {
+  it("throws an invariant error for a truncation of compacted entries and for a compaction beyond the last entry", () => {
     const store = filled();
     store.append({ ...nothing, compact: { to: 3, membership: alone } });
     expect(() => store.append({ ...nothing, truncateFrom: 3 })).toThrow(InvariantError);
@@ -282,7 +282,7 @@ describe("a log store", () => {
   });
 });
 
-describe("damage", () => {
+describe("corruption", () => {
   beforeEach(() => {
     filled().append({ ...nothing, hardState: { term: 2, vote: 5n, commit: 4 } });
     close();
@@ -296,10 +296,10 @@ describe("damage", () => {
     ["the first entry", "DELETE FROM log WHERE idx = 1", "entry 2 of term 1 follows entry 0 of term 0"],
     ["the vote", "UPDATE hard SET vote = x'0000000000000006'", "table hard"],
     ["the term", "UPDATE hard SET term = 1", "table hard"],
-    ["the members", "UPDATE base SET members = '{}'", "table base"],
-    ["the pointer", "UPDATE base SET state_file = 'state-9.db'", "table base"],
-    ["a row that every member has", "DELETE FROM base", "lacks a row"],
-  ])("to %s is found when the store is opened", (_what, sql, message) => {
+    ["the membership", "UPDATE base SET members = '{}'", "table base"],
+    ["the state file name", "UPDATE base SET state_file = 'state-9.db'", "table base"],
+    ["a required metadata row", "DELETE FROM base", "is missing a required metadata row"],
+  ])("of %s is detected when the store is opened", (_what, sql, message) => {
     tamper(sql);
     expect(() => openStore()).toThrow(message);
   });
@@ -307,13 +307,13 @@ describe("damage", () => {
   it.each([
     ["the last entry", "DELETE FROM log WHERE idx = 5", "entry 5 of term 2 was written"],
     ["committed entries", "DELETE FROM log WHERE idx >= 4", "entry 4 was committed"],
-  ])("loses %s: the member refuses to start", (_what, sql, message) => {
+  ])("that loses %s prevents the member from starting", (_what, sql, message) => {
     tamper(sql);
     expect(() => openStore()).toThrow(message);
     expect(() => openStore()).toThrow(expect.objectContaining({ reason: "lostTail", exitCode: 70 }));
   });
 
-  it("of one bit in the database file is found", () => {
+  it("of one bit in the database file is detected", () => {
     const path = join(dir, "raft.db");
     const content = readFileSync(path);
     const at = content.indexOf("entry 4");
@@ -322,7 +322,7 @@ describe("damage", () => {
     expect(() => openStore()).toThrow(expect.objectContaining({ reason: "corrupt" }));
   });
 
-  it("of a file that is no database is found", () => {
+  it("that leaves no valid database is detected", () => {
     writeFileSync(join(dir, "raft.db"), Buffer.alloc(8192, 7));
     expect(() => openStore()).toThrow(expect.objectContaining({ name: "StorageFailure", reason: "corrupt" }));
   });
@@ -334,7 +334,7 @@ function synced(store: PipelinedLogStore): Promise<void> {
   });
 }
 
-/** What the sentinel says. */
+/** Reads the sentinel's record. */
 function recorded(): SentinelRecord | undefined {
   const sentinel = new Sentinel(join(dir, "raft.sentinel"));
   const record = sentinel.read();
@@ -343,7 +343,7 @@ function recorded(): SentinelRecord | undefined {
 }
 
 describe("a write without a sync", () => {
-  it("is durable after the next sync, and the sentinel knows it only then", async () => {
+  it("is durable after the next sync, and only then is recorded in the sentinel", async () => {
     const store = filled();
     store.write({ ...nothing, entries: [entry(6, 2)], hardState: { term: 3, vote: 7n, commit: 5 } });
     expect([store.durableIndex, recorded()?.index, recorded()?.ballot?.vote]).toEqual([5, 5, undefined]);
@@ -356,7 +356,7 @@ describe("a write without a sync", () => {
     expect(positions(reopen()).slice(-2)).toEqual(["6@2", "7@2"]);
   });
 
-  it("is durable after the next append, too, and a sync from before says nothing of it", async () => {
+  it("is also durable after the next append, and an earlier sync that completes afterwards has no effect", async () => {
     const store = filled();
     store.write({ ...nothing, entries: [entry(6, 2)] });
     const done = synced(store);
@@ -373,7 +373,7 @@ describe("a write without a sync", () => {
 });
 
 describe("the sentinel", () => {
-  it("finds entries that a damaged write-ahead log has lost in silence", () => {
+  it("detects entries that a corrupt WAL has silently lost", () => {
     filled();
     const copy = mkdtempSync(join(tmpdir(), "litecd-log-copy-"));
     open[0]?.append({ ...nothing, entries: [entry(6, 2, "the last one")] });
@@ -386,7 +386,7 @@ describe("the sentinel", () => {
     rmSync(copy, { recursive: true });
   });
 
-  it("finds a database that was put back from an older copy", () => {
+  it("detects a database that was restored from an older copy", () => {
     filled();
     close();
     cpSync(join(dir, "raft.db"), join(dir, "copy"));
@@ -396,7 +396,7 @@ describe("the sentinel", () => {
     expect(() => openStore()).toThrow("entry 5 of term 3 was written");
   });
 
-  it("finds a lost entry also where everything before it is compacted", () => {
+  it("detects a lost entry even if all entries before it are compacted", () => {
     const store = filled();
     store.append({ ...nothing, entries: [entry(6, 3)], compact: { to: 5, membership: alone } });
     close();
@@ -404,7 +404,7 @@ describe("the sentinel", () => {
     expect(() => openStore()).toThrow("ends at entry 5 of term 2, but entry 6 of term 3 was written");
   });
 
-  it("does not mind a log that was shortened, nor one that is ahead of it", () => {
+  it("accepts a log that was truncated, and a log that is ahead of the sentinel", () => {
     const before = join(dir, "before");
     const store = filled();
     cpSync(join(dir, "raft.sentinel"), before);
@@ -415,7 +415,7 @@ describe("the sentinel", () => {
     expect(positions(reopen())).toEqual(["1@1", "2@3"]);
   });
 
-  it("is lowered before the log is shortened, so that a crash in between is not taken for damage", () => {
+  it("is lowered before the log is truncated, so that a crash in between is not mistaken for corruption", () => {
     const store = filled();
     expect(() => store.append({ ...nothing, truncateFrom: 2, entries: [entry(9, 3)] })).toThrow(InvariantError);
     const sentinel = new Sentinel(join(dir, "raft.sentinel"));
@@ -423,14 +423,14 @@ describe("the sentinel", () => {
     sentinel.close();
   });
 
-  it("may be missing, as after a copy of the database alone", () => {
+  it("may be missing, for example after copying only the database", () => {
     filled();
     close();
     rmSync(join(dir, "raft.sentinel"));
     expect(positions(openStore())).toHaveLength(5);
   });
 
-  it("that cannot be opened stops the member like any other file", () => {
+  it("causes a storage failure if it cannot be opened, like any other file", () => {
     filled();
     close();
     rmSync(join(dir, "raft.sentinel"));
@@ -438,7 +438,7 @@ describe("the sentinel", () => {
     expect(() => openStore()).toThrow(expect.objectContaining({ name: "StorageFailure", reason: "io" }));
   });
 
-  it("finds a flipped bit in itself", () => {
+  it("detects a flipped bit in its own file", () => {
     filled();
     close();
     const path = join(dir, "raft.sentinel");
@@ -457,7 +457,7 @@ describe("the sentinel", () => {
   });
 });
 
-describe("a version that is not known", () => {
+describe("an unsupported version", () => {
   beforeEach(() => {
     filled();
     close();
@@ -475,6 +475,6 @@ describe("a version that is not known", () => {
   it("of an entry is refused", () => {
     const data = Buffer.from("entry 5");
     tamper(`UPDATE log SET kind = 7, crc = ${entryChecksum(5, 2, 7, data)} WHERE idx = 5`);
-    expect(() => openStore()).toThrow("log entry 5 is of kind 7, which this litecd does not know");
+    expect(() => openStore()).toThrow("log entry 5 has kind 7, which this version of litecd does not support");
   });
 });

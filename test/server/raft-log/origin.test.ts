@@ -11,7 +11,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-it("is empty where there is no file, and survives a write that was cut off", () => {
+it("reads an empty record if there is no file, and recovers from an interrupted write", () => {
   writeFileSync(join(dir, "origin.json.tmp"), '{"orig');
   expect(readOriginRecord(dir)).toEqual({});
   writeOriginRecord(dir, { origin: "forced-1", forceFlagUsed: true });

@@ -1,4 +1,7 @@
-/** A log on a disk of its own: where it is, what finds it, and what happens when it is looked for elsewhere. */
+/**
+ * Tests of --wal-dir, which puts the Raft log on a separate disk: where the log is stored, how it is found, and the errors for a wrong
+ * location.
+ */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -21,7 +24,7 @@ function onFatal(error: unknown): void {
   throw error;
 }
 
-/** Starts a member on `data`, writes a key under each name, and ends it. Resolves with all keys that were there. */
+/** Starts a member on `data`, puts each key in `write`, and stops the member. Resolves to all keys in the store. */
 async function run(walDir: string | undefined, { data = "data", write = [] as readonly string[] } = {}) {
   const urls = "--listen-client-urls=http://127.0.0.1:0 --advertise-client-urls=http://127.0.0.1:0";
   const wal = walDir === undefined ? "" : `--wal-dir=${at(walDir)}`;
@@ -37,14 +40,14 @@ async function run(walDir: string | undefined, { data = "data", write = [] as re
 }
 
 describe("--wal-dir", () => {
-  it("holds the log and nothing else, for its owner alone, and the data directory still leads to it", async () => {
+  it("contains only the log, is accessible only to its owner, and is linked from the data directory", async () => {
     expect(await run("wal/deep", { write: ["a"] })).toEqual(["a"]);
     expect(readdirSync(at("wal/deep"))).toEqual(["raft.db"]);
     expect(["wal", "wal/deep", "wal/deep/raft.db"].map((name) => statSync(at(name)).mode & 0o777)).toEqual([
       0o700, 0o700, 0o600,
     ]);
     expect(readdirSync(at("data/member")).toSorted()).toEqual(["raft.db", "raft.sentinel", "state-1.db"]);
-    // With the flag, without it, and for the commands on directories at rest.
+    // The log is found with the flag, without it, and by the offline commands.
     expect(await run("wal/deep", { write: ["b"] })).toEqual(["a", "b"]);
     expect(await run(undefined)).toEqual(["a", "b"]);
     const before = await hashKvAt(at("data"), 0);
@@ -53,36 +56,34 @@ describe("--wal-dir", () => {
     expect(readdirSync(at("wal/deep"))).toEqual(["raft.db"]);
   });
 
-  it("does not leave a log behind that is elsewhere, and takes it where it was moved to", async () => {
+  it("is rejected if the log is elsewhere, and accepted once the log has been moved there", async () => {
     await run(undefined, { write: ["a"] });
     await expect(run("wal")).rejects.toMatchObject({
       reason: "misplacedLog",
-      message: expect.stringMatching(/data\/member, not in the --wal-dir .*\/wal: to move it, move raft.db/) as string,
+      message: expect.stringMatching(/data\/member, not in --wal-dir .*\/wal: to move it, move raft.db/) as string,
     });
     expect(existsSync(at("wal"))).toBe(false);
     mkdirSync(at("wal"));
     renameSync(at("data/member/raft.db"), at("wal/raft.db"));
     expect(await run("wal", { write: ["b"] })).toEqual(["a", "b"]);
-    await expect(run("other")).rejects.toThrow(/the log of this member is in .*\/wal, not in the --wal-dir .*\/other/);
+    await expect(run("other")).rejects.toThrow(/this member's log is in .*\/wal, not in --wal-dir .*\/other/);
     renameSync(at("wal"), at("other"));
     expect(await run("other")).toEqual(["a", "b"]);
   });
 
-  it("that is not there, as when its disk is not mounted, ends the start without a trace", async () => {
+  it("fails the start without creating anything if it is missing, as when its disk is not mounted", async () => {
     await run("wal", { write: ["a"] });
     renameSync(at("wal"), at("unmounted"));
     for (const walDir of ["wal", undefined]) {
-      await expect(run(walDir)).rejects.toThrow(
-        /should be .*\/wal\/raft.db, which is not there; is its disk mounted\?/,
-      );
+      await expect(run(walDir)).rejects.toThrow(/log was not found at .*\/wal\/raft.db; is its disk mounted\?/);
     }
     expect(existsSync(at("wal"))).toBe(false);
     renameSync(at("unmounted"), at("wal"));
     expect(await run("wal")).toEqual(["a"]);
   });
 
-  it("of one member is none for another", async () => {
+  it("is rejected if it belongs to another member", async () => {
     await run("wal", { write: ["a"] });
-    await expect(run("wal", { data: "second" })).rejects.toThrow(/wal\/raft.db is the log of another member/);
+    await expect(run("wal", { data: "second" })).rejects.toThrow(/wal\/raft.db belongs to another member/);
   });
 });

@@ -1,4 +1,4 @@
-/** One SQLite file: pragmas that hold, failures that stop, errors told apart. */
+/** Tests of the SQLite database wrapper: pragmas, fail-stop behaviour and error classification. */
 import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -57,12 +57,12 @@ describe("pragmas", () => {
     ["FULL", 1],
     ["NORMAL", 1],
     ["OFF", 0],
-  ] as const)("synchronous = %s asks macOS for the whole way to the disk: %i", (synchronous, full) => {
+  ] as const)("synchronous = %s sets fullfsync, for macOS, to %i", (synchronous, full) => {
     const database = openDatabase({ synchronous });
     expect(["fullfsync", "checkpoint_fullfsync"].map((name) => database.pragma(name))).toEqual([full, full]);
   });
 
-  it("are set as the file's use asks for", () => {
+  it("are set from the database options", () => {
     const database = openDatabase({ walAutocheckpointPages: 16_000, cacheSizeKib: 1024, busyTimeoutMs: 5000 });
     const values = [
       "wal_autocheckpoint",
@@ -76,26 +76,26 @@ describe("pragmas", () => {
     expect(["trusted_schema", "foreign_keys", "auto_vacuum"].map((name) => database.pragma(name))).toEqual([0, 0, 0]);
   });
 
-  it("make the file a write-ahead database", () => {
+  it("enable WAL mode", () => {
     insert(openDatabase(), 1);
     expect(statSync(join(dir, "test.db-wal")).size).toBeGreaterThan(0);
   });
 });
 
-describe("writing", () => {
-  it("commits what the work does", () => {
+describe("a write transaction", () => {
+  it("commits the changes of its callback", () => {
     const database = openDatabase();
     insert(database, 1);
     expect(count(database)).toBe(1);
   });
 
-  it("durably syncs and goes back to the usual way", () => {
+  it("uses synchronous = FULL in writeDurably and then restores the previous setting", () => {
     const database = openDatabase({ synchronous: "NORMAL" });
     const during = database.writeDurably(() => database.pragma("synchronous"));
     expect([during, database.pragma("synchronous")]).toEqual([2, 1]);
   });
 
-  it("that fails stops the database: no rollback, no retry, no checkpoint", () => {
+  it("that fails disables the database: no rollback, no retry, no checkpoint", () => {
     const database = openDatabase();
     insert(database, 1);
     expect(() => insert(database, "not a number")).toThrow(StorageFailure);
@@ -105,7 +105,7 @@ describe("writing", () => {
     expect(statSync(join(dir, "test.db-wal")).size).toBeGreaterThan(0);
   });
 
-  it("passes on errors that are none of the file's", () => {
+  it("rethrows errors that are not storage errors", () => {
     const database = openDatabase();
     const error = new Error("ours");
     expect(() =>
@@ -115,7 +115,7 @@ describe("writing", () => {
     ).toThrow(error);
   });
 
-  it("leaves nothing of a transaction that failed", () => {
+  it("leaves no changes behind if it fails", () => {
     const database = openDatabase();
     expect(() =>
       database.write(() => {
@@ -128,7 +128,7 @@ describe("writing", () => {
 });
 
 describe("checkpoints", () => {
-  it("see what waits and move it", () => {
+  it("clear the pending WAL frames", () => {
     const database = openDatabase();
     database.checkpoint("TRUNCATE");
     expect(database.pendingWalFrames()).toBe(0);
@@ -140,14 +140,14 @@ describe("checkpoints", () => {
 });
 
 describe("opening", () => {
-  it("refuses a database that somebody else made", () => {
+  it("refuses a database that another application created", () => {
     const other = new BetterSqlite3(join(dir, "test.db"));
     other.exec("CREATE TABLE theirs(n)");
     other.close();
     expect(() => openDatabase()).toThrow(expect.objectContaining({ reason: "foreign" }));
   });
 
-  it("refuses a file that is no database, and a path that is no file", () => {
+  it("refuses a file that is not a database, and a path that is not a file", () => {
     writeFileSync(join(dir, "test.db"), "x".repeat(5000));
     expect(() => openDatabase()).toThrow(expect.objectContaining({ reason: "corrupt" }));
     expect(() => openDatabase({ path: dir })).toThrow(StorageFailure);
@@ -174,20 +174,20 @@ describe("failures", () => {
     ["SQLITE_CONSTRAINT_PRIMARYKEY", "other"],
     ["ENOSPC", "full"],
     ["EIO", "io"],
-  ])("%s means %s and ends the process with 70", (code, reason) => {
+  ])("%s is classified as %s, with exit code 70", (code, reason) => {
     const error = code.startsWith("SQLITE") ? sqlite(code) : Object.assign(new Error("it broke"), { code });
     const failure = asFailure(error, "a.db");
     expect(failure).toBeInstanceOf(StorageFailure);
     expect(failure).toMatchObject({ reason, exitCode: 70, cause: error });
     const advices: Partial<Record<FailureReason, string>> = {
       corrupt: "; replace this member",
-      full: "; make room on this disk, then start the member again",
+      full: "; free up space on this disk, then restart the member",
     };
     const advice = advices[reason] ?? "";
     expect(failure).toHaveProperty("message", `a.db: it broke (${code})${advice}`);
   });
 
-  it("of other kinds pass unchanged", () => {
+  it("of other kinds are returned unchanged", () => {
     const own = new TypeError("ours");
     expect(asFailure(own, "a.db")).toBe(own);
     const known = new StorageFailure("io", "known");
@@ -196,15 +196,15 @@ describe("failures", () => {
 });
 
 describe("the driver", () => {
-  it("of version 13 is refused where it would end the process, and said why", () => {
-    expect(() => assertLoadable("13.2.0", 9)).toThrow(/better-sqlite3 13\.2\.0 needs Node-API 10, this Node has 9/);
+  it("is rejected with an explanation on runtimes where loading it would crash the process", () => {
+    expect(() => assertLoadable("13.2.0", 9)).toThrow(/better-sqlite3 13\.2\.0 needs Node-API 10, but this Node has 9/);
     expect(() => assertLoadable("13.2.0", 10)).not.toThrow();
     expect(() => assertLoadable("12.11.1", 9)).not.toThrow();
     expect(() => assertLoadable("12.11.1", 10, "Deno")).toThrow(/Deno cannot load .* install better-sqlite3@13$/);
     expect(() => assertLoadable("13.2.0", 10, "Bun")).not.toThrow();
   });
 
-  it("has a version that is compared by numbers", () => {
+  it("has its version compared numerically", () => {
     expect(compareVersions("3.51.3", "3.51.3")).toBe(0);
     expect(compareVersions("3.51.2", "3.51.3")).toBeLessThan(0);
     expect(compareVersions("3.100.0", "3.51.3")).toBeGreaterThan(0);

@@ -121,7 +121,7 @@ describe("a database", () => {
   });
 });
 
-describe("holdFreeSpace", () => {
+describe("reserveFreeSpace", () => {
   it("fills the disk with an unlinked file, and closes the file when disposed", () => {
     vi.mocked(fs.writeFileSync)
       .mockReturnValueOnce()
@@ -152,7 +152,7 @@ describe("the message for a system error", () => {
     fs.chmodSync(dir, 0o500);
     const message = inWords(systemError("EACCES", join(dir, "member", "raft.db")));
     fs.chmodSync(dir, 0o700);
-    expect(message).toBe(`permission denied: ${dir} has the mode 500`);
+    expect(message).toBe(`permission denied: ${dir} has mode 500`);
   });
 
   it("suggests the immutable attribute for EPERM", () => {

@@ -1,4 +1,4 @@
-/** A missing or broken SQLite driver: said clearly, with what to do about it. */
+/** A missing or broken SQLite driver must produce a clear error with advice. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 
 afterEach(() => {
@@ -6,7 +6,7 @@ afterEach(() => {
   vi.resetModules();
 });
 
-/** The loader as it is where `require` of the driver does what `required` says. */
+/** Imports the driver loader with `require` replaced by `required`. */
 async function loaderWith(
   required: (name: string) => unknown,
 ): Promise<typeof import("../../../src/server/sqlite/driver.js")> {
@@ -21,7 +21,7 @@ function failing(message: string, code: string): () => never {
   };
 }
 
-/** The loader with a driver whose import works; its first use, a call with `new`, does not. */
+/** Imports the loader with a driver that can be required but whose constructor fails. */
 function loaderWithout(fail: () => never): ReturnType<typeof loaderWith> {
   function driver(): void {
     fail();
@@ -29,7 +29,7 @@ function loaderWithout(fail: () => never): ReturnType<typeof loaderWith> {
   return loaderWith((name) => (name.endsWith("package.json") ? { version: "12.11.1" } : driver));
 }
 
-/** What Node 24 says of a native part that was built by Node 20. */
+/** Node 24's error message for a native addon that was built with Node 20. */
 const forOtherNode = `The module '/app/better_sqlite3.node'
 was compiled against a different Node.js version using
 NODE_MODULE_VERSION 115. This version of Node.js requires
@@ -37,21 +37,21 @@ NODE_MODULE_VERSION 137. Please try re-compiling or re-installing
 the module (for instance, using \`npm rebuild\` or \`npm install\`).`;
 
 describe("the driver", () => {
-  it("that is not installed: the error says what to install", async () => {
+  it("is not installed: the error says what to install", async () => {
     const { openSqlite } = await loaderWith(failing("Cannot find module 'better-sqlite3'", "MODULE_NOT_FOUND"));
     const expected = { name: "StorageRefused", reason: "missingDriver" };
     expect(() => openSqlite("x.db")).toThrow(expect.objectContaining(expected));
     expect(() => openSqlite("x.db")).toThrow(/npm install better-sqlite3.*Cannot find module/);
   });
 
-  it("of the standalone binary: the error has the binary's advice, and none for npm", async () => {
+  it("fails in the standalone binary: the error has the binary's advice and does not mention npm", async () => {
     const { openSqlite } = await loaderWithout(failing("mount /proc", "ERR_EMBEDDED_SQLITE"));
     expect(() => openSqlite("x.db")).toThrow(
       expect.objectContaining({ reason: "missingDriver", message: "mount /proc" }),
     );
   });
 
-  it("whose native part was not built: the error says to build it", async () => {
+  it("has no native addon: the error says to rebuild it", async () => {
     const { openSqlite } = await loaderWithout(() => {
       throw new Error("Could not locate the bindings file. Tried:\n → /app/build/better_sqlite3.node");
     });
@@ -59,20 +59,24 @@ describe("the driver", () => {
   });
 
   it.each([
-    { built: "another Node", said: forOtherNode, reason: /NODE_MODULE_VERSION 115\..* NODE_MODULE_VERSION 137\.\)$/ },
     {
-      built: "another system",
+      built: "another Node version",
+      said: forOtherNode,
+      reason: /NODE_MODULE_VERSION 115\..* NODE_MODULE_VERSION 137\.\)$/,
+    },
+    {
+      built: "another platform",
       said: "/app/x.node: invalid ELF header",
       reason: /\(\/app\/x\.node: invalid ELF header\)$/,
     },
-  ])("that was built for $built: the error says to build it anew", async ({ said, reason }) => {
+  ])("was built for $built: the error says to rebuild it", async ({ said, reason }) => {
     const { openSqlite } = await loaderWithout(failing(said, "ERR_DLOPEN_FAILED"));
     expect(() => openSqlite("x.db")).toThrow(/`npm rebuild better-sqlite3`/);
     expect(() => openSqlite("x.db")).toThrow(reason);
     expect(() => openSqlite("x.db")).not.toThrow(/npm install/);
   });
 
-  it("that would crash this Node is not even loaded", async () => {
+  it("is not loaded if it would crash this Node version", async () => {
     const loaded: string[] = [];
     const { openSqlite } = await loaderWith((name) => {
       loaded.push(name);
@@ -80,7 +84,7 @@ describe("the driver", () => {
     });
     vi.stubGlobal("process", { ...process, versions: { ...process.versions, napi: "9" } });
     try {
-      expect(() => openSqlite("x.db")).toThrow("better-sqlite3 99.0.0 needs Node-API 10, this Node has 9");
+      expect(() => openSqlite("x.db")).toThrow("better-sqlite3 99.0.0 needs Node-API 10, but this Node has 9");
     } finally {
       vi.unstubAllGlobals();
     }

@@ -1,7 +1,4 @@
-/**
- * Schema versions: a new file and an older one end up with the same tables, in one step or not at all, and a newer one is
- * refused.
- */
+/** Tests of schema migrations: a new file and a migrated file have the same tables, a migration is atomic, and a newer file is refused. */
 import { copyFileSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,7 +16,7 @@ import { stateSchema } from "../../../src/server/state/schema.js";
 import { openState, stateBootstrapOf } from "../../../src/server/state/state.js";
 import { World } from "../state/world.js";
 
-/** What the first litecd that ran left behind: both files in version 1, keys `greeting` and `leased`, compacted at 3. */
+/** Data written by the first litecd: both files at schema version 1, keys `greeting` and `leased`, compacted at revision 3. */
 const firstMember = new URL("first-member/", import.meta.url);
 
 let dir: string;
@@ -50,7 +47,7 @@ function inFile<T>(path: string, work: (database: BetterSqlite3.Database) => T):
   }
 }
 
-/** Tables with their columns, kinds and indexes; not the text that made them, nor the order of columns. */
+/** Returns the tables with their columns, kinds and indexes, ignoring the CREATE TABLE text and the column order. */
 function tablesOf(path: string): unknown {
   return inFile(path, (database) => {
     const rows = (sql: string): unknown[] => database.prepare(sql).all();
@@ -65,7 +62,7 @@ describe.each([
   ["raft.db", logSchema],
   ["state-1.db", stateSchema],
 ])("%s", (name, schema) => {
-  it("has the same tables whether it is new or was brought up to date from the first version", () => {
+  it("has the same tables whether it is new or migrated from the first version", () => {
     const [old, fresh] = [join(dir, name), join(dir, "new.db")];
     expect(versionIn(old)).toBe(1);
     bringFileUpToDate(old, schema);
@@ -75,14 +72,14 @@ describe.each([
     expect(tablesOf(old)).toEqual(tablesOf(fresh));
   });
 
-  it("is refused if it is newer, in a sentence with both versions and what to do", () => {
+  it("is refused if it is newer, with both versions and advice in the error", () => {
     const path = join(dir, name);
     const known = versionOf(schema);
     inFile(path, (database) => database.pragma(`user_version = ${known + 3}`));
     const before = readFileSync(path);
     const sentence =
-      `${path} has schema version ${known + 3} and this litecd knows versions up to ${known}: ` +
-      "upgrade this litecd, or let the newer one prepare the way back (litectl downgrade enable)";
+      `${path} has schema version ${known + 3}, but this litecd supports only versions up to ${known}: ` +
+      "upgrade litecd, or prepare a downgrade with the newer version (litectl downgrade enable)";
     expect(() => open(path, schema)).toThrow(
       expect.objectContaining({ name: "StorageRefused", reason: "unsupportedVersion", message: sentence }),
     );
@@ -103,10 +100,10 @@ describe("a migration", () => {
     expect(versionIn(path)).toBe(2);
   });
 
-  it("that is cut off by a power loss at any step leaves the old version", () => {
+  it("that is interrupted by a power loss at any step leaves the old version", () => {
     const path = join(dir, "state-1.db");
     const cuts: string[] = [];
-    /** The disk as it is now. */
+    /** Copies the files as a power loss at this point would leave them. */
     const cut = (): void => {
       const copy = join(dir, `cut-${cuts.length}.db`);
       for (const companion of ["", "-wal"])
@@ -114,7 +111,7 @@ describe("a migration", () => {
       cuts.push(copy);
     };
     const rows = "WITH RECURSIVE many(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM many WHERE n < 3000)";
-    // More than the cache holds, so that pages are written before the end.
+    // Write more than the cache holds, so that pages are spilled before the commit.
     const fill = (database: Migrating): unknown =>
       database.exec(`${rows} INSERT INTO second SELECT randomblob(1000) FROM many`);
     const steps = [{ forward: cut }, ...two.steps, { forward: cut }, { forward: fill }, { forward: cut }];
@@ -124,14 +121,14 @@ describe("a migration", () => {
   });
 });
 
-/** Keys, their leases, and whether there is a table for new ones. */
+/** Returns the number of keys, the sum of their lease IDs, and whether the staging table exists. */
 function keysIn(database: BetterSqlite3.Database): unknown {
   const tables = "SELECT count(*) FROM sqlite_schema WHERE name = 'young'";
   return database.prepare(`SELECT count(*), sum(lease), (${tables}) FROM cur`).raw().get();
 }
 
-describe("new keys that are kept apart", () => {
-  it("are where a litecd looks for them that knows no such keys, and come back whole", () => {
+describe("keys in the staging table", () => {
+  it("are moved to the main table by a downgrade, and are intact after upgrading again", () => {
     const world = new World({ youngKeys: { fromPages: 0, keysMax: 5, movedKeys: 2 } });
     const path = join(world.dir, "state-1.db");
     world.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
@@ -149,8 +146,8 @@ describe("new keys that are kept apart", () => {
   });
 });
 
-describe("the data of the first litecd that ran", () => {
-  it("is read, and its log goes on where it ended", () => {
+describe("the data of the first litecd version", () => {
+  it("can be opened, with its log and state intact", () => {
     const log = openLogStore({ dir });
     const { stateFile, identity, entries, founders } = log.initial;
     expect([entries.length, founders]).toEqual([10, []]);
@@ -165,7 +162,7 @@ describe("the data of the first litecd that ran", () => {
     log.close();
   });
 
-  it("has a log whose commands mean today what they meant then", () => {
+  it("has a log whose commands replay to the same state", () => {
     const log = openLogStore({ dir });
     const { identity, entries } = log.initial;
     const known = openState({ dir, file: "state-1.db", clusterId: identity.clusterId });
@@ -175,7 +172,7 @@ describe("the data of the first litecd that ran", () => {
     for (const opened of [known, again, log]) opened.close();
   });
 
-  it("is described and hashed without being changed", async () => {
+  it("is inspected and hashed without being modified", async () => {
     const path = join(dir, "state-1.db");
     const [before, names] = [readFileSync(path), readdirSync(dir)];
     expect(await snapshotStatus(path)).toMatchObject({ revision: 6, keys: 2 });
@@ -184,9 +181,11 @@ describe("the data of the first litecd that ran", () => {
     expect(readdirSync(dir)).toEqual(names);
   });
 
-  it("is brought up to date when it comes as a snapshot, and refused if it is damaged or newer", () => {
+  it("is migrated when it is received as a snapshot, and refused if it is damaged or newer", () => {
     const path = join(dir, "state-1.db");
-    expect(() => inspectStateFile(path)).toThrow(`has schema version 1, and not ${versionOf(stateSchema)} yet`);
+    expect(() => inspectStateFile(path)).toThrow(
+      `has schema version 1 and has not been upgraded to ${versionOf(stateSchema)} yet`,
+    );
     const damaged = readFileSync(path);
     damaged.fill(0xff, 4096 * 2, 4096 * 2 + 100);
     expect(receiveStateFile(path)).toMatchObject({ kind: "sound", facts: { revision: 6 } });
@@ -197,6 +196,6 @@ describe("the data of the first litecd that ran", () => {
       why: expect.stringContaining("schema version 99"),
     });
     writeFileSync(path, damaged);
-    expect(receiveStateFile(path)).toEqual({ kind: "refused", why: "it is damaged or no state file" });
+    expect(receiveStateFile(path)).toEqual({ kind: "refused", why: "it is damaged or not a state file" });
   });
 });

@@ -1,4 +1,4 @@
-/** Alarms, and the cluster's knowledge of its members and versions. */
+/** Tests of alarms, and of the member attributes and cluster versions in the state. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { AlarmRequest, AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -25,7 +25,7 @@ const noSpace: Alarm = { memberId: 5n, type: "NOSPACE" };
 const corrupt: Alarm = { memberId: 2n ** 64n - 1n, type: "CORRUPT" };
 
 describe("alarms", () => {
-  it("are raised once, listed by type, and dropped for exactly their member", () => {
+  it("are raised once, listed by type, and cleared only by a matching member and type", () => {
     expect(alarm("activate", 5n, type.NOSPACE)).toEqual([noSpace]);
     expect(alarm("activate", 5n, type.NOSPACE)).toEqual([noSpace]);
     expect(alarm("activate", 2n ** 64n - 1n, type.CORRUPT)).toEqual([corrupt]);
@@ -37,7 +37,7 @@ describe("alarms", () => {
     expect(world.reader.alarms()).toEqual([corrupt]);
   });
 
-  it("of no type are not raised", () => {
+  it("of type NONE are not raised", () => {
     expect(alarm("activate", 5n, type.NONE)).toEqual([]);
     expect(world.reader.alarms()).toEqual([]);
   });
@@ -49,7 +49,7 @@ describe("alarms", () => {
     expect(failure(world.apply({ $case: "put", value: put("a", "1") }))).toBe(status.NoSpace.message);
   });
 
-  it("with an action that does not exist fail instead of ending the process", () => {
+  it("with an unknown action fail instead of crashing the process", () => {
     const value = { action: 9, memberID: 0n, alarm: 0 } as unknown as AlarmRequest;
     expect(failure(world.apply({ $case: "alarm", value }))).toBe(status.UnknownMethod.message);
   });
@@ -88,7 +88,7 @@ describe("while an alarm is active", () => {
     ["revocation", false, true],
     ["compaction", false, true],
     ["cluster version", false, false],
-  ])("%s: refused for want of space %s, for corruption %s", (name, byNoSpace, byCorrupt) => {
+  ])("%s: rejected by NOSPACE %s, by CORRUPT %s", (name, byNoSpace, byCorrupt) => {
     const body = bodies[name] as CommandBody;
     alarm("activate", memberId, type.CORRUPT);
     alarm("activate", memberId, type.NOSPACE);
@@ -101,7 +101,7 @@ describe("while an alarm is active", () => {
 });
 
 describe("the cluster", () => {
-  it("starts with the members of its bootstrap, who publish name and client URLs", () => {
+  it("starts with the members of its bootstrap, which publish their names and client URLs", () => {
     const value = { id: memberId, name: "infra1", clientUrls: ["http://localhost:2379"] };
     world.ok({ $case: "memberPublish", value });
     world.reopen({ bootstrap: undefined });
@@ -116,19 +116,19 @@ describe("the cluster", () => {
     ]);
   });
 
-  it("does not know a member that publishes under another id", () => {
+  it("rejects a publish request for an unknown member ID", () => {
     const value = { id: 1n, name: "x", clientUrls: [] };
     expect(failure(world.apply({ $case: "memberPublish", value }))).toBe(status.MemberNotFound.message);
   });
 
-  it("remembers its version", () => {
+  it("persists its version", () => {
     expect(world.reader.clusterVersion()).toBeUndefined();
     world.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
     world.reopen();
     expect(world.reader.clusterVersion()).toBe("3.7.0");
   });
 
-  it("remembers a downgrade until it is canceled, and allows one at a time", () => {
+  it("records a downgrade until it is canceled, and allows only one at a time", () => {
     const downgrade = (name: 0 | 1 | 2, version: string): string | undefined =>
       failure(world.apply({ $case: "downgrade", value: { action: name, version } }));
     expect(downgrade(1, "3.6.0")).toBeUndefined();

@@ -1,4 +1,4 @@
-/** Auth commands applied to a state, on behalf of a caller. */
+/** A state fixture that applies commands, including auth commands, on behalf of a caller. */
 import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { type Caller, nobody } from "../../../src/server/state/auth-types.js";
@@ -11,7 +11,7 @@ type Op = NonNullable<AuthCommand["op"]>;
 export const root: Caller = { kind: "user", name: "root", authRevision: 1 };
 
 export class AuthWorld extends World {
-  /** Applies a command as this caller; returns `ok` or the text of the failure. */
+  /** Applies a command as `caller`. Returns `ok` or the error message. */
   as(caller: Caller, body: CommandBody): string {
     const { result } = this.applied(body, caller);
     return result.kind === "failed" ? result.status.message : "ok";
@@ -32,7 +32,7 @@ export class AuthWorld extends World {
     return this.as(caller, { $case: "auth", value: { op } });
   }
 
-  /** The credentials of a user as of now. */
+  /** Returns the credentials of a user at the current auth revision. */
   user(name: string): Caller {
     return { kind: "user", name, authRevision: this.reader.auth().revision };
   }
@@ -42,14 +42,14 @@ export class AuthWorld extends World {
     for (const role of roles) this.auth({ $case: "userGrantRole", value: { user: name, role } }, root);
   }
 
-  /** A role that may read and write the keys from one on, up to and without another one. */
+  /** Adds a role with a permission, read-write by default, on the key range [from, to). */
   addRole(name: string, from: string, to: string, permType: 0 | 1 | 2 = 2): void {
     this.auth({ $case: "roleAdd", value: { name } }, root);
     const perm = { permType, key: bytes(from), rangeEnd: bytes(to) };
     this.auth({ $case: "roleGrantPermission", value: { name, perm } }, root);
   }
 
-  /** Root with its role, alice who may touch a to c, bob who may touch nothing; and authentication on. */
+  /** Adds the users root, alice (with access to [a, c)) and bob (with no permissions), and enables authentication. */
   enable(): void {
     this.addUser("root", ["root"]);
     this.addRole("a", "a", "c");

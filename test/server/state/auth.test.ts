@@ -1,4 +1,4 @@
-/** The auth store as part of the state: what commands do to it, what it allows at apply, and how it survives. */
+/** Tests of the auth store in the state: the effect of auth commands, permission checks at apply time, and persistence. */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -21,7 +21,7 @@ const putOf = (...args: Parameters<typeof put>): CommandBody => ({ $case: "put",
 const revisionNow = (): number => world.reader.auth().revision;
 
 describe("the auth revision", () => {
-  it("moves with every change but the switch to on, and with nothing that failed or changed nothing", () => {
+  it("increments on every change except AuthEnable, and not on failed or no-op requests", () => {
     const step = (...args: Parameters<AuthWorld["auth"]>): readonly [string, number] => {
       const before = revisionNow();
       const outcome = world.auth(...args);
@@ -47,10 +47,10 @@ describe("the auth revision", () => {
   });
 });
 
-describe("rights are decided when a command is applied", () => {
+describe("the permission check at apply time", () => {
   beforeEach(() => world.enable());
 
-  it("by the rights as they are then, not as they were when it was proposed", () => {
+  it("uses the permissions at apply time, not those at proposal time", () => {
     const alice = world.user("alice");
     const [before, revoked, after] = world.state.apply(
       [
@@ -68,7 +68,7 @@ describe("rights are decided when a command is applied", () => {
     expect(world.list("a")).toEqual(["a=1"]);
   });
 
-  it("refuses whoever has no name, or one that nobody has", () => {
+  it("rejects anonymous callers and unknown users", () => {
     expect(world.as(nobody, putOf("a", "1"))).toBe(status.UserEmpty.message);
     expect(world.as(world.user("mallory"), putOf("a", "1"))).toBe(status.PermissionDenied.message);
     const add: CommandBody = { $case: "auth", value: { op: { $case: "roleAdd", value: { name: "x" } } } };
@@ -76,7 +76,7 @@ describe("rights are decided when a command is applied", () => {
     expect(world.as(world.user("alice"), add)).toBe(status.PermissionDenied.message);
   });
 
-  it("lets the server itself do what it has to", () => {
+  it("allows commands that the server itself issues", () => {
     const lease: CommandBody = { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 60n } };
     const revoke: CommandBody = { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: BigInt(world.term) } };
     expect(world.as(nobody, lease)).toBe(status.UserEmpty.message);
@@ -86,7 +86,7 @@ describe("rights are decided when a command is applied", () => {
     expect(world.list("x")).toEqual([]);
   });
 
-  it("wants write on every key of a lease from whoever attaches one more, or revokes it", () => {
+  it("requires write permission on every key of a lease to attach another key or to revoke the lease", () => {
     const lease: CommandBody = { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 60n } };
     const revoke: CommandBody = { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } };
     const alice = world.user("alice");
@@ -100,7 +100,7 @@ describe("rights are decided when a command is applied", () => {
     expect(world.as(root, revoke)).toBe("ok");
   });
 
-  it("counts both branches of a transaction, at any depth", () => {
+  it("covers both branches of a transaction, at any depth", () => {
     const alice = world.user("alice");
     const outcome = (request: Parameters<typeof txn>[0]): string =>
       world.as(alice, { $case: "txn", value: txn(request) });
@@ -121,7 +121,7 @@ describe("a token", () => {
     value: { op: { $case: "tokenAssign", value: { user, secretDigest, authRevision: BigInt(authRevision) } } },
   });
 
-  it("is given out for the revision at which the password was right, and for no other", () => {
+  it("is issued only at the auth revision at which the password was checked", () => {
     world.enable();
     const { revision } = world.reader.auth();
     const { index, result, auth } = world.applied(assign("alice", revision));
@@ -131,7 +131,7 @@ describe("a token", () => {
     expect(world.as(nobody, assign("mallory", revision))).toBe(status.AuthFailed.message);
   });
 
-  it("is none while authentication is off", () => {
+  it("is not issued while authentication is disabled", () => {
     expect(world.as(nobody, assign("alice", 1))).toBe(status.AuthNotEnabled.message);
   });
 
@@ -142,21 +142,21 @@ describe("a token", () => {
       { kind: "userTokensVoid", user: "bob" },
     ],
     ["its user is deleted", { $case: "userDelete", value: { name: "bob" } }, { kind: "userTokensVoid", user: "bob" }],
-    ["authentication is switched off", { $case: "disable", value: {} }, { kind: "allTokensVoid" }],
-  ] as const)("is void when %s", (_when, value, change) => {
+    ["authentication is disabled", { $case: "disable", value: {} }, { kind: "allTokensVoid" }],
+  ] as const)("is invalidated when %s", (_when, value, change) => {
     world.enable();
     expect(world.applied({ $case: "auth", value: { op: value } }, root).auth).toEqual(change);
   });
 });
 
-/** All that the store answers. */
+/** Returns everything that the auth store exposes, and the state hash. */
 function facts(): unknown {
   const auth = world.reader.auth();
   return [auth.enabled, auth.revision, auth.users(), auth.roles(), world.reader.hashAll()];
 }
 
-describe("what is stored", () => {
-  it("is there again after a restart, in a copy, and after a switch of files", () => {
+describe("the stored auth data", () => {
+  it("survives a restart, an export and a switch of state files", () => {
     world.enable();
     const before = facts();
     world.reopen({ bootstrap: undefined });
@@ -167,14 +167,14 @@ describe("what is stored", () => {
     expect(world.as(nobody, putOf("a", "1"))).toBe(status.UserEmpty.message);
   });
 
-  it("is not part of etcd's hash of keys, and is part of ours", () => {
+  it("is excluded from etcd's KV hash and included in litecd's full state hash", () => {
     const [keys, all] = [world.reader.hashKv(0).hash, world.reader.hashAll()];
     world.enable();
     expect(world.reader.hashKv(0).hash).toBe(keys);
     expect(world.reader.hashAll()).not.toBe(all);
   });
 
-  it("finds its tables in a file of the version before", () => {
+  it("gets its tables when a file with schema version 1 is migrated", () => {
     world.put("a", "1");
     world.state.close();
     const old = new BetterSqlite3(join(world.dir, "state-1.db"));
@@ -192,8 +192,8 @@ describe("what is stored", () => {
   });
 });
 
-describe("a reader with a connection of its own", () => {
-  it("checks rights as of the very commit that it reads, and tells of others when it was told", () => {
+describe("a reader with its own connection", () => {
+  it("checks permissions as of the commit that it reads, and refreshes other auth data when notified", () => {
     world.enable();
     const handle = openStateReader({ dir: world.dir, file: "state-1.db" });
     try {
@@ -204,7 +204,7 @@ describe("a reader with a connection of its own", () => {
       world.auth({ $case: "userRevokeRole", value: { name: "alice", role: "a" } }, root);
       world.addUser("carol");
       world.as(world.user("root"), putOf("b", "secret"));
-      // This reader was not told of the change, and yet:
+      // The reader was not notified of the change, but still enforces it.
       expect(() => handle.reader.range(range("b"), alice)).toThrow(status.AuthOldRevision.message);
       expect(() => handle.reader.range(range("b"), world.user("alice"))).toThrow(status.PermissionDenied.message);
       world.addUser("dave");

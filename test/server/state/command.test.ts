@@ -1,4 +1,7 @@
-/** What the log holds must be read by later versions as it was meant, and by earlier ones in full or not at all. */
+/**
+ * Tests of the command encoding. Later versions must decode a log entry unchanged, and earlier versions must decode it completely or reject
+ * it.
+ */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import { expect, it } from "vitest";
 import { PutRequest, type RangeRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -46,7 +49,7 @@ const auth: Named<NonNullable<Auth["op"]>> = {
   tokenAssign: { user: "a", secretDigest: value, authRevision: 3n },
 };
 
-/** One of each kind, with all fields set. A new kind does not compile until it is here. */
+/** One command of each kind, with all fields set. A new kind causes a compile error until it is added here. */
 const commands: Named<CommandBody> = {
   put,
   deleteRange: deletion,
@@ -95,13 +98,13 @@ function samples(): readonly (readonly [string, CommandBody])[] {
   ];
 }
 
-it("is written as it always was: a log outlives the version that wrote it", async () => {
+it("keeps the encoding of every command stable, since a log outlives the version that wrote it", async () => {
   const lines = samples().map(([name, body]) => {
     const bytes = encodeCommand(request, body, user);
     expect(decodeCommand(bytes).body).toEqual(body);
     return `${name}: ${Buffer.from(bytes).toString("hex")}`;
   });
-  // A line may be added. One that changes means that an older log, or an older member, would be misunderstood.
+  // Lines may be added. A changed line means that an older log or an older member would be misinterpreted.
   const byMember = encodeCommand(
     request,
     { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 3n } },
@@ -111,9 +114,9 @@ it("is written as it always was: a log outlives the version that wrote it", asyn
   await expect(`${lines.join("\n")}\n`).toMatchFileSnapshot("commands-as-written.txt");
 });
 
-const upgrade = /this litecd does not know: a newer one wrote it; upgrade this member/;
+const upgrade = /unknown command or field, written by a newer litecd; upgrade this member/;
 
-it("stops a member that does not know the command", () => {
+it("stops a member that encounters an unknown command", () => {
   const bytes = around(77, value);
   expect(() => decodeCommand(Buffer.concat([encodeCommand(request, samples()[0]?.[1] as CommandBody), bytes]))).toThrow(
     upgrade,
@@ -122,7 +125,7 @@ it("stops a member that does not know the command", () => {
   expect(() => decodeCommand(new Uint8Array(0))).toThrow(upgrade);
 });
 
-/** A message with nothing but another one in it. */
+/** Encodes a message whose only field is `message`. */
 function around(field: number, message: Uint8Array): Uint8Array {
   const writer = new BinaryWriter().uint32((field << 3) | 2);
   return writer.bytes(message).finish();
@@ -133,7 +136,7 @@ function txnWith(putRequest: Uint8Array): Uint8Array {
   return around(12, around(2, around(2, putRequest)));
 }
 
-it("stops a member that does not know a field deep inside of one", () => {
+it("stops a member that encounters an unknown field nested in a command", () => {
   const known = PutRequest.encode(put).finish();
   expect(decodeCommand(txnWith(known)).body).toMatchObject({
     $case: "txn",

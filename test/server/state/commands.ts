@@ -1,4 +1,4 @@
-/** Random commands over a few keys, so that they meet each other. */
+/** fast-check arbitraries for commands. They use only a few keys, so that commands interact. */
 
 import {
   type Compare,

@@ -1,4 +1,4 @@
-/** Compaction: what stays readable, what leaves the file, and what a restart in the middle does. */
+/** Tests of compaction: which revisions stay readable, which rows are deleted, and resuming after a restart. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { failure, none, range, World } from "./world.js";
@@ -11,7 +11,7 @@ afterEach(() => {
   world.close();
 });
 
-/** `revision.position` of every change in the file. */
+/** Returns `revision.position` of every change in the file. */
 function changesLeft(): string[] {
   return world
     .rows("SELECT (id >> 20) || '.' || (id & 1048575) FROM rev ORDER BY id")
@@ -19,7 +19,7 @@ function changesLeft(): string[] {
 }
 
 describe("a compaction", () => {
-  it("answers with the current revision and takes none", () => {
+  it("returns the current revision and does not increment it", () => {
     world.put("a", "1");
     world.put("a", "2");
     const applied = world.compact(2);
@@ -27,7 +27,7 @@ describe("a compaction", () => {
     expect([world.reader.compactRevision(), applied.changes]).toEqual([2, undefined]);
   });
 
-  it("refuses the future, and what is compacted already", () => {
+  it("rejects a future revision and an already compacted revision", () => {
     world.put("a", "1");
     expect(failure(world.compact(3))).toBe(status.FutureRev.message);
     expect(failure(world.compact(2))).toBeUndefined();
@@ -35,14 +35,14 @@ describe("a compaction", () => {
     expect(failure(world.compact(1))).toBe(status.Compacted.message);
   });
 
-  it("may name revision 0 once, as etcd allows, and never a negative one", () => {
+  it("accepts revision 0 once, as etcd does, and never a negative revision", () => {
     expect(world.reader.compactRevision()).toBe(-1);
     expect(failure(world.compact(-5))).toBe(status.Compacted.message);
     expect(failure(world.compact(0))).toBeUndefined();
     expect(failure(world.compact(0))).toBe(status.Compacted.message);
   });
 
-  it("hides the past at once, before anything is deleted", () => {
+  it("makes older revisions unreadable immediately, before any row is deleted", () => {
     world.put("a", "1");
     world.put("a", "2");
     world.compact(3);
@@ -50,7 +50,7 @@ describe("a compaction", () => {
     expect(() => world.list("a", none, { revision: 2n })).toThrow(status.Compacted.message);
   });
 
-  it("leaves of each key the newest change up to its revision, and everything later", () => {
+  it("keeps each key's newest change at or before the compact revision, and all later changes", () => {
     world.put("a", "1"); // 2
     world.put("a", "2"); // 3
     world.put("b", "1"); // 4
@@ -61,7 +61,7 @@ describe("a compaction", () => {
     expect(world.list("a", "c", { revision: 4n })).toEqual(["a=2", "b=1"]);
   });
 
-  it("deletes a tombstone before its revision together with the key, and keeps one at its revision until the next", () => {
+  it("deletes an earlier tombstone with its key, and keeps a tombstone at the compact revision until the next compaction", () => {
     world.put("a", "1"); // 2
     world.del("a"); // 3
     world.put("b", "1"); // 4
@@ -77,7 +77,7 @@ describe("a compaction", () => {
     expect(world.rows("SELECT count(*) FROM cur")).toEqual([[1]]);
   });
 
-  it("does not forget a key that was put again after its tombstone", () => {
+  it("keeps a key that was put again after its tombstone", () => {
     world.put("a", "1"); // 2
     world.del("a"); // 3
     world.put("a", "2"); // 4
@@ -89,20 +89,20 @@ describe("a compaction", () => {
     expect(world.reader.range(range("a")).kvs[0]?.version).toBe(2n);
   });
 
-  it("never takes the revision back, even if it deletes the newest change", () => {
+  it("never lowers the revision, even if it deletes the newest change", () => {
     world.put("a", "1"); // 2
     world.del("a"); // 3
     world.put("b", "1"); // 4
     world.del("b"); // 5
     world.compact(5);
     world.sweep();
-    world.txn({}); // an index without a revision
+    world.txn({}); // advances the applied index but not the revision
     world.reopen();
     expect(world.reader.revision()).toBe(5);
     expect(world.put("c", "1")).toBe(6);
   });
 
-  it("goes on after a restart where it stood, also when a second one came meanwhile", () => {
+  it("resumes after a restart, even if a second compaction was requested meanwhile", () => {
     for (let n = 0; n < 20; n++) world.put("a", String(n));
     world.compact(10);
     expect(world.state.compactStep(4)).toBe(true);
@@ -114,7 +114,7 @@ describe("a compaction", () => {
     expect(world.state.compactStep()).toBe(false);
   });
 
-  it("works in bounded steps: each looks at so many rows, and at a whole revision only in parts", () => {
+  it("runs in steps of a bounded number of rows, which may split a revision", () => {
     for (let n = 0; n < 9; n++) world.put(`k${n}`, "1");
     world.del("k", "l"); // 11: nine tombstones
     world.put("z", "1"); // 12

@@ -1,4 +1,4 @@
-/** Torn state files, in which every row has a valid checksum, are refused; sound ones are accepted. */
+/** Torn state files are refused even though every row has a valid checksum. Consistent files are accepted. */
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -21,7 +21,7 @@ afterEach(() => world.close());
 
 const at = (name: string): string => join(world.dir, name);
 
-/** Copies the state with its page layout. */
+/** Copies the state file, preserving its page layout. */
 function save(name: string): void {
   const database = new BetterSqlite3(at(world.state.file));
   database.pragma("wal_checkpoint(TRUNCATE)");
@@ -76,16 +76,21 @@ function grantSeveral(): void {
 
 describe("a torn file", () => {
   it.each([
-    ["an old revision", overwrite, ["meta"], "it has a change of revision 10, but its stored revision is 9"],
-    ["old changes", overwrite, ["rev"], "its newest revision 10 has no change"],
-    ["only its keys new", overwrite, ["rev", "meta"], "a key points to a missing change of revision 10"],
-    ["old keys", overwrite, keyTables, "its keys do not match its history"],
-    ["old leases", leaseNewKey, ["lease"], "a key is attached to the missing lease 6"],
-    ["an old lease index", leaseNewKey, ["cur_lease", "young_lease"], "its pages or indexes do not fit"],
-    ["an old compact revision", compactAll, ["meta"], "its history has a gap"],
+    ["a stale revision counter", overwrite, ["meta"], "it has a change of revision 10, but its stored revision is 9"],
+    ["a stale history", overwrite, ["rev"], "its newest revision 10 has no change"],
+    [
+      "keys newer than its history and revision",
+      overwrite,
+      ["rev", "meta"],
+      "a key points to a missing change of revision 10",
+    ],
+    ["stale keys", overwrite, keyTables, "its keys do not match its history"],
+    ["stale leases", leaseNewKey, ["lease"], "a key is attached to the missing lease 6"],
+    ["a stale lease index", leaseNewKey, ["cur_lease", "young_lease"], "its pages or indexes are corrupt"],
+    ["a stale compact revision", compactAll, ["meta"], "its history has a gap"],
     ["keys from before a compaction", compactAll, keyTables, "a key points to a missing change"],
-    ["an old applied index", grantSeveral, ["meta"], "but its applied index is 10"],
-  ])("with %s is refused, and found by the scrubber", (_, write, stale, problem) => {
+    ["a stale applied index", grantSeveral, ["meta"], "but its applied index is 10"],
+  ])("with %s is refused, and detected by the scrubber", (_, write, stale, problem) => {
     tear(write, stale);
     expect(checkStateFile(at("torn.db"))).toEqual({ kind: "refused", why: expect.stringContaining(problem) });
     expect(() => scrub("torn.db")).toThrow(/torn snapshot.*replace this member.*litectl snapshot verify/);
@@ -99,7 +104,7 @@ describe("a torn file", () => {
     expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("stored twice") });
   });
 
-  it("with authentication enabled and no user root is refused", () => {
+  it("with authentication enabled and no root user is refused", () => {
     save("torn.db");
     const store = new StateStore({ dir: world.dir, file: "torn.db", mode: "existing" });
     store.writeDurably(() => store.tables.meta.putNumber("auth_enabled", 1));
@@ -107,13 +112,13 @@ describe("a torn file", () => {
     expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("the user root is missing") });
   });
 
-  it("does not start as a member's state", () => {
+  it("is refused as a member's state at startup", () => {
     tear(overwrite, ["meta"]);
     expect(() => world.reopen({ file: "torn.db" })).toThrow("torn.db is inconsistent");
   });
 });
 
-describe("a sound file is accepted", () => {
+describe("a consistent file is accepted", () => {
   it("at every step of overlapping compactions, with keys that are created again", () => {
     for (const key of ["b", "a", "b"]) {
       world.compact(world.reader.revision());
@@ -134,7 +139,7 @@ describe("a sound file is accepted", () => {
     expectSound("bumped.db");
   });
 
-  it("when it was converted from etcd, with gaps and a key whose lease is gone", () => {
+  it("when it was converted from etcd, with revision gaps and a key whose lease no longer exists", () => {
     const loader = new StateLoader({ dir: world.dir, file: "etcd.db" });
     const pair = { key: bytes("k"), value: bytes("v"), createRevision: 3, modRevision: 7, version: 4, lease: 9n };
     loader.add([{ kind: "put", position: 2, pair }]);

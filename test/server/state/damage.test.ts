@@ -1,6 +1,6 @@
 /**
- * Damaged rows of a state file: a member that meets one stops, and never says that a key is not there because its name is
- * damaged.
+ * Tests with corrupt rows in a state file. A member that reads one must stop, and must never report a key as missing because the key's
+ * bytes are corrupt.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ let world: World;
 beforeEach(() => begin());
 afterEach(() => world.close());
 
-/** Fills a state, whose new keys are kept apart if there are `youngKeys`. */
+/** Creates and populates a state. With `youngKeys`, new keys go to the staging table. */
 function begin(youngKeys?: YoungKeys): void {
   world = new World({ youngKeys });
   world.grant(5n);
@@ -29,14 +29,14 @@ function begin(youngKeys?: YoungKeys): void {
 
 const corrupt = expect.objectContaining({ reason: "corrupt", message: expect.stringContaining("replace this member") });
 
-/** Changes the file as no member would. */
+/** Corrupts the file by running SQL on it directly. */
 function damage(sql: string): void {
   const database = new BetterSqlite3(join(world.dir, world.state.file));
   database.exec(sql);
   database.close();
 }
 
-/** Everything that is stored, held against itself. */
+/** Runs the scrubber's self-check over the whole file. */
 function check(rowsMax = 2, file = world.state.file): void {
   const store = new StateStore({ dir: world.dir, file, mode: "beside" });
   try {
@@ -47,7 +47,7 @@ function check(rowsMax = 2, file = world.state.file): void {
   }
 }
 
-describe.each(["cur", "young"])("a damaged key in table %s", (table) => {
+describe.each(["cur", "young"])("a corrupt key in table %s", (table) => {
   beforeEach(() => {
     if (table === "cur") return;
     world.close();
@@ -56,35 +56,35 @@ describe.each(["cur", "young"])("a damaged key in table %s", (table) => {
   });
 
   it.each([
-    ["is another one now", "SET key = x'6262' WHERE key = x'62'"],
-    ["points to its former change", "SET id = 3 << 20 WHERE key = x'62'"],
-    ["has another version", "SET ver = 7 WHERE key = x'62'"],
-    ["counts as deleted", "SET dead = 1 WHERE key = x'62'"],
-  ])("that %s is neither served nor written over", (_what, change) => {
+    ["has different key bytes", "SET key = x'6262' WHERE key = x'62'"],
+    ["points to its previous change", "SET id = 3 << 20 WHERE key = x'62'"],
+    ["has a different version", "SET ver = 7 WHERE key = x'62'"],
+    ["is marked as deleted", "SET dead = 1 WHERE key = x'62'"],
+  ])("that %s is neither served nor overwritten", (_what, change) => {
     damage(`UPDATE ${table} ${change}`);
     expect(() => world.list("b")).toThrow(corrupt);
     expect(() => world.put("b", "new")).toThrow(corrupt);
     expect(() => check()).toThrow(corrupt);
   });
 
-  it("that points to the change of another key shows in a range", () => {
+  it("that points to the change of another key is detected by a range", () => {
     damage(`UPDATE ${table} SET id = 2 << 20 WHERE key = x'62'`);
     expect(() => world.list("a", toEnd)).toThrow(corrupt);
     expect(() => world.list("b", "c")).toThrow(corrupt);
   });
 
-  it("that points to nothing shows in a range", () => {
+  it("that points to a missing change is detected by a range", () => {
     damage(`UPDATE ${table} SET id = 99 << 20 WHERE key = x'62'`);
     expect(() => world.list("a", toEnd)).toThrow(corrupt);
   });
 
-  it("shows where only keys are read", () => {
+  it("is detected by a keys-only range", () => {
     damage(`UPDATE ${table} SET crt = 2 WHERE key = x'62'`);
     expect(() => world.reader.range(range("a", toEnd, { keysOnly: true }))).toThrow(corrupt);
   });
 });
 
-it("a damaged young key is not moved to where nobody would look for it", () => {
+it("a corrupt key in the staging table is detected instead of being moved to the main table", () => {
   world.close();
   begin({ fromPages: 0, keysMax: 4, movedKeys: 2 });
   damage("UPDATE young SET key = x'7a' WHERE key = x'61'");
@@ -94,20 +94,20 @@ it("a damaged young key is not moved to where nobody would look for it", () => {
   expect(putMore).toThrow(corrupt);
 });
 
-describe("a damaged row", () => {
+describe("a corrupt row", () => {
   it.each([
     ["lease", "UPDATE lease SET ttl = 61 WHERE id = 5", () => world.reader.lease(5n)],
-    ["lease's id", "UPDATE lease SET id = 7 WHERE id = 5", () => world.reader.lease(5n)],
+    ["lease ID", "UPDATE lease SET id = 7 WHERE id = 5", () => world.reader.lease(5n)],
     ["member", "UPDATE member SET peer_urls = '[]'", () => world.reader.members()],
-    ["cluster id", "UPDATE meta SET v = x'0000000000000001' WHERE k = 'cluster_id'", () => world.reopen()],
+    ["cluster ID", "UPDATE meta SET v = x'0000000000000001' WHERE k = 'cluster_id'", () => world.reopen()],
     ["revision", "UPDATE meta SET v = 4 WHERE k = 'revision'", () => world.reopen()],
-    ["name of a number", "UPDATE meta SET k = 'revisiom' WHERE k = 'revision'", () => world.reopen()],
-  ])("that holds a %s is not read", (_what, sql, read) => {
+    ["counter name", "UPDATE meta SET k = 'revisiom' WHERE k = 'revision'", () => world.reopen()],
+  ])("with a wrong %s fails to read", (_what, sql, read) => {
     damage(sql);
     expect(read).toThrow(corrupt);
   });
 
-  it("of a litecd that gave it no checksum is read, and gets one when it changes", () => {
+  it("without a checksum, from an older litecd, is readable and gets a checksum when it changes", () => {
     damage("UPDATE cur SET crc = NULL; UPDATE lease SET crc = NULL; UPDATE meta SET crc = NULL");
     world.reopen();
     expect(world.list("a", toEnd)).toEqual(["a=of a", "b=of b", "c=of c"]);
@@ -118,7 +118,7 @@ describe("a damaged row", () => {
   });
 });
 
-/** What a reader that has seen nothing yet is told. */
+/** Returns the results of a set of queries on a newly opened reader. */
 function answersOf(file: string): Readonly<Record<string, unknown>> {
   const opened = openStateReader({ dir: world.dir, file });
   const { reader } = opened;
@@ -139,8 +139,8 @@ function answersOf(file: string): Readonly<Record<string, unknown>> {
 }
 
 /**
- * Bits at the head of a table's page that say what is where in it, and make a reader say something wrong; and whether the
- * scrubber finds them.
+ * Returns the bits in the header and cell pointer array of a table's first page whose flip makes a reader return wrong results, and for
+ * each whether the scrubber detects it.
  */
 function misleadingBits(table: string): readonly { readonly bit: number; readonly isFound: boolean }[] {
   const file = "state-2.db";
@@ -169,7 +169,7 @@ function firstPageOf(path: string, table: string): number {
   return pageno;
 }
 
-/** What `work` returns; false if it meets damage. */
+/** Returns the result of `work`, or false if it throws a `StorageFailure`. */
 function succeeds(work: () => boolean): boolean {
   try {
     return work();
@@ -179,18 +179,18 @@ function succeeds(work: () => boolean): boolean {
   }
 }
 
-describe("a damaged page", () => {
-  it.each(["rev", "lease", "member"])("of table %s misleads nobody", (table) => {
+describe("a corrupt page", () => {
+  it.each(["rev", "lease", "member"])("of table %s never causes a wrong result", (table) => {
     expect(misleadingBits(table)).toEqual([]);
   });
 
-  it("of keys can hide one, until the scrubber finds it", () => {
+  it("of the key table can hide a key, but the scrubber detects it", () => {
     for (const { bit, isFound } of misleadingBits("cur")) expect(isFound, `bit ${bit}`).toBe(true);
   });
 });
 
-describe("damaged history", () => {
-  it("is not told to watchers with a change left out", () => {
+describe("a corrupt history", () => {
+  it("with a missing change is not delivered to watchers", () => {
     damage("DELETE FROM rev WHERE id >> 20 = 3");
     expect(() => world.reader.changesSince(2, 100)).toThrow(corrupt);
     expect(() => world.reader.changesSince(3, 100)).toThrow(corrupt);
@@ -199,8 +199,8 @@ describe("damaged history", () => {
   });
 });
 
-describe("a state that is held against itself", () => {
-  it("is sound after deletions, leases and compactions, also halfway through one", () => {
+describe("the self-check", () => {
+  it("passes after deletions, leases and compactions, and in the middle of a compaction", () => {
     check();
     for (let n = 0; n < 30; n += 1) world.put(`k${n % 7}`, `${n}`, { lease: n % 3 === 0 ? 9n : 0n });
     world.del("k1");

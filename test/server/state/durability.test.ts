@@ -1,4 +1,4 @@
-/** What survives: crashes in the middle, copies, defragmentation, and damage that must not go unnoticed. */
+/** Tests of the state's durability: crashes, copies, defragmentation, and detection of corruption. */
 import { cpSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ afterEach(() => {
   for (const copy of copies) rmSync(copy, { recursive: true });
 });
 
-/** The directory as a crash at this moment would leave it. */
+/** Returns a copy of the directory as a crash at this point would leave it. */
 function crashed(): string {
   const copy = mkdtempSync(join(tmpdir(), "litecd-crash-"));
   copies.push(copy);
@@ -41,7 +41,7 @@ function contents(state: State): string[] {
 }
 
 describe("a crash", () => {
-  it("after a batch keeps the whole batch together with its index", () => {
+  it("after a batch preserves the whole batch and its applied index", () => {
     world.applyBatch([
       { $case: "put", value: put("a", "1") },
       { $case: "put", value: put("b", "2") },
@@ -51,7 +51,7 @@ describe("a crash", () => {
     state.close();
   });
 
-  it("in the middle of a batch leaves nothing of it", () => {
+  it("in the middle of a batch leaves none of its changes", () => {
     world.put("a", "1");
     const good = world.entry({ $case: "put", value: put("b", "2") });
     const gap = world.entry({ $case: "put", value: put("c", "3") }, 5);
@@ -61,14 +61,14 @@ describe("a crash", () => {
     state.close();
   });
 
-  it("with an entry that is no command leaves nothing, and the state does nothing more", () => {
+  it("on an entry that is not a valid command leaves the state unusable", () => {
     const entry = { index: 2, term: 1, kind: "command" as const, data: Buffer.from([0x10, 0x01]) };
-    expect(() => world.state.apply([entry])).toThrow("does not know");
+    expect(() => world.state.apply([entry])).toThrow("unknown command or field");
     expect(() => world.put("a", "1")).toThrow("used after a failure");
     expect(() => world.reader.range(range("a"))).toThrow("used after a failure");
   });
 
-  it("between two steps of a compaction does not harm", () => {
+  it("between two steps of a compaction is harmless", () => {
     for (let n = 0; n < 10; n++) world.put("a", String(n));
     world.compact(9);
     world.state.compactStep(3);
@@ -79,7 +79,7 @@ describe("a crash", () => {
     state.close();
   });
 
-  it("does not apply an entry again: the index is in the file with what it did", () => {
+  it("does not cause an entry to be applied twice, because the applied index is committed with its changes", () => {
     world.put("a", "1");
     const again = world.entry({ $case: "put", value: put("a", "2") }, 0);
     const state = open(crashed());
@@ -87,8 +87,8 @@ describe("a crash", () => {
   });
 });
 
-describe("durability on demand", () => {
-  it("returns the applied index that a power cut can not undo", () => {
+describe("makeDurable", () => {
+  it("returns the applied index that survives a power loss", () => {
     world.put("a", "1");
     world.put("b", "2");
     expect(world.state.makeDurable()).toBe(3);
@@ -105,12 +105,12 @@ describe("opening", () => {
     );
   });
 
-  it("refuses to start from nothing where there should be something", () => {
+  it("refuses to create a state file that should already exist", () => {
     expect(() => open(world.dir, "state-7.db")).toThrow("state-7.db is missing");
     expect(existsSync(join(world.dir, "state-7.db"))).toBe(false);
   });
 
-  it("makes an unfinished file again if the log still starts at its beginning", () => {
+  it("initializes an empty file again if the log still starts at the bootstrap entry", () => {
     const empty = new BetterSqlite3(join(world.dir, "state-8.db"));
     empty.close();
     expect(() => open(world.dir, "state-8.db")).toThrow("is empty");
@@ -120,8 +120,8 @@ describe("opening", () => {
   });
 });
 
-describe("damage", () => {
-  it("of a stored pair ends the member instead of being served", () => {
+describe("corruption", () => {
+  it("of a stored pair stops the member instead of being served", () => {
     const told: StorageFailure[] = [];
     world.reopen({ onFailure: (one) => told.push(one) });
     world.put("a", "good");
@@ -152,7 +152,7 @@ describe("defragmentation", () => {
     log.close();
   });
 
-  it("makes the file smaller and changes nothing that can be read", () => {
+  it("shrinks the file and preserves all readable data", () => {
     const { reader } = world;
     const facts = (): unknown => [
       reader.hashAll(),
@@ -174,7 +174,7 @@ describe("defragmentation", () => {
     expect(world.list("after")).toEqual(["after=1"]);
   });
 
-  it("that crashes before the pointer moves leaves the old file, and after it the new one", () => {
+  it("that crashes leaves the old file current before the log's switch to the new file, and the new file after it", () => {
     const moments: string[] = [];
     const switching: LogStore = {
       initial: log.initial,
@@ -203,13 +203,13 @@ describe("defragmentation", () => {
     expect(files).toEqual(["state-1.db", "state-2.db"]);
   });
 
-  it("clears away what a failed one has left", () => {
+  it("removes the file left by a failed defragmentation", () => {
     world.state.exportTo(join(world.dir, "state-2.db"));
     defragState(world.state, log, world.dir);
     expect(world.state.file).toBe("state-2.db");
   });
 
-  it("that can not write its copy leaves the member at work", () => {
+  it("that cannot write its copy leaves the state usable", () => {
     expect(() => defragState(world.state, log, join(world.dir, "missing"))).toThrow(ExportFailed);
     expect(world.put("a", "1")).toBeGreaterThan(200);
   });

@@ -1,4 +1,4 @@
-/** Hashes: known values, and what they depend on. Equality with etcd: see real-etcd.test.ts. */
+/** Tests of the hashes: known values, and what they depend on. real-etcd.test.ts compares them with etcd's. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { crc32c } from "../../../src/server/state/hash.js";
@@ -21,7 +21,7 @@ describe("CRC-32C", () => {
     expect(crc32c(Buffer.from(text))).toBe(expected);
   });
 
-  it("is the same at once and byte by byte, whatever the length and the bytes", () => {
+  it("is the same in one call and byte by byte, for any length", () => {
     const bytes = Uint8Array.from({ length: 300 }, (_, n) => n * 89 + (n >>> 3));
     for (let length = 0; length <= bytes.length; length++) {
       const one = (hash: number, at: number): number => crc32c(bytes.subarray(at, at + 1), hash);
@@ -30,25 +30,25 @@ describe("CRC-32C", () => {
     }
   });
 
-  it("goes on where it stopped", () => {
+  it("can be computed incrementally", () => {
     expect(crc32c(Buffer.from("56789"), crc32c(Buffer.from("1234")))).toBe(0xe3069283);
   });
 });
 
 describe("HashKV", () => {
-  it("of an empty store is that of the word key", () => {
+  it('of an empty store is the CRC of the bucket name "key"', () => {
     const hash = crc32c(Buffer.from("key"));
     expect(world.reader.hashKv(0)).toEqual({ hash, compactRevision: -1, hashRevision: 1, revision: 1 });
   });
 
-  it("at 0 is that of the newest revision", () => {
+  it("at revision 0 is the hash of the newest revision", () => {
     world.put("a", "1");
     world.put("a", "2");
     expect(world.reader.hashKv(0)).toEqual(world.reader.hashKv(3));
     expect(world.reader.hashKv(2).hash).not.toBe(world.reader.hashKv(3).hash);
   });
 
-  it("can not be had of the future, of what is compacted, and of negative revisions", () => {
+  it("fails for future, compacted and negative revisions", () => {
     world.put("a", "1");
     world.put("a", "2");
     world.compact(3);
@@ -57,7 +57,7 @@ describe("HashKV", () => {
     expect(() => world.reader.hashKv(-1)).toThrow(status.Compacted.message);
   });
 
-  it("does not depend on how far the file is swept, nor on where a member was restarted", () => {
+  it("does not depend on the progress of physical compaction or on restarts", () => {
     for (let n = 0; n < 12; n++) world.put(`k${n % 4}`, String(n));
     world.del("k1");
     world.put("k2", "after");
@@ -71,7 +71,7 @@ describe("HashKV", () => {
     expect([between, after]).toEqual([before, before]);
   });
 
-  it("of revision 0 after a compaction at 0 is not poisoned by it, as it is in etcd", () => {
+  it("at revision 0 is unaffected by a compaction at revision 0, unlike in etcd", () => {
     world.put("a", "1");
     const before = world.reader.hashKv(0).hash;
     world.compact(0);
@@ -80,8 +80,8 @@ describe("HashKV", () => {
   });
 });
 
-describe("the hash of everything", () => {
-  it("is the same for the same history and differs for what HashKV does not see", () => {
+describe("the full state hash", () => {
+  it("is the same for the same history, and covers data that HashKV ignores", () => {
     const other = new World();
     for (const one of [world, other]) one.put("a", "1");
     expect(world.reader.hashAll()).toBe(other.reader.hashAll());

@@ -1,4 +1,4 @@
-/** Files from elsewhere: what they say of themselves, and which of them are refused. */
+/** Tests of inspecting state files from elsewhere: the summary that is read from them, and which files are refused. */
 import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -53,7 +53,7 @@ function change(sql: string): void {
 }
 
 describe("a copy", () => {
-  it("says which cluster it is of, how far it has applied, and who is a member", () => {
+  it("reports its cluster ID, applied index and membership", () => {
     const facts = {
       clusterId: 2n ** 64n - 1n,
       appliedIndex: 77,
@@ -66,12 +66,12 @@ describe("a copy", () => {
     expect(readStateFacts(copy)).toEqual(facts);
   });
 
-  it("is not changed by looking at it, and nothing is left beside it", () => {
+  it("is not modified by inspection, which leaves no extra files", () => {
     const before = readFileSync(copy);
     inspectStateFile(copy);
     readStateFacts(copy);
     expect(readFileSync(copy).equals(before)).toBe(true);
-    // As after a copy of a file that a member has closed.
+    // The same holds for a plain copy of a file that a member has closed.
     store.close();
     copyFileSync(join(dir, "state-1.db"), join(dir, "closed.db"));
     expect(inspectStateFile(join(dir, "closed.db"))?.appliedIndex).toBe(77);
@@ -79,8 +79,8 @@ describe("a copy", () => {
   });
 });
 
-describe("is refused: a file", () => {
-  it("that is missing, empty, cut short, or no database", () => {
+describe("inspection refuses a file", () => {
+  it("that is missing, empty, truncated, or not a database", () => {
     expect(inspectStateFile(join(dir, "missing.db"))).toBeUndefined();
     writeFileSync(join(dir, "empty.db"), "");
     expect(inspectStateFile(join(dir, "empty.db"))).toBeUndefined();
@@ -90,7 +90,7 @@ describe("is refused: a file", () => {
     expect(inspectStateFile(copy)).toBeUndefined();
   });
 
-  it("of another program, or without a cluster", () => {
+  it("of another application, or without a cluster ID", () => {
     change("PRAGMA application_id = 7");
     expect(inspectStateFile(copy)).toBeUndefined();
     rmSync(copy);
@@ -101,13 +101,13 @@ describe("is refused: a file", () => {
     expect(inspectStateFile(copy)).toBeUndefined();
   });
 
-  it("with a flipped bit in a pair, which SQLite does not notice", () => {
+  it("with a flipped bit in a pair, which SQLite does not detect", () => {
     damage(readFileSync(copy).indexOf("pair 1234 "));
     const database = new BetterSqlite3(copy, { readonly: true });
     expect(database.pragma("integrity_check", { simple: true })).toBe("ok");
     database.close();
     expect(inspectStateFile(copy)).toBeUndefined();
-    // Just written from a sound file, it would not have been looked at so closely.
+    // `readStateFacts` is for a fresh copy of an intact file, and skips this check.
     expect(readStateFacts(copy)?.appliedIndex).toBe(77);
   });
 

@@ -1,4 +1,4 @@
-/** The handwritten encoding of a pair is the one that the generated code writes. */
+/** The handwritten key-value encoding must match that of the generated protobuf code. */
 
 import { describe, expect, it } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -22,7 +22,7 @@ const pair = fc.record({
 });
 
 describe("an encoded pair", () => {
-  it("is what the generated code writes", () => {
+  it("equals the output of the generated code", () => {
     fc.assert(
       fc.property(pair, (one) => {
         expect([...encodePair(one)]).toEqual([...KeyValue.encode(toKeyValue(one)).finish()]);
@@ -31,7 +31,7 @@ describe("an encoded pair", () => {
     );
   });
 
-  it("is read as the generated code reads it, whole or cut", () => {
+  it("decodes as in the generated code, whether complete or truncated", () => {
     fc.assert(
       fc.property(pair, fc.nat({ max: 40 }), (one, cut) => {
         const bytes = Uint8Array.from(encodePair(one));
@@ -49,7 +49,7 @@ describe("an encoded pair", () => {
     );
   });
 
-  it("may be larger than any before", () => {
+  it("may be larger than any pair encoded before", () => {
     const one = { ...tombstonePair(Buffer.from("k"), 7), value: Buffer.alloc(2 ** 21, "v"), lease: -1n };
     expect(Buffer.compare(encodePair(one), KeyValue.encode(toKeyValue(one)).finish())).toBe(0);
   });

@@ -27,7 +27,7 @@ function attach(lease: bigint, keys: readonly string[]): void {
 it("allows a put exactly when every key of the lease is permitted, in both key tables", () => {
   world = new AuthWorld({ youngKeys: { fromPages: 0, keysMax: 6, movedKeys: 2 } });
   world.enable();
-  // The zero byte makes keys that follow each other directly, and a range end that means "no end".
+  // The zero byte produces adjacent keys, and the range end that means "no upper bound".
   const key = fc.string({ unit: fc.constantFrom("\0", "a", "b"), minLength: 1, maxLength: 2 });
   const ranges = fc.array(fc.tuple(key, fc.oneof(fc.constant(""), key)), { maxLength: 6 });
   const outcomes: string[] = [];
@@ -81,7 +81,7 @@ it("reports corruption when damage to the index moves a forbidden key into a per
   const handle = openStateReader({ dir: world.dir, file: world.state.file });
   try {
     const demand = { caller: world.user("alice"), right: "write" } as const;
-    expect(() => handle.reader.assertLeaseAllowed(demand, 7n)).toThrow("does not fit the index of leases");
+    expect(() => handle.reader.assertLeaseAllowed(demand, 7n)).toThrow("does not match the lease index");
   } finally {
     handle.close();
   }

@@ -1,4 +1,4 @@
-/** Leases: granting, attaching, revoking. */
+/** Tests of leases in the state: granting, attaching keys, revoking and checkpoints. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import type { Applied } from "../../../src/server/state/types.js";
@@ -30,7 +30,7 @@ function attached(id: bigint): string[] {
 }
 
 describe("granting", () => {
-  it("answers with id and TTL and takes no revision", () => {
+  it("returns the ID and TTL and does not increment the revision", () => {
     const applied = grant(7n, 30n);
     expect(applied.result).toEqual({
       kind: "ok",
@@ -41,7 +41,7 @@ describe("granting", () => {
     expect(world.reader.lease(7n)).toEqual({ id: 7n, ttlSeconds: 30, remainingSeconds: 0 });
   });
 
-  it("takes every id of 64 bits, negative ones too, but not 0", () => {
+  it("accepts any 64-bit ID except 0, including negative IDs", () => {
     const ids = [-(2n ** 63n), -1n, 2n ** 63n - 1n];
     for (const id of ids) expect(failure(grant(id))).toBeUndefined();
     expect(failure(grant(0n))).toBe(status.LeaseNotFound.message);
@@ -49,7 +49,7 @@ describe("granting", () => {
     expect(world.reader.leases().map(({ id }) => id)).toEqual(ids);
   });
 
-  it("refuses an id that exists and a TTL that is too large, the TTL first", () => {
+  it("rejects an existing ID and a TTL that is too large, checking the TTL first", () => {
     grant(7n);
     expect(failure(grant(7n))).toBe(status.LeaseExist.message);
     expect(failure(grant(7n, 9_000_000_001n))).toBe(status.LeaseTTLTooLarge.message);
@@ -64,7 +64,7 @@ describe("attaching", () => {
     grant(-8n);
   });
 
-  it("follows the last put", () => {
+  it("attaches a key to the lease of its latest put", () => {
     world.put("a", "1", { lease: 7n });
     expect([attached(7n), attached(-8n)]).toEqual([["a"], []]);
     world.put("a", "1", { lease: -8n });
@@ -99,19 +99,19 @@ describe("revoking", () => {
     expect(world.reader.lease(7n)).toBeUndefined();
   });
 
-  it("takes no revision if there are no keys", () => {
+  it("does not increment the revision if the lease has no keys", () => {
     grant(7n);
     expect(revoke(7n).result.revision).toBe(1);
   });
 
-  it("fails for a lease that does not exist, or no longer", () => {
+  it("fails for a lease that never existed or was already revoked", () => {
     grant(7n);
     revoke(7n);
     expect(failure(revoke(7n))).toBe(status.LeaseNotFound.message);
     expect(failure(revoke(0n))).toBe(status.LeaseNotFound.message);
   });
 
-  it("by expiry counts only in the term it was decided in", () => {
+  it("on expiry takes effect only in the term in which it was decided", () => {
     grant(7n);
     world.put("a", "1", { lease: 7n });
     world.term = 3;
@@ -140,7 +140,7 @@ describe("checkpoints", () => {
     grant(-8n);
   });
 
-  it("remember what is left, over restarts and in copies, and pass over leases that are gone", () => {
+  it("persist the remaining TTL across restarts and exports, and skip leases that do not exist", () => {
     const applied = checkpoint([
       [7n, 12n],
       [99n, 5n],
@@ -165,7 +165,7 @@ describe("checkpoints", () => {
     expect(world.reader.lease(7n)).toEqual({ id: 7n, ttlSeconds: 60, remainingSeconds: 12 });
   });
 
-  it("are taken back with 0, and never say more than was granted", () => {
+  it("are cleared by 0, and are capped at the granted TTL", () => {
     checkpoint([[7n, 12n]]);
     expect(checkpoint([[7n, 0n]]).leases).toEqual([{ kind: "checkpointed", id: 7n, remainingSeconds: 0 }]);
     expect(world.reader.lease(7n)?.remainingSeconds).toBe(0);
@@ -173,21 +173,21 @@ describe("checkpoints", () => {
     expect(world.reader.lease(7n)?.remainingSeconds).toBe(60);
   });
 
-  it("are gone with their lease: a new one of the same id has its full time", () => {
+  it("are deleted with their lease, so a new lease with the same ID has its full TTL", () => {
     checkpoint([[7n, 12n]]);
     revoke(7n);
     grant(7n);
     expect(world.reader.lease(7n)?.remainingSeconds).toBe(0);
   });
 
-  it("of another term change nothing", () => {
+  it("from another term change nothing", () => {
     world.term = 3;
     const stale = checkpoint([[7n, 12n]], 2n);
     expect([failure(stale), stale.leases, world.reader.lease(7n)?.remainingSeconds]).toEqual([undefined, [], 0]);
     expect(checkpoint([[7n, 12n]], 3n).leases).toHaveLength(1);
   });
 
-  it("go on under alarms", () => {
+  it("are applied while alarms are active", () => {
     for (const alarm of [1, 2] as const) {
       world.apply({ $case: "alarm", value: { action: 1, memberID: 1n, alarm } });
     }

@@ -1,4 +1,4 @@
-/** Commands end to end: what they change, what they answer, and that failures change nothing. */
+/** End-to-end tests of applying commands: their changes and results, and that a failed command changes nothing. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { failure, op, put, text, World } from "./world.js";
@@ -18,7 +18,7 @@ describe("applying", () => {
     expect(world.list("a")).toEqual(["a=1"]);
   });
 
-  it("advances the index for the empty entry of a leader", () => {
+  it("advances the index for a leader's no-op entry", () => {
     const [applied] = world.state.apply([{ index: 2, term: 3, kind: "noop", data: new Uint8Array(0) }]);
     expect(applied).toMatchObject({ index: 2, term: 3, request: undefined, changes: undefined });
     expect(world.reader.appliedIndex()).toBe(2);
@@ -31,7 +31,7 @@ describe("applying", () => {
     expect(world.reader.appliedIndex()).toBe(2);
   });
 
-  it("keeps what was applied over a restart", () => {
+  it("preserves applied entries across a restart", () => {
     world.put("a", "1");
     world.put("b", "2");
     world.reopen();
@@ -45,7 +45,7 @@ describe("applying", () => {
     expect(() => world.state.apply([entry])).toThrow("out of order");
   });
 
-  it("runs a transaction with one revision and headers that follow it", () => {
+  it("gives all changes of a transaction one revision", () => {
     const applied = world.txn({ success: [op.range("a"), op.put("a", "1"), op.put("b", "2"), op.range("a", "c")] });
     expect(applied.result.revision).toBe(2);
     expect(Array.from(applied.changes?.changes ?? [], ({ kv }) => text(kv.key))).toEqual(["a", "b"]);

@@ -1,4 +1,4 @@
-/** Members: how a founder and a joiner begin, what changes of the membership do, and what can not happen. */
+/** Tests of members in the state: bootstrapping and joining, membership changes, and their invariants. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
@@ -45,8 +45,8 @@ function publish(id: bigint, name: string): Applied {
 const one = { id: memberId, name: "one", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false };
 const two = { id: 2n, name: "", peerUrls: ["http://m2:2380"], clientUrls: [], learner: true };
 
-describe("a change of the membership", () => {
-  it("answers with all members, in order of id, and says what changed", () => {
+describe("a membership change", () => {
+  it("returns all members sorted by ID, and reports the change", () => {
     const applied = add(2n, true);
     expect(applied).toMatchObject({
       index: 2,
@@ -60,7 +60,7 @@ describe("a change of the membership", () => {
     expect(world.reader.membership()).toEqual({ voters: [memberId], learners: [2n] });
   });
 
-  it("promotes a learner and leaves the rest of it as it was", () => {
+  it("promotes a learner and preserves its other attributes", () => {
     add(2n, true);
     publish(2n, "two");
     expect(promote(2n).membership).toEqual({ op: "promote", member: 2n });
@@ -68,7 +68,7 @@ describe("a change of the membership", () => {
     expect(world.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
   });
 
-  it("gives a member other peer URLs, a learner too, and touches nothing else", () => {
+  it("updates the peer URLs of a member, even a learner, and nothing else", () => {
     add(2n, true);
     publish(2n, "two");
     update(2n, ["http://new:1", "http://new:2"]);
@@ -80,7 +80,7 @@ describe("a change of the membership", () => {
     });
   });
 
-  it("removes a member for ever, over restarts and snapshots", () => {
+  it("removes a member permanently, across restarts and snapshots", () => {
     add(2n);
     expect(remove(2n).result).toMatchObject({ response: { members: [one] } });
     const removed = (): boolean[] => [2n, memberId, 9n].map((id) => world.reader.isRemoved(id));
@@ -93,34 +93,34 @@ describe("a change of the membership", () => {
     expect(failure(publish(2n, "two"))).toBe(status.MemberNotFound.message);
   });
 
-  it("goes through under every alarm: the core has done it already", () => {
+  it("is applied despite alarms, because the Raft core has already applied it", () => {
     for (const alarm of [1, 2] as const) {
       world.apply({ $case: "alarm", value: { action: 1, memberID: memberId, alarm } });
     }
     expect(add(2n).result.kind).toBe("ok");
   });
 
-  it("is not part of the answer of anything else", () => {
+  it("is absent from the results of other commands", () => {
     expect(Object.keys(publish(memberId, "x"))).not.toContain("membership");
   });
 });
 
-describe("what the leader has checked before", () => {
+describe("conditions that the leader has already validated", () => {
   it.each<[string, () => unknown]>([
     ["an unknown member is removed", () => remove(9n)],
     ["an unknown member is promoted", () => promote(9n)],
-    ["an unknown member gets other URLs", () => update(9n, [])],
-    ["a member is added again", () => add(memberId)],
+    ["an unknown member is updated", () => update(9n, [])],
+    ["an existing member is added", () => add(memberId)],
     ["a voter is promoted", () => promote(memberId)],
-  ])("ends this member if it does not hold: %s", (_what, apply) => {
+  ])("stop the member if %s", (_what, apply) => {
     expect(apply).toThrow(InvariantError);
     expect(() => publish(memberId, "x")).toThrow("used after a failure");
   });
 
-  it("ends this member if a removed one is added again", () => {
+  it("stop the member if a removed member is added again", () => {
     add(2n);
     remove(2n);
-    expect(() => add(2n)).toThrow("names a member that was removed");
+    expect(() => add(2n)).toThrow("refers to a removed member");
   });
 
   it.each<[MembershipChange["op"], bigint, CommandBody]>([
@@ -130,23 +130,25 @@ describe("what the leader has checked before", () => {
     ["addVoter", 3n, { $case: "memberAdd", value: { id: 3n, peerUrls: [], learner: true } }],
     ["addLearner", 3n, { $case: "memberAdd", value: { id: 3n, peerUrls: [], learner: false } }],
     ["update", 2n, { $case: "clusterVersionSet", value: { version: "1" } }],
-  ])("ends this member if core and state machine were to do different things: %s of %s", (operation, id, body) => {
+  ])("stop the member if the change for the Raft core does not match its command: %s of %s", (operation, id, body) => {
     add(2n, true);
-    expect(() => world.change(operation, id, body)).toThrow("a change of the membership and its command differ");
+    expect(() => world.change(operation, id, body)).toThrow("a membership change does not match its command");
   });
 
-  it("ends this member if a change comes as a plain command", () => {
-    expect(() => world.apply({ $case: "memberRemove", value: { id: memberId } })).toThrow("travels as a plain command");
+  it("stop the member if a membership change arrives as a normal command", () => {
+    expect(() => world.apply({ $case: "memberRemove", value: { id: memberId } })).toThrow(
+      "was proposed as a normal command",
+    );
   });
 
-  it("ends this member if a change can not be read", () => {
+  it("stop the member if a membership change cannot be decoded", () => {
     const good = encodeChange({ op: "remove", member: memberId }, new Uint8Array(0));
     const entry = { index: 2, term: 1, kind: "change" as const, data: good.subarray(0, 5) };
-    expect(() => world.state.apply([entry])).toThrow("cannot be read");
+    expect(() => world.state.apply([entry])).toThrow("failed to decode a membership change");
   });
 });
 
-describe("the beginning", () => {
+describe("the initial state", () => {
   const members = [one, { ...two, learner: false }];
   const bootstrap = {
     kind: "found",
@@ -155,7 +157,7 @@ describe("the beginning", () => {
     founders: members,
   } as const;
 
-  /** What the log says after `work`, read at the next start. */
+  /** Runs `work` on the log, reopens the log and returns its initial state. */
   function initialAfter(dir: string, work: (log: ReturnType<typeof openLogStore>) => void): InitialState {
     const log = openLogStore({ dir, bootstrap });
     work(log);
@@ -165,21 +167,21 @@ describe("the beginning", () => {
     return again.initial;
   }
 
-  it("of a founder is entry 1 of term 1, with all founders", () => {
+  it("of an initial member is at entry 1 of term 1 and has all initial members", () => {
     const founder = new World({ bootstrap: { kind: "found", members } });
     expect([founder.reader.appliedIndex(), founder.reader.appliedTerm(), founder.reader.revision()]).toEqual([1, 1, 1]);
     expect(founder.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
     founder.close();
   });
 
-  it("of a joiner is nothing but the id of its cluster", () => {
+  it("of a joining member has only the cluster ID", () => {
     const joiner = new World({ bootstrap: { kind: "join" } });
     expect([joiner.reader.appliedIndex(), joiner.reader.appliedTerm(), joiner.reader.members()]).toEqual([0, 0, []]);
     expect(() => joiner.reopen({ clusterId: 5n })).toThrow("belongs to cluster");
     joiner.close();
   });
 
-  it("can be made again from the log as long as the log goes back to it, whatever the flags say", () => {
+  it("can be rebuilt from the log alone, as long as the log starts at the bootstrap entry", () => {
     const start = { truncateFrom: undefined, hardState: undefined, install: undefined, compact: undefined };
     const entries = [world.entry({ $case: "clusterVersionSet", value: { version: "3.7.0" } })];
     const initial = initialAfter(world.dir, (log) => log.append({ ...start, entries }));
@@ -198,14 +200,14 @@ describe("the beginning", () => {
     expect(stateBootstrapOf(compacted)).toBeUndefined();
   });
 
-  it("of a joiner can be made again until it has a snapshot", () => {
+  it("of a joining member can be rebuilt until it has installed a snapshot", () => {
     const joiner = new World({ bootstrap: { kind: "join" } });
     const log = openLogStore({
       dir: joiner.dir,
       bootstrap: { kind: "join", identity: { clusterId, memberId }, membership: { voters: [], learners: [] } },
     });
     expect(stateBootstrapOf(log.initial)).toEqual({ kind: "join" });
-    // The very snapshot of the founding: there is nothing that this member could make it from.
+    // Even a snapshot at the bootstrap entry cannot be rebuilt, since this member's log lacks the initial members.
     expect(stateBootstrapOf({ ...log.initial, firstIndex: 2, previousTerm: 1 })).toBeUndefined();
     log.close();
     joiner.close();

@@ -1,4 +1,4 @@
-/** Random histories: the machine and a naive model must agree on every answer. */
+/** Property test with random histories: the state machine and a naive model must agree on every result. */
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
@@ -20,7 +20,7 @@ type Step =
   | { readonly kind: "member"; readonly op: MembershipChange["op"]; readonly pick: number }
   | { readonly kind: "compactStep" | "reopen" };
 
-/** How far before the newest revision; reaches into the future and, often enough, before the compact revision. */
+/** Distance from the newest revision. It can reach a future revision and, often enough, a compacted one. */
 const back = fc.integer({ min: -1, max: 7 });
 const step: fc.Arbitrary<Step> = fc.oneof(
   {
@@ -74,7 +74,7 @@ function readOf(world: World, request: Parameters<Model["range"]>[0]): ReturnTyp
   }
 }
 
-/** A change that the leader would let pass, aimed at one of the members or at a new id; undefined if there is none. */
+/** Returns a membership change that the leader would accept, for an existing member or a new ID, or `undefined` if there is none. */
 function memberChange(
   model: Model,
   { op, pick }: Step & { kind: "member" },
@@ -98,7 +98,7 @@ function memberChange(
 function runStep(world: World, model: Model, one: Step): void {
   switch (one.kind) {
     case "batch": {
-      // Compared one by one: `previous` of a change depends on what is compacted by then.
+      // Compare after each command, because a change's `previous` depends on the compact revision at that time.
       for (const body of one.commands) expect(outcome(world.apply(body))).toEqual(model.apply(body));
       return;
     }
@@ -122,7 +122,7 @@ function runStep(world: World, model: Model, one: Step): void {
         return;
       }
       const expected = [...model.eventsSince(from)].slice(0, one.revisionsMax);
-      // How far physical compaction has come may show in changes that were overtaken in the compact revision itself.
+      // Finish physical compaction first: its progress can affect changes that were overwritten within the compact revision itself.
       world.sweep();
       expect(watched(world.reader.changesSince(from, one.revisionsMax))).toEqual(expected);
       return;
@@ -163,9 +163,9 @@ const runs = isNightly ? 3000 : 150;
 
 describe("a random history", () => {
   it.each([
-    ["of a small store", undefined],
-    ["of a large one, whose new keys are kept apart and moved later", { fromPages: 0, keysMax: 3, movedKeys: 2 }],
-  ])("%s gives the same answers as the model", { timeout: 180_000 + runs * 1000 }, (_what, youngKeys) => {
+    ["in a small store", undefined],
+    ["in a store that uses the staging table", { fromPages: 0, keysMax: 3, movedKeys: 2 }],
+  ])("%s gives the same results as the model", { timeout: 180_000 + runs * 1000 }, (_what, youngKeys) => {
     fc.assert(
       fc.property(fc.array(step, { minLength: 5, maxLength: 80, size: "max" }), (steps) => {
         const world = new World({ youngKeys });

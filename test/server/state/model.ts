@@ -1,4 +1,4 @@
-/** The state as simply as it can be said: every version of every key in one list, every question answered by looking at all. */
+/** A naive reference model of the state machine. It stores every version of every key in one list and scans the list for every query. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type {
   Compare,
@@ -21,7 +21,7 @@ interface Version {
   readonly lease: bigint;
 }
 
-/** What the model says about one command. Values and keys are latin1 text. */
+/** The model's outcome of one command. Keys and values are latin1 strings. */
 export interface ModelOutcome {
   readonly failure: string | undefined;
   readonly revision: number;
@@ -29,7 +29,7 @@ export interface ModelOutcome {
   readonly answer: Answer;
 }
 
-/** What a command answers, in words: former pairs, counts, and for a transaction one answer a step. */
+/** A command's result as text: previous pairs, counts, and for a transaction one result per operation. */
 export type Answer = string | readonly Answer[];
 
 interface Path {
@@ -44,7 +44,7 @@ const fail = (wire: { readonly message: string }): never => {
 };
 export const latin1 = (data: Uint8Array): string => Buffer.from(data).toString("latin1");
 
-/** One line that says all about a pair. */
+/** Formats all fields of a pair on one line. */
 export function show(kv: KeyValue): string {
   const { createRevision, modRevision, version, lease } = kv;
   return `${latin1(kv.key)}=${latin1(kv.value)} c${createRevision} m${modRevision} v${version} l${lease}`;
@@ -61,9 +61,9 @@ export function inRange(key: string, from: string, rangeEnd: string): boolean {
 
 export class Model {
   history: Version[] = [];
-  /** What is left of each lease, in seconds; 0: its full time. */
+  /** Remaining TTL of each lease, in seconds. 0 means the full TTL. */
   leases = new Map<bigint, number>();
-  /** Ids of the members, and whether each is a learner. */
+  /** The role of each member, by ID. */
   members = new Map<bigint, "voter" | "learner">();
   removed = new Set<bigint>();
   revision = 1;
@@ -89,7 +89,7 @@ export class Model {
     };
   }
 
-  /** `put a=… c… m… v… l… <- former` or `delete a m… <- former`. */
+  /** Formats an event as `put a=… c… m… v… l… <- previous` or `delete a m… <- previous`. */
   #event(version: Version): string {
     const what = version.deleted ? `delete ${version.key} m${version.revision}` : `put ${showVersion(version)}`;
     if (!version.deleted && version.create === version.revision) return what;
@@ -98,7 +98,7 @@ export class Model {
     return former === undefined ? what : `${what} <- ${showVersion(former)}`;
   }
 
-  /** Events from a revision on, by revision, with what they replaced as far as that is not compacted now. */
+  /** Returns the events since revision `from`, grouped by revision, with their previous values unless those are compacted. */
   eventsSince(from: number): Map<number, string[]> {
     const events = new Map<number, string[]>();
     for (const version of this.history) {
@@ -110,14 +110,14 @@ export class Model {
     return events;
   }
 
-  /** Compaction keeps of the compact revision itself only the last change of each key. */
+  /** Within the compact revision itself, compaction keeps only the last change of each key. */
   #isLost(version: Version): boolean {
     if (version.revision > this.compactRevision) return false;
     const last = this.history.findLast(({ key, revision }) => key === version.key && revision === version.revision);
     return last !== version;
   }
 
-  /** What a finished compaction leaves in the file: rows of `rev` and of `cur`. */
+  /** Returns the number of rows of `rev` and `cur` that remain after a finished compaction. */
   rowsLeft(): { changes: number; keys: number } {
     const kept = this.history.filter((version) => {
       if (version.revision > this.compactRevision) return true;
@@ -128,7 +128,7 @@ export class Model {
     return { changes: kept.length, keys: new Set(kept.map(({ key }) => key)).size };
   }
 
-  /** The living version of a key at a revision. */
+  /** Returns the live version of a key at a revision. */
   at(key: string, revision: number): Version | undefined {
     const version = this.history.findLast((one) => one.key === key && one.revision <= revision);
     return version === undefined || version.deleted ? undefined : version;
@@ -143,7 +143,7 @@ export class Model {
     return this.alive("\0", "\0").flatMap((version) => (version.lease === lease ? [version.key] : []));
   }
 
-  /** `revision` is what counts as newest: inside a transaction its own changes are. */
+  /** `newest` is the revision that counts as current. Inside a transaction it includes the transaction's own changes. */
   range(request: RangeRequest, newest = this.revision): { lines: string[]; count: number; more: boolean } | string {
     const wanted = Number(request.revision);
     if (wanted > this.revision) return status.FutureRev.message;
@@ -224,7 +224,7 @@ export class Model {
       case "timeMark":
       case "downgrade":
       case "auth":
-        throw new Error(`the model does not know ${body.$case}`);
+        throw new Error(`the model does not support ${body.$case}`);
     }
   }
 
@@ -296,7 +296,7 @@ export class Model {
       const { request } = step;
       if (request?.$case === "requestPut") return [this.#put(request.value), `r${now()}`];
       if (request?.$case === "requestDeleteRange") return [this.#delete(request.value), `r${now()}`];
-      if (request?.$case !== "requestRange") throw new Error("not a step");
+      if (request?.$case !== "requestRange") throw new Error("unknown txn operation");
       return [JSON.stringify(this.range(request.value, now())), `r${now()}`];
     });
     return [String(succeeded), ...answers];
@@ -333,12 +333,12 @@ function compareText<T extends string | number | bigint>(a: T, b: T): number {
   return a < b ? -1 : 1;
 }
 
-/** The steps of the branches that are taken, those of inner transactions in place. */
+/** Returns the operations of the selected branches, with nested transactions inlined. */
 function flatten({ steps }: Path): RequestOp[] {
   return steps.flatMap((step) => ("steps" in step ? flatten(step) : [step]));
 }
 
-/** A range result in the model's words. */
+/** Converts a range result to the model's format. */
 export function showRange({ kvs, count, more }: Pick<RangeResult, "kvs" | "count" | "more">): {
   lines: string[];
   count: number;
@@ -347,7 +347,7 @@ export function showRange({ kvs, count, more }: Pick<RangeResult, "kvs" | "count
   return { lines: kvs.map(show), count, more };
 }
 
-/** The answer of a command in the model's words. */
+/** Converts a command's result to the model's format. */
 export function showAnswer(result: CommandResult): Answer {
   if (result.kind === "failed") return "";
   const { response } = result;

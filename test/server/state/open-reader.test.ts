@@ -1,4 +1,4 @@
-/** Reading beside the thread that writes: as fresh as the last commit, and never half of it. */
+/** Tests of a reader that runs concurrently with the writer thread. It sees the latest commit, and never a partial one. */
 import { once } from "node:events";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -30,7 +30,7 @@ function values(prefix = "\0"): string[] {
   return handle.reader.range(range(prefix, toEnd)).kvs.map(({ key, value }) => `${text(key)}=${text(value)}`);
 }
 
-/** Everything that a reader answers. */
+/** Returns the results of all of a reader's queries. */
 function facts({ reader }: Pick<StateReaderHandle, "reader">): unknown {
   return [
     reader.range(range("a", toEnd)),
@@ -44,12 +44,12 @@ function facts({ reader }: Pick<StateReaderHandle, "reader">): unknown {
   ];
 }
 
-/** Whether this process has the file itself in its memory; its index of the write-ahead log always is. */
+/** Returns whether this process has memory-mapped the database file itself. The WAL index is always mapped. */
 function isMapped(): boolean {
   return /state-1\.db$/m.test(readFileSync("/proc/self/maps", "utf8"));
 }
 
-/** Moves what was committed into the file. */
+/** Checkpoints the WAL into the database file. */
 function checkpoint(): void {
   const database = new BetterSqlite3(join(world.dir, "state-1.db"));
   database.pragma("wal_checkpoint(PASSIVE)");
@@ -60,21 +60,21 @@ function alarm(action: 1 | 2): void {
   world.apply({ $case: "alarm", value: { action, memberID: memberId, alarm: 1 } });
 }
 
-describe("a reader with a connection of its own", () => {
-  it("sees every commit at once, rows and counters alike", () => {
+describe("a reader with its own connection", () => {
+  it("sees every commit immediately, both rows and counters", () => {
     const { reader } = handle;
     expect([reader.revision(), reader.appliedIndex(), values()]).toEqual([1, 1, []]);
     world.put("a", "1");
     expect(values()).toEqual(["a=1"]);
     expect([reader.revision(), reader.appliedIndex(), reader.appliedTerm()]).toEqual([2, 2, 1]);
     world.put("b", "1");
-    // Counters alone are those of the last look.
+    // Counters that are read on their own are cached from the last read.
     expect(reader.revision()).toBe(2);
     handle.outdated("no auth");
     expect([reader.revision(), reader.appliedIndex()]).toEqual([3, 3]);
   });
 
-  it("answers everything that the writer's own reader answers", () => {
+  it("returns the same results as the writer's own reader", () => {
     world.grant(7n, 30);
     world.put("a", "1", { lease: 7n });
     world.put("a", "2", { lease: 7n });
@@ -87,7 +87,7 @@ describe("a reader with a connection of its own", () => {
     expect(facts(handle)).toEqual(facts({ reader: world.reader }));
   });
 
-  it("forgets alarms that it knew when they are disarmed", () => {
+  it("drops cached alarms when they are disarmed", () => {
     expect(handle.reader.alarms()).toEqual([]);
     alarm(1);
     expect(handle.reader.alarms()).toEqual([{ memberId, type: "NOSPACE" }]);
@@ -95,13 +95,13 @@ describe("a reader with a connection of its own", () => {
     expect(handle.reader.alarms()).toEqual([]);
   });
 
-  it("stays usable after a read that is refused", () => {
+  it("stays usable after a rejected read", () => {
     world.put("a", "1");
     expect(() => handle.reader.range(range("a", "", { revision: 9n }))).toThrow(WireError);
     expect(values()).toEqual(["a=1"]);
   });
 
-  it("maps a quiet file into memory, and sees every commit as before, also what checkpoints move there", () => {
+  it("memory-maps an idle file, and still sees every commit, including checkpointed ones", () => {
     const expected = new Map<string, string>();
     for (let round = 0; round < 4; round += 1) {
       for (let n = 0; n < 50; n += 1) {
@@ -119,7 +119,7 @@ describe("a reader with a connection of its own", () => {
     }
   });
 
-  it("holds nothing up between reads: the write-ahead log can be emptied", () => {
+  it("holds no snapshot between reads, so the WAL can be truncated", () => {
     for (let n = 0; n < 50; n++) world.put("a", "x".repeat(1000));
     expect(values()).toHaveLength(1);
     const other = new BetterSqlite3(join(world.dir, "state-1.db"));
@@ -129,7 +129,7 @@ describe("a reader with a connection of its own", () => {
     expect(values()).toHaveLength(1);
   });
 
-  it("sees one commit for a turn of the event loop, until it is told of a newer one", () => {
+  it("reuses one snapshot within an event-loop iteration, unless it is notified of a newer commit", () => {
     const ends: (() => void)[] = [];
     handle.close();
     handle = openStateReader({ dir: world.dir, file: "state-1.db", afterTurn: (work) => ends.push(work) });
@@ -155,7 +155,7 @@ describe("a reader with a connection of its own", () => {
     handle = openStateReader({ dir: world.dir, file: "state-1.db" });
   });
 
-  it("does not write, and leaves the file alone when it closes last", () => {
+  it("does not write, and does not checkpoint the file when it closes", () => {
     world.put("a", "1");
     const path = join(world.dir, "state-1.db");
     const before = statSync(path).size;
@@ -164,7 +164,7 @@ describe("a reader with a connection of its own", () => {
     wal.pragma("wal_autocheckpoint = 0");
     wal.exec("CREATE TABLE probe(n)");
     const late = openStateReader({ dir: world.dir, file: "state-1.db" });
-    // Its writer goes without having moved anything into the file.
+    // Keep this connection from checkpointing anything into the file.
     wal.pragma("query_only = 1");
     expect(late.reader.revision()).toBe(2);
     handle.close();
@@ -176,7 +176,7 @@ describe("a reader with a connection of its own", () => {
     handle = openStateReader({ dir: world.dir, file: "state-1.db" });
   });
 
-  it("goes over to another file, and stops at one that is older", () => {
+  it("switches to another file, and throws if that file is older", () => {
     world.put("a", "1");
     world.state.exportTo(join(world.dir, "state-2.db"));
     world.put("a", "2");
@@ -189,7 +189,7 @@ describe("a reader with a connection of its own", () => {
     expect([values(), handle.reader.revision()]).toEqual([["a=2"], 3]);
   });
 
-  it("tells about damage that it finds", () => {
+  it("reports corruption to onFailure", () => {
     const told: StorageFailure[] = [];
     world.put("a", "good");
     const watching = openStateReader({ dir: world.dir, file: "state-1.db", onFailure: (one) => told.push(one) });
@@ -201,13 +201,13 @@ describe("a reader with a connection of its own", () => {
     watching.close();
   });
 
-  it("refuses a file that is not there instead of making one", () => {
+  it("fails on a missing file instead of creating it", () => {
     expect(() => openStateReader({ dir: world.dir, file: "state-9.db" })).toThrow("SQLITE_CANTOPEN");
     expect(existsSync(join(world.dir, "state-9.db"))).toBe(false);
   });
 });
 
-/** The writer's code in one piece, so that a thread can run it without a build. */
+/** Bundles the writer's code, so that a worker thread can run it without a build. */
 function startWriter(data: WriterData): Worker {
   const source = new URL("writer-thread.ts", import.meta.url);
   const [bundle] = buildSync({
@@ -218,7 +218,7 @@ function startWriter(data: WriterData): Worker {
     target: "node20",
     packages: "external",
     write: false,
-    // The driver is found from here.
+    // The SQLite driver is resolved relative to this URL.
     define: { "import.meta.url": JSON.stringify(pathToFileURL(join(process.cwd(), "package.json")).href) },
   }).outputFiles;
   if (bundle === undefined) throw new Error("nothing was bundled");
@@ -227,14 +227,14 @@ function startWriter(data: WriterData): Worker {
 
 const rows = 10;
 
-/** What one look at the state shows; it must all come from one commit. */
+/** Summarizes one range read. All of its values must come from one commit. */
 function look(): { revision: number; newest: number; values: Set<string>; count: number } {
   const { kvs, revision, count } = handle.reader.range(range("row/", "row0"));
   const newest = Math.max(...kvs.map(({ modRevision }) => Number(modRevision)));
   return { revision, newest, values: new Set(kvs.map(({ value }) => text(value))), count };
 }
 
-/** Two keys of one transaction, read in another one: their revisions, and that of the read. */
+/** Reads, in one txn, two keys that are written together. Returns their mod revisions and the revision of the read. */
 function lookInTxn(): number[] {
   const { response, revision } = handle.reader.readTxn(txn({ success: [op.range("row/1"), op.range("row/7")] }));
   const found = response.responses.flatMap(({ response: one }) =>
@@ -243,7 +243,7 @@ function lookInTxn(): number[] {
   return [...found, revision];
 }
 
-/** The changes of one revision and what each replaced, by version; undefined where that is compacted by now. */
+/** Returns the version and previous version of each change in a revision, or `undefined` if the revision is compacted. */
 function versionsOf(revision: number): [number, number | undefined][] | undefined {
   try {
     const [found] = handle.reader.changesSince(revision, 1);
@@ -258,8 +258,8 @@ function toNumber(value: bigint | undefined): number | undefined {
   return value === undefined ? undefined : Number(value);
 }
 
-describe("beside a thread that writes, checkpoints and compacts", () => {
-  it("every read is of one commit, and counters only grow", async () => {
+describe("with a concurrent thread that writes, checkpoints and compacts", () => {
+  it("every read sees a single commit, and counters never decrease", async () => {
     world.state.close();
     const stop = new Int32Array(new SharedArrayBuffer(4));
     const writer = startWriter({ dir: world.dir, clusterId, rows, stop });
@@ -274,7 +274,7 @@ describe("beside a thread that writes, checkpoints and compacts", () => {
       handle.outdated("no auth");
       if (reader.revision() === 1) continue;
       const { revision, newest, values: distinct, count } = look();
-      // The transaction is the last thing in a batch, so the newest revision is its own.
+      // The transaction is the last command in a batch, so it has the newest revision.
       expect([newest, distinct.size, count]).toEqual([revision, 1, rows]);
       const got = reader.range(range("row/3"));
       expect(Number(got.kvs[0]?.modRevision)).toBe(got.revision);

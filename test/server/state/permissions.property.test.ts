@@ -1,14 +1,14 @@
-/** Merged intervals against a model that looks at every key of a small universe. */
+/** Property test of merged permission intervals against a model that checks every key of a small universe. */
 
 import { expect, it } from "vitest";
 import { type KeyRange, KeySet } from "../../../src/server/state/permissions.js";
 import { fc } from "../../support/fast-check.js";
 
-/** Few bytes and short keys, so that intervals meet, touch, nest and miss each other by one key. 0 is the awkward one. */
+/** A small alphabet and short keys, so that intervals overlap, touch, nest or miss each other by one key. Byte 0 is the edge case. */
 const alphabet = [0, 1, 2];
 const keyLengthMax = 3;
 
-/** Every key of up to four bytes: one more than a bound can have, so that there are keys between any two bounds. */
+/** All keys of up to four bytes. That is one byte more than a bound has, so there are keys between any two bounds. */
 const universe: readonly Buffer[] = keysUpTo(keyLengthMax + 1);
 
 function keysUpTo(length: number): Buffer[] {
@@ -26,7 +26,7 @@ const range: fc.Arbitrary<KeyRange> = fc.record({
   rangeEnd: fc.oneof(bytes(0), fc.constant(Buffer.alloc(1)), bytes(1)),
 });
 
-/** Whether a key is in a range, said as plainly as etcd documents it. */
+/** Returns whether a key is in a range, following etcd's documentation literally. */
 function holds({ key, rangeEnd }: KeyRange, candidate: Buffer): boolean {
   if (rangeEnd.length === 0) return candidate.equals(key);
   const afterStart = Buffer.compare(candidate, key) >= 0;
@@ -34,11 +34,11 @@ function holds({ key, rangeEnd }: KeyRange, candidate: Buffer): boolean {
   return afterStart && (openEnd || Buffer.compare(candidate, rangeEnd) < 0);
 }
 
-it("covers a range exactly when every key of it is granted by some range, and there is a key", () => {
+it("covers a range exactly when it is not empty and each of its keys is in a granted range", () => {
   let covered = 0;
   const property = fc.property(fc.array(range, { maxLength: 6 }), range, (granted, asked) => {
     const keys = universe.filter((key) => holds(asked, key));
-    // A range without an end holds longer and larger keys than the universe has; only one without an end grants those.
+    // An unbounded range also contains keys outside the universe, which only another unbounded range grants.
     const endless = asked.rangeEnd.length === 1 && asked.rangeEnd[0] === 0;
     const beyond = !endless || granted.some(({ rangeEnd }) => rangeEnd.length === 1 && rangeEnd[0] === 0);
     const expected = keys.length > 0 && beyond && keys.every((key) => granted.some((one) => holds(one, key)));
@@ -52,17 +52,17 @@ it("covers a range exactly when every key of it is granted by some range, and th
 const text = (key: string, rangeEnd = ""): KeyRange => ({ key: Buffer.from(key), rangeEnd: Buffer.from(rangeEnd) });
 
 it.each([
-  ["two that touch", [text("a", "c"), text("c", "e")], text("a", "e"), true],
-  ["two with a key between them", [text("a", "c"), text("c\0", "e")], text("a", "e"), false],
-  ["a key and what follows it", [text("a"), text("a\0", "b")], text("a", "b"), true],
-  ["one key, asked for all from it", [text("a")], text("a", "\0"), false],
-  ["a large one, asked for one without end", [text("a", "\xff")], text("a", "\0"), false],
-  ["one without end", [text("a", "\0")], text("b", "\0"), true],
-  ["one without end, asked for what is before it", [text("b", "\0")], text("a", "c"), false],
-  ["everything, asked for a reversed range", [text("\0", "\0")], text("b", "a"), false],
-  ["everything, asked for an empty range", [text("\0", "\0")], text("b", "b"), false],
+  ["two adjacent ranges", [text("a", "c"), text("c", "e")], text("a", "e"), true],
+  ["two ranges with a key between them", [text("a", "c"), text("c\0", "e")], text("a", "e"), false],
+  ["a key and the range that follows it", [text("a"), text("a\0", "b")], text("a", "b"), true],
+  ["one key granted, an unbounded range requested", [text("a")], text("a", "\0"), false],
+  ["a large range granted, an unbounded range requested", [text("a", "\xff")], text("a", "\0"), false],
+  ["an unbounded range granted", [text("a", "\0")], text("b", "\0"), true],
+  ["an unbounded range granted, earlier keys requested", [text("b", "\0")], text("a", "c"), false],
+  ["all keys granted, a reversed range requested", [text("\0", "\0")], text("b", "a"), false],
+  ["all keys granted, an empty range requested", [text("\0", "\0")], text("b", "b"), false],
   ["nothing", [], text("a"), false],
-  ["an end of two zeros, which is an end like others", [text("a", "\0\0")], text("a"), false],
+  ["a range end of two zero bytes, which is an ordinary bound", [text("a", "\0\0")], text("a"), false],
 ])("%s", (_name, granted, asked, covered) => {
   expect(new KeySet(granted).covers(asked)).toBe(covered);
 });

@@ -1,4 +1,4 @@
-/** A power cut may take from the state file what was not synced; the log brings it back. */
+/** A power loss may discard the state file's unsynced writes. Replaying the Raft log must restore them. */
 import { cpSync, mkdtempSync, rmSync, statSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -20,11 +20,11 @@ const nothing: LogBatch = {
   install: undefined,
 };
 
-/** A member whose state is never synced unless it asks for it, and the same history on a member that never fails. */
+/** A member whose state is synced only on request. It never fails, so it also provides the expected hash. */
 class Member {
   readonly world = new World();
   readonly log: LogStore;
-  /** Bytes of the state's write-ahead log that were on disk at the last sync. */
+  /** Size of the state's WAL at the last sync. */
   syncedBytes = 0;
 
   constructor() {
@@ -50,7 +50,7 @@ class Member {
     this.world.state.apply(entries);
   }
 
-  /** Syncs the state and drops the log up to there. */
+  /** Syncs the state and compacts the log up to the durable index. */
   sync(): void {
     const to = this.world.state.makeDurable();
     this.syncedBytes = this.walBytes();
@@ -63,7 +63,10 @@ class Member {
   }
 }
 
-/** What a restart makes of a copy of the member whose state has lost `lost` of what was not synced (0 to 1). */
+/**
+ * Restarts a copy of the member whose state has lost the fraction `lost` (0 to 1) of its unsynced WAL. Returns the state hash and the
+ * number of replayed entries.
+ */
 function hashAfterPowerCut(member: Member, lost: number): [hash: number, replayed: number] {
   const dir = mkdtempSync(join(tmpdir(), "litecd-power-"));
   try {
@@ -85,8 +88,8 @@ function hashAfterPowerCut(member: Member, lost: number): [hash: number, replaye
   }
 }
 
-describe("a power cut", () => {
-  it("loses nothing that the log holds, wherever it cuts the state's last writes", () => {
+describe("a power loss", () => {
+  it("loses nothing that is in the log, wherever it truncates the state's unsynced writes", () => {
     const member = new Member();
     const commands = fc.sample(command, { seed: seedOr(4711), numRuns: 240 });
     let replayed = 0;

@@ -1,4 +1,4 @@
-/** Query plans, pinned: a statement that starts to scan or to sort shows here and not in production. */
+/** Pins SQLite's query plans, so that a statement that starts to scan or sort fails here and not in production. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -56,12 +56,12 @@ const chain = [
   "SCAN chain",
 ];
 
-/** Both tables in the order of keys: the next row is the lower one of the two. */
+/** The plan for an ordered merge of both key tables. */
 function merged(...steps: string[]): string[] {
   return ["MERGE (UNION ALL)", "LEFT", ...steps, "RIGHT", ...steps];
 }
 
-/** One table after the other. */
+/** The plan for reading both key tables in sequence. */
 function both(...steps: string[]): string[] {
   return ["COMPOUND QUERY", "LEFT-MOST SUBQUERY", ...steps, "UNION ALL", ...steps];
 }
@@ -80,11 +80,11 @@ describe("reading the newest state", () => {
     ["one key", scanSql.latest(scan(one)), within(merged(exactKey, joined))],
     ["a range", scanSql.latest(scan(between)), within(merged(byKey, joined))],
     ["a range as one row", packed(scanSql.latest(scan(between))), within(merged(byKey, joined))],
-    ["a range from a key on", scanSql.latest(scan(from)), within(merged(fromKey, joined))],
+    ["an unbounded range", scanSql.latest(scan(from)), within(merged(fromKey, joined))],
     ["a range in descending order", scanSql.latest(scan(between, "keyDescending")), within(merged(byKey, joined))],
     ["a filtered range", scanSql.latest(scan(between, "keyAscending", true)), within(merged(byKey, joined))],
     ["keys only", scanSql.latestKeys(scan(between)), merged(byKey)],
-    ["what a deletion needs", scanSql.latestRefs(between), merged(byKey)],
+    ["the references for a deletion", scanSql.latestRefs(between), merged(byKey)],
     [
       "count",
       scanSql.countLatest(between),
@@ -116,13 +116,13 @@ describe("reading the newest state", () => {
     ["keys only", scanSql.latestKeys(scan(between))],
     ["sorted ids", scanSql.latestIds(scan(between, "modDescending"))],
     ["an older range", scanSql.past(scan(between))],
-    ["where a compaction step ends", revisionSql.stepEnd],
+    ["the end of a compaction step", revisionSql.stepEnd],
   ])("%s is not prepared again for other parameters", (_what, sql) => {
     expect(sql).not.toMatch(/LIMIT \?/);
     if (sql.includes("JOIN")) expect(sql).not.toMatch(/ = \?/);
   });
 
-  it("finds the keys of a lease by the partial indexes", () => {
+  it("finds the keys of a lease through the partial indexes", () => {
     expect(plan(keySql.get)).toEqual(both(exactKey));
     expect(plan(keySql.ofLease)).toEqual(["MERGE (UNION ALL)", "LEFT", attached("cur"), "RIGHT", attached("young")]);
     expect(plan(keySql.besideLease).filter((line) => /^SEARCH (cur|young)/.test(line))).toEqual(
@@ -140,7 +140,7 @@ describe("reading the newest state", () => {
     );
   });
 
-  it("finds the young keys that are to be moved by their order", () => {
+  it("seeks by key when moving keys out of the staging table", () => {
     expect(plan(keySql.nextYoung)).toEqual([fromKey]);
     expect(plan(keySql.move)).toEqual(["SEARCH young USING PRIMARY KEY (key>? AND key<?)"]);
     expect(plan(keySql.dropMoved)).toEqual(["SEARCH young USING PRIMARY KEY (key>? AND key<?)"]);
@@ -152,7 +152,7 @@ describe("reading an older state", () => {
     ["a range", scanSql.past(scan(between)), byKey],
     ["a range in descending order", scanSql.past(scan(between, "keyDescending")), byKey],
     ["count", scanSql.countPast(from), fromKey],
-  ])("%s walks the keys and follows the links", (_what, sql, seek) => {
+  ])("%s iterates over the keys and follows their version chains", (_what, sql, seek) => {
     const found = plan(sql);
     expect(found.filter((line) => line === seek)).toHaveLength(2);
     expect(found.filter((line) => line === byId)).toHaveLength(2);
@@ -186,14 +186,14 @@ describe("the history", () => {
   });
 });
 
-describe("the times of revisions", () => {
+describe("revision timestamps", () => {
   const { newest, ...others } = momentSql;
 
   it.each(Object.entries(others))("are never scanned for '%s'", (_name, sql) => {
     expect(plan(sql).filter((line) => /^SCAN (moment|rev)\b/.test(line))).toEqual([]);
   });
 
-  it("are read from their end for the newest one", () => {
+  it("are read in descending order with LIMIT 1 for the newest one", () => {
     expect([plan(newest), newest]).toEqual([["SCAN moment"], expect.stringMatching(/ORDER BY first DESC LIMIT 1$/)]);
   });
 });

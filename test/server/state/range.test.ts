@@ -1,4 +1,4 @@
-/** Range: intervals, revisions, limits, filters, sorting. */
+/** Tests of Range: intervals, revisions, limits, filters and sorting. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -20,7 +20,7 @@ function name(at: number): string {
   return `v${String(at).padStart(2, "0")}`;
 }
 
-/** Keys of a range over everything. */
+/** Runs a range over all keys and returns the keys, separated by spaces. */
 function keysOf(more: { readonly [K in keyof RangeRequest]?: RangeRequest[K] }): string {
   return world.reader
     .range(range("\0", toEnd, more))
@@ -35,20 +35,20 @@ describe("the interval", () => {
 
   it.each([
     ["one key", "a", none, "a"],
-    ["a missing key", "x", none, ""],
-    ["from key to key, the end excluded", "a", bytes("b"), "a aa"],
-    ["from a key on", "aa", toEnd, "aa b c"],
+    ["nothing for a missing key", "x", none, ""],
+    ["a range that excludes its end", "a", bytes("b"), "a aa"],
+    ["all keys starting at a given key", "aa", toEnd, "aa b c"],
     ["every key", "\0", toEnd, "a aa b c"],
-    ["an end before the start: nothing", "c", bytes("a"), ""],
-    ["an end equal to the start: nothing", "a", bytes("a"), ""],
-    ["two zero bytes are an ordinary end", "\0", Uint8Array.of(0, 0), ""],
+    ["nothing if the end is before the start", "c", bytes("a"), ""],
+    ["nothing if the end equals the start", "a", bytes("a"), ""],
+    ["nothing for an end of two zero bytes, which is an ordinary bound", "\0", Uint8Array.of(0, 0), ""],
   ])("selects %s", (_what, key, rangeEnd, expected) => {
     const found = world.reader.range(range(key, rangeEnd));
     expect(found.kvs.map((kv) => text(kv.key)).join(" ")).toBe(expected);
     expect(found.count).toBe(found.kvs.length);
   });
 
-  it("gives values of any bytes and length back, with and without a limit", () => {
+  it("returns values of any content and length, with and without a limit", () => {
     const sizes = [0, 1, 2, 255, 4_000, 16_300, 16_384, 16_385, 40_000, 1_000_000, 3];
     const values = sizes.map((size, at) =>
       Buffer.from(Uint8Array.from({ length: size }, (_, n) => (n * 7 + at) & 0xff)),
@@ -67,7 +67,7 @@ describe("the interval", () => {
     expect([past.kvs.length, wrong(past.kvs, values.slice(0, 5))]).toEqual([5, []]);
   });
 
-  it("orders keys by bytes, the shorter first", () => {
+  it("sorts keys bytewise, with a prefix before its extensions", () => {
     for (const key of [[0xff], [0xff, 0], [0x80], [0x7f, 0xff]]) {
       const request = { key: Uint8Array.from(key), value: none, lease: 0n, prevKv: false };
       world.apply({ $case: "put", value: { ...request, ignoreValue: false, ignoreLease: false } });
@@ -78,7 +78,7 @@ describe("the interval", () => {
 });
 
 describe("the revision", () => {
-  it("shows the store as it was", () => {
+  it("selects the state of the store at that revision", () => {
     world.put("a", "1"); // 2
     world.put("a", "2"); // 3
     world.del("a"); // 4
@@ -89,19 +89,19 @@ describe("the revision", () => {
     expect(kv).toMatchObject({ createRevision: 5n, modRevision: 5n, version: 1n, lease: 0n });
   });
 
-  it("answers with the newest revision in the header, whatever was asked for", () => {
+  it("in the header is always the newest, whichever was requested", () => {
     world.put("a", "1");
     world.put("a", "2");
     expect(world.reader.range(range("a", none, { revision: 2n })).revision).toBe(3);
     expect(world.reader.range(range("x")).revision).toBe(3);
   });
 
-  it("takes zero and negative numbers as the newest", () => {
+  it("means the newest if it is zero or negative", () => {
     world.put("a", "1");
     expect(world.list("a", none, { revision: -5n })).toEqual(["a=1"]);
   });
 
-  it("refuses the future and what is compacted, but not the compact revision", () => {
+  it("is rejected if it is in the future or compacted, but may be the compact revision", () => {
     world.put("a", "1");
     world.put("a", "2");
     world.put("a", "3");
@@ -124,7 +124,7 @@ describe("limit, count and more", () => {
     [4n, 4, false],
     [5n, 4, false],
     [9223372036854775807n, 4, false],
-  ])("limit %s gives %i pairs, more: %s, and counts all", (limit, pairs, more) => {
+  ])("limit %s returns %i pairs, more: %s, and the full count", (limit, pairs, more) => {
     const found = world.reader.range(range("\0", toEnd, { limit }));
     expect([found.kvs.length, found.more, found.count]).toEqual([pairs, more, 4]);
   });
@@ -134,14 +134,14 @@ describe("limit, count and more", () => {
     expect([found.kvs.length, found.more, found.count]).toEqual([1, true, 3]);
   });
 
-  it("only counts if that is all that is asked for", () => {
+  it("returns only the count with countOnly", () => {
     const request = { countOnly: true, limit: 1n, minModRevision: 4n };
     expect(world.reader.range(range("\0", toEnd, request))).toEqual({ kvs: [], count: 4, more: false, revision: 5 });
     expect(world.reader.range(range("a", none, { countOnly: true })).count).toBe(1);
     expect(world.reader.range(range("\0", toEnd, { countOnly: true, revision: 3n })).count).toBe(2);
   });
 
-  it("decides on more after the filters, and counts before them", () => {
+  it("computes more after the filters, and count before them", () => {
     const found = world.reader.range(range("\0", toEnd, { limit: 2n, maxModRevision: 3n }));
     expect([found.kvs.length, found.more, found.count]).toEqual([2, false, 4]);
   });
@@ -163,13 +163,13 @@ describe("filters", () => {
     [{ minModRevision: 4n, maxCreateRevision: 2n }, "a"],
     [{ maxModRevision: -1n }, ""],
     [{ minModRevision: -1n }, "a b c"],
-  ])("%o leaves %s", (filter, expected) => {
+  ])("%o returns %s", (filter, expected) => {
     expect(keysOf(filter)).toBe(expected);
     expect(keysOf({ ...filter, revision: 5n })).toBe(expected);
     expect(keysOf({ ...filter, limit: 9n, keysOnly: true })).toBe(expected);
   });
 
-  it("look at the pair as it was at an older revision", () => {
+  it("apply to the pair as of the requested revision", () => {
     expect(keysOf({ minModRevision: 3n, revision: 3n })).toBe("b");
   });
 });
@@ -188,7 +188,7 @@ describe("sorting", () => {
     [target.CREATE, "z a b"],
     [target.MOD, "z b a"],
     [target.VALUE, "b z a"],
-  ])("by target %i ascending gives %s; at an older revision too", (sortTarget, expected) => {
+  ])("by target %i ascending gives %s, also at an older revision", (sortTarget, expected) => {
     expect(keysOf({ sortTarget, sortOrder: order.ASCEND })).toBe(expected);
     world.del("\0", toEnd);
     expect(keysOf({ sortTarget, sortOrder: order.ASCEND, revision: 5n })).toBe(expected);
@@ -211,13 +211,13 @@ describe("sorting", () => {
     expect(keysOf({ sortTarget: target.VALUE, sortOrder: order.ASCEND, limit: 1n })).toBe("b");
   });
 
-  it("with a target but no order applies the limit, and one more, before the sort, as etcd does", () => {
+  it("with a target but no order takes limit + 1 keys before sorting, as etcd does", () => {
     expect(keysOf({ sortTarget: target.MOD, limit: 1n })).toBe("b");
     expect(keysOf({ sortTarget: target.MOD, limit: 2n })).toBe("z b");
     expect(keysOf({ sortTarget: target.MOD })).toBe("z b a");
   });
 
-  it("with a target, a filter but no order sorts everything first", () => {
+  it("with a target and a filter but no order sorts all keys before the limit", () => {
     expect(keysOf({ sortTarget: target.MOD, limit: 1n, minModRevision: 1n })).toBe("z");
     expect(keysOf({ sortTarget: target.MOD, limit: 1n, minModRevision: 1n, revision: 5n })).toBe("z");
   });
@@ -230,7 +230,7 @@ describe("keys only", () => {
     world.put("b", "1", { lease: 7n });
   });
 
-  it("leaves out the value and keeps the lease", () => {
+  it("omits the value and keeps the lease", () => {
     const expected = [
       { key: "a", value: "", lease: 7n, createRevision: 2n, version: 1n },
       { key: "b", value: "", lease: 7n, createRevision: 3n, version: 1n },

@@ -73,7 +73,7 @@ describe("a read point", () => {
     await expect(pages.read(actual, 0)).rejects.toThrow("wrong salt");
   });
 
-  it("keeps the WAL until it is released", () => {
+  it("prevents WAL truncation until it is released", () => {
     world.put("a", "1");
     const { held } = hold();
     world.put("a", "2");

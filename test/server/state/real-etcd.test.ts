@@ -1,4 +1,6 @@
-/** The same random history in a real etcd and in our machine: same results, same pairs, same hash at every revision. */
+/**
+ * Applies the same random history to a real etcd and to litecd's state machine. Results, pairs and the hash at every revision must match.
+ */
 import type { ServiceError } from "@grpc/grpc-js";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { RequestOp, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -12,7 +14,7 @@ import { command, rangeRequest } from "./commands.js";
 import { showAnswer, showRange } from "./model.js";
 import { failure, World } from "./world.js";
 
-/** Failures that are decided when the command is applied; the others are found before it is proposed. */
+/** Errors that arise when a command is applied. All others are detected before it is proposed. */
 const decidedByApply = new Set<string>(
   [status.LeaseNotFound, status.LeaseExist, status.KeyNotFound, status.Compacted, status.FutureRev].map(
     (s) => s.message,
@@ -29,7 +31,7 @@ async function call<T>(answer: Promise<T>): Promise<Answer<T>> {
   }
 }
 
-/** Left out: keeping a value, which ends etcd 3.5.30 for good if the same transaction deletes the key. */
+/** Excludes transactions with ignore_value or ignore_lease, which crash etcd 3.5.30 permanently if the same transaction deletes the key. */
 function isComparable(body: CommandBody): boolean {
   return body.$case !== "txn" || stepsOf(body.value).every(isComparableStep);
 }
@@ -51,7 +53,7 @@ function stepsOf({ success, failure: other }: TxnRequest): RequestOp[] {
   return [...success, ...other];
 }
 
-describe("a history shared with a real etcd", () => {
+describe("a history applied to both litecd and a real etcd", () => {
   let etcd: RealEtcd;
   let client: RawClient;
   let world: World;
@@ -66,7 +68,7 @@ describe("a history shared with a real etcd", () => {
     await etcd?.stop();
   });
 
-  /** Compactions stay close to the newest revision, or most would name the past or the future. */
+  /** Moves a compaction close to the newest revision. Otherwise most would target a compacted or future revision. */
   function aimed(body: CommandBody): CommandBody {
     if (body.$case !== "compact") return body;
     const revision = BigInt(world.reader.revision()) - (body.value.revision % 10n);
@@ -98,7 +100,7 @@ describe("a history shared with a real etcd", () => {
       case "timeMark":
       case "downgrade":
       case "auth":
-        throw new Error(`not part of a history: ${body.$case}`);
+        throw new Error(`unexpected command in the history: ${body.$case}`);
     }
   }
 
@@ -122,7 +124,7 @@ describe("a history shared with a real etcd", () => {
     }
   }
 
-  it("ends in the same pairs and hashes", async () => {
+  it("yields the same pairs and hashes", async () => {
     const seed = seedOr(20261120);
     const commands = fc.sample(command, { seed, numRuns: 600 }).filter(isComparable);
     const ranges = fc.sample(rangeRequest, { seed, numRuns: 600 });

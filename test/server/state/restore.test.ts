@@ -1,4 +1,4 @@
-/** The state of a snapshot in a new cluster. */
+/** Tests of restoring a snapshot's state into a new cluster. */
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { restoredOrigin } from "../../../src/server/raft-log/origin.js";
@@ -11,7 +11,7 @@ beforeEach(() => {
 });
 afterEach(() => world.close());
 
-it("has the keys, and neither the version nor the downgrade that the former members had agreed on", () => {
+it("keeps the keys, but clears the cluster version and downgrade target of the old cluster", () => {
   world.put("a", "1");
   world.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
   world.ok({ $case: "downgrade", value: { action: Action.ENABLE, version: "3.6.0" } });
@@ -30,7 +30,7 @@ function originNow(bumpRevision = 0n): string {
   return restoredOrigin(restoreState({ dir: world.dir, file, clusterId, members: [], bumpRevision }));
 }
 
-it("gives equal content the same origin in every version, and different content another", () => {
+it("derives the same origin from equal content in every version, and a different origin from different content", () => {
   world.put("a", "1");
   const first = originNow();
   expect(first).toMatchInlineSnapshot(`"snapshot-rev2-f57292e3"`);

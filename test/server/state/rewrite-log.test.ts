@@ -1,4 +1,7 @@
-/** A cluster of one out of the survivor of several: which member is left, what is kept, and when it is refused. */
+/**
+ * Tests of --force-new-cluster, which turns a surviving member into a single-member cluster: the resulting membership, the entries that are
+ * retained, and when it is refused.
+ */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MemberId, MembershipChange } from "../../../src/server/raft/types.js";
@@ -62,13 +65,13 @@ function change(index: number, op: MembershipChange["op"], member: MemberId, ter
   return { index, term, kind: "change", data: encodeChange({ op, member }, encoded) };
 }
 
-/** Appends entries and says how far they are known to be committed. */
+/** Appends entries and records the commit index. */
 function append(entries: readonly Entry[], commit: number): void {
   log.append({ ...nothing, entries, hardState: { term: entries.at(-1)?.term ?? 1, vote: undefined, commit } });
   reopen();
 }
 
-/** What a normal start does: everything up to the commit index is applied. */
+/** Applies all entries up to the commit index, as a normal start does. */
 function replay(): void {
   const { entries, hardState } = log.initial;
   const applied = world.reader.appliedIndex();
@@ -83,7 +86,7 @@ function force(): readonly MemberId[] {
 }
 
 describe("a forced new cluster", () => {
-  it("has this member only, under the same cluster id, and remembers the others as removed", () => {
+  it("has only this member and the same cluster ID, and records the other members as removed", () => {
     append([command(2, "1"), change(3, "addLearner", 4n)], 3);
     expect(force()).toEqual([2n, 3n, 4n]);
     expect(world.reader.members().map(({ id, peerUrls }) => [id, peerUrls])).toEqual([
@@ -95,13 +98,13 @@ describe("a forced new cluster", () => {
     expect(world.list("a")).toEqual(["a=1"]);
   });
 
-  it("keeps writes that may have been acknowledged although this member did not know", () => {
+  it("keeps entries beyond the local commit index, which may have been acknowledged", () => {
     append([command(2, "1"), command(3, "2"), command(4, "3")], 2);
     force();
     expect(world.list("a")).toEqual(["a=3"]);
   });
 
-  it("keeps what it has applied already, however old the commit index on disk is", () => {
+  it("keeps applied entries even if the commit index on disk is older", () => {
     const entries = [command(2, "1"), command(3, "2")];
     append(entries, 1);
     world.state.apply(entries);
@@ -110,7 +113,7 @@ describe("a forced new cluster", () => {
     expect(world.list("a")).toEqual(["a=2"]);
   });
 
-  it("lets a learner vote before it removes the voters", () => {
+  it("promotes this member if it is a learner, before removing the voters", () => {
     log.close();
     world.close();
     world = new World({ bootstrap: { kind: "found", members: founders } });
@@ -129,14 +132,14 @@ describe("a forced new cluster", () => {
     expect(world.reader.membership().voters).toEqual([memberId]);
   });
 
-  it("takes back a removal of this very member that was never committed, and what comes after it", () => {
+  it("discards an uncommitted removal of this member, and all later entries", () => {
     append([command(2, "1"), change(3, "remove", memberId), command(4, "2")], 2);
     force();
     expect(world.reader.membership().voters).toEqual([memberId]);
     expect(world.list("a")).toEqual(["a=1"]);
   });
 
-  it("is refused to a member that was removed", () => {
+  it("is refused on a member that was removed", () => {
     const entries = [change(2, "remove", memberId)];
     append(entries, 2);
     expect(() => forceNewCluster(log, world.reader)).toThrow(expect.objectContaining({ name: "StorageRefused" }));
@@ -144,7 +147,7 @@ describe("a forced new cluster", () => {
     expect(() => forceNewCluster(log, world.reader)).toThrow("was removed from its cluster");
   });
 
-  it("is refused to a member that joined and has not received anything", () => {
+  it("is refused on a member that joined but has not received any state", () => {
     log.close();
     world.close();
     world = new World({ bootstrap: { kind: "join" } });
@@ -155,7 +158,7 @@ describe("a forced new cluster", () => {
     expect(() => forceNewCluster(log, world.reader)).toThrow("has not received the state of its cluster yet");
   });
 
-  it("may be asked for again", () => {
+  it("can be forced a second time", () => {
     append([command(2, "1", 7)], 2);
     expect([force(), force()]).toEqual([[2n, 3n], []]);
     expect([log.initial.hardState, log.initial.entries.map(({ term }) => term)]).toEqual([

@@ -1,4 +1,4 @@
-/** The rolling hash: the same on every member that applied the same log, another one for any other history. */
+/** Tests of the rolling state hash: it is equal on all members that applied the same log, and differs for any other history. */
 import { join } from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import type { Entry } from "../../../src/server/raft/types.js";
@@ -19,7 +19,7 @@ function member(): World {
   return world;
 }
 
-/** A log with everything in it that changes a state. */
+/** Returns a random log with many kinds of state changes. */
 function history(seed: number, length: number): readonly Entry[] {
   const source = member();
   const others: readonly CommandBody[] = [
@@ -47,7 +47,7 @@ function history(seed: number, length: number): readonly Entry[] {
   });
 }
 
-/** Applies entries in batches of the sizes that `sizes` goes round; `between` is done after each. */
+/** Applies entries in batches, cycling through `sizes`. Calls `between` after each batch. */
 function replay(world: World, entries: readonly Entry[], sizes: readonly number[], between = (): void => {}): void {
   let at = 0;
   for (let turn = 0; at < entries.length; turn += 1) {
@@ -62,7 +62,7 @@ function noopAt(index: number): Entry {
   return { index, term: 1, kind: "noop", data: new Uint8Array(0) };
 }
 
-/** What a member marks that went through `entries`, with the one at `at` replaced. */
+/** Returns the marks of a member that applied `entries` with the entry at `at` replaced by `body`. */
 function marksWith(entries: readonly Entry[], at: number, body: CommandBody): readonly StateMark[] {
   const world = member();
   const replaced = entries.map((entry, position) => (position === at ? world.entry(body, at + 1) : entry));
@@ -75,7 +75,7 @@ function hashOf(world: World): unknown {
 }
 
 describe("marks", () => {
-  it("are the same whatever batches entries came in, however far compaction has come, over restarts", () => {
+  it("do not depend on batch sizes, compaction progress or restarts", () => {
     const entries = history(1, 300);
     const [single, batched, restarted] = [member(), member(), member()];
     replay(single, entries, [1], () => single.state.compactStep(1));
@@ -88,13 +88,13 @@ describe("marks", () => {
     expect(batched.reader.hashAll()).toBe(single.reader.hashAll());
   });
 
-  it("stand at every interval, and the last eight are kept", () => {
+  it("are recorded at every interval, and the last eight are retained", () => {
     const world = member();
     replay(world, history(2, 200), [50]);
     expect(world.reader.stateMarks().map(({ index }) => index)).toEqual([80, 96, 112, 128, 144, 160, 176, 192]);
   });
 
-  it("come 1024 entries after each other unless told otherwise", () => {
+  it("are 1024 entries apart by default", () => {
     const world = new World();
     worlds.push(world);
     world.state.apply(Array.from({ length: 2100 }, (_, at) => noopAt(at + 2)));
@@ -104,7 +104,7 @@ describe("marks", () => {
     ]);
   });
 
-  it("travel with a copy of the file, and go on from there", () => {
+  it("are included in a copy of the file, and continue from there", () => {
     const entries = history(3, 120);
     const [sender, receiver] = [member(), member()];
     replay(sender, entries.slice(0, 70), [9]);
@@ -118,7 +118,7 @@ describe("marks", () => {
   });
 });
 
-describe("a member that drifts apart", () => {
+describe("a member that diverges", () => {
   const base: CommandBody[] = [
     { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 60n } },
     { $case: "put", value: put("a", "1") },
@@ -127,26 +127,26 @@ describe("a member that drifts apart", () => {
   ];
 
   it.each<[string, number, CommandBody]>([
-    ["a lease with another time", 0, { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 61n } }],
-    ["another value", 1, { $case: "put", value: put("a", "2") }],
-    ["another key", 1, { $case: "put", value: put("c", "1") }],
+    ["a different lease TTL", 0, { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 61n } }],
+    ["a different value", 1, { $case: "put", value: put("a", "2") }],
+    ["a different key", 1, { $case: "put", value: put("c", "1") }],
     ["an attached lease", 1, { $case: "put", value: put("a", "1", { lease: 7n }) }],
     [
-      "a deletion of nothing instead of a put",
+      "a no-op deletion instead of a put",
       2,
       { $case: "deleteRange", value: { key: Buffer.from("z"), rangeEnd: Buffer.alloc(0), prevKv: false } },
     ],
-    ["another compact revision", 3, { $case: "compact", value: { revision: 3n, physical: false } }],
+    ["a different compact revision", 3, { $case: "compact", value: { revision: 3n, physical: false } }],
     [
-      "a checkpoint",
+      "a lease checkpoint",
       3,
       { $case: "leaseCheckpoint", value: { leases: [{ id: 7n, remainingSeconds: 9n }], onlyInTerm: 0n } },
     ],
     ["an alarm", 3, { $case: "alarm", value: { action: 1, memberID: 1n, alarm: 2 } }],
-    ["another name", 3, { $case: "memberPublish", value: { id: memberId, name: "two", clientUrls: [] } }],
-    ["a version", 3, { $case: "clusterVersionSet", value: { version: "3.7.0" } }],
-    ["a revocation", 3, { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } }],
-  ])("has another hash: %s", (_what, at, body) => {
+    ["a different member name", 3, { $case: "memberPublish", value: { id: memberId, name: "two", clientUrls: [] } }],
+    ["a cluster version", 3, { $case: "clusterVersionSet", value: { version: "3.7.0" } }],
+    ["a lease revocation", 3, { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } }],
+  ])("has a different hash: %s", (_what, at, body) => {
     const source = member();
     const entries = base.map((one, position) => source.entry(one, position + 1));
     const filler = Array.from({ length: 20 }, (_, position) => noopAt(6 + position));
@@ -157,7 +157,7 @@ describe("a member that drifts apart", () => {
     expect(marksWith([...entries, ...filler], at, body)).not.toEqual(expected);
   });
 
-  it("has another hash for the same change at another index", () => {
+  it("has a different hash for the same change at a different index", () => {
     const [early, late] = [member(), member()];
     early.put("a", "1");
     early.state.apply([noopAt(3)]);
@@ -167,7 +167,7 @@ describe("a member that drifts apart", () => {
     expect(hashOf(early)).not.toEqual(hashOf(late));
   });
 
-  it("keeps its hash for a command that fails or changes nothing", () => {
+  it("keeps its hash after a failed or no-op command", () => {
     const world = member();
     world.put("a", "1");
     const before = hashOf(world);

@@ -1,4 +1,4 @@
-/** The state file: when it can be opened, how it is copied, switched and swept up. */
+/** Tests of the state file: opening, checkpoints, copies, switching files and removing stray files. */
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -36,19 +36,19 @@ function fill(store: StateStore, rows: number): void {
 }
 
 describe("a state store", () => {
-  it("is made with pragmas for many writes and few syncs, for its owner only", () => {
+  it("is created with permissions for its owner only", () => {
     openStore();
     const path = join(dir, firstStateFile);
     expect(statSync(path).mode & 0o777).toBe(0o600);
     expect(statSync(`${path}-wal`).mode & 0o777).toBe(0o600);
   });
 
-  it("is not made where one is expected", () => {
+  it("is not created if it should already exist", () => {
     expect(() => openStore({ mode: "existing" })).toThrow("state-1.db is missing; replace this member");
     expect(readdirSync(dir)).toEqual([]);
   });
 
-  it("keeps ids that no JS number holds", () => {
+  it("preserves IDs that exceed the precision of a JS number", () => {
     const store = openStore();
     const id = revisionId(2 ** 43 - 1, 2 ** 20 - 1);
     expect(id).toBe(2n ** 63n - 1n);
@@ -70,7 +70,7 @@ describe("a state store", () => {
     ["del", "UPDATE rev SET del = 1 WHERE id >> 20 = 2"],
     ["crc", "UPDATE rev SET crc = crc + 1 WHERE id >> 20 = 2"],
     ["id", "UPDATE rev SET id = id + 1 WHERE id >> 20 = 2"],
-  ])("notices a change of %s", (_column, sql) => {
+  ])("detects a modified %s column", (_column, sql) => {
     const store = openStore();
     fill(store, 3);
     const other = new BetterSqlite3(join(dir, firstStateFile));
@@ -80,7 +80,7 @@ describe("a state store", () => {
     expect(read).toThrow(expect.objectContaining({ name: "StorageFailure", reason: "corrupt" }));
   });
 
-  it("tells its size: pages it has, pages in use", () => {
+  it("reports its allocated size and its size in use", () => {
     const store = openStore();
     const empty = store.size();
     fill(store, 100);
@@ -95,7 +95,7 @@ describe("a state store", () => {
     expect(store.size().inUseBytes).toBeLessThan(empty.inUseBytes + 10_000);
   });
 
-  it("moves its write-ahead log into the file when enough waits there", () => {
+  it("checkpoints only once enough WAL frames are pending", () => {
     const store = openStore();
     const path = join(dir, firstStateFile);
     fill(store, 100);
@@ -117,8 +117,8 @@ describe("a state store", () => {
   });
 });
 
-describe("a connection beside the one that writes", () => {
-  it("leaves the write-ahead log as it is until it is asked, copies and checkpoints", () => {
+describe("a secondary connection", () => {
+  it("does not checkpoint on open, and can export and checkpoint on request", () => {
     const store = openStore();
     fill(store, 1500);
     const path = join(dir, firstStateFile);
@@ -135,14 +135,14 @@ describe("a connection beside the one that writes", () => {
     expect(beside.read(() => beside.tables.meta.number("applied_index"))).toBe(8);
   });
 
-  it("leaves some of a long write-ahead log to the one that writes, which then begins it anew", () => {
+  it("leaves the end of a long WAL for the writer to checkpoint, which then resets the WAL", () => {
     const store = openStore({ unsafeNoFsync: true });
     fill(store, 21_000);
     const beside = openStore({ mode: "beside", unsafeNoFsync: true });
     const other = new BetterSqlite3(join(dir, firstStateFile));
     const frames = (): number => (other.pragma("wal_checkpoint(NOOP)") as { log: number }[])[0]?.log ?? Number.NaN;
     const write = (index: number): void => store.write(() => store.tables.meta.putNumber("applied_index", index));
-    // As if the first write came while the others are moved.
+    // Simulate a write that arrives during the checkpoint.
     other.exec("BEGIN; SELECT * FROM meta");
     write(7);
     beside.checkpoint("most");
@@ -155,14 +155,14 @@ describe("a connection beside the one that writes", () => {
     other.close();
   });
 
-  it("is not made where there is no file", () => {
+  it("does not create a missing file", () => {
     expect(() => openStore({ mode: "beside" })).toThrow("state-1.db is missing");
     expect(readdirSync(dir)).toEqual([]);
   });
 });
 
 describe("a copy", () => {
-  it("is compact, readable by its owner only, and opens like the original", () => {
+  it("is compact, readable only by its owner, and opens like the original", () => {
     const store = openStore();
     fill(store, 10);
     const path = join(dir, "state-2.db");
@@ -172,7 +172,7 @@ describe("a copy", () => {
     expect(copy.read(() => [...copy.tables.revisions.between(0n, revisionId(99, 0))])).toHaveLength(10);
   });
 
-  it("does not touch a file that is there", () => {
+  it("does not overwrite an existing file", () => {
     const store = openStore();
     const path = join(dir, "precious");
     writeFileSync(path, "precious");
@@ -180,7 +180,7 @@ describe("a copy", () => {
     expect(statSync(path).size).toBe(8);
   });
 
-  it("that can not be written leaves the store as it is", () => {
+  it("that cannot be written leaves the store usable", () => {
     const store = openStore();
     expect(() => store.exportTo(join(dir, "missing", "copy.db"))).toThrow(ExportFailed);
     fill(store, 1);
@@ -189,7 +189,7 @@ describe("a copy", () => {
 });
 
 describe("switching to another file", () => {
-  it("uses the new one and deletes the old one after the change is known", () => {
+  it("uses the new file, and deletes the old file only after the switch is committed", () => {
     const store = openStore();
     fill(store, 3);
     store.exportTo(join(dir, "state-2.db"));
@@ -204,7 +204,7 @@ describe("switching to another file", () => {
     expect(store.read(() => store.tables.revisions.get(revisionId(3, 0)).deleted)).toBe(false);
   });
 
-  it("stays with the old one if the change does not become known", () => {
+  it("keeps using the old file if committing the switch fails", () => {
     const store = openStore();
     fill(store, 3);
     store.exportTo(join(dir, "state-2.db"));
@@ -218,13 +218,13 @@ describe("switching to another file", () => {
   });
 });
 
-describe("file names", () => {
-  it("count up", () => {
+describe("state files", () => {
+  it("are numbered consecutively", () => {
     expect([nextStateFile("state-1.db"), nextStateFile("state-9.db")]).toEqual(["state-2.db", "state-10.db"]);
     expect(() => nextStateFile("other.db")).toThrow("unexpected name");
   });
 
-  it("that no pointer names are swept up, and nothing else", () => {
+  it("other than the current one are removed, and unrelated files are left alone", () => {
     const kept = ["raft.db", "raft.db-wal", "state-2.db", "state-2.db-wal", "state-x.db", "notes.txt"];
     const strays = ["state-1.db", "state-1.db-wal", "state-3.db", "state-3.db-shm", "state-12.db-journal"];
     for (const name of [...kept, ...strays]) writeFileSync(join(dir, name), "");

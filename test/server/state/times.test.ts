@@ -1,4 +1,4 @@
-/** Times and authors of revisions: what a mark in the log dates, what a wrong clock does, and what compaction leaves. */
+/** Tests of revision timestamps and authors: which revisions a time mark in the log applies to, wrong clocks, and compaction. */
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -11,7 +11,7 @@ import type { CommandBody } from "../../../src/server/state/types.js";
 import { AuthWorld } from "./auth-world.js";
 import { bytes, clusterId, memberId, none, put, toEnd, World } from "./world.js";
 
-/** The first of January 2027. */
+/** 2027-01-01T00:00:00Z, in Unix seconds. */
 const newYear = 1_798_761_600;
 
 let world: World;
@@ -37,7 +37,7 @@ function by(caller: Caller, body: CommandBody): void {
   world.state.apply([{ ...entry, data: encodeCommand(request, body, caller) }]);
 }
 
-/** `revision: time`, with a question mark if it is in doubt, and the author if there is one. */
+/** Formats each revision as `revision: time`, followed by a question mark if the time is uncertain, and by the author if there is one. */
 function times(...revisions: number[]): string[] {
   return revisions.map((revision) => {
     const answer = world.reader.moment({ key: bytes("\0"), rangeEnd: toEnd, revision, position: 0 });
@@ -48,15 +48,15 @@ function times(...revisions: number[]): string[] {
   });
 }
 
-/** The newest revision at a time. */
+/** Formats the newest revision at a given time. */
 function newestAt(seconds: number): string {
   const { revision, isDoubtful, earliestSeconds } = world.reader.revisionAt(newYear + seconds);
   const earliest = earliestSeconds === 0 ? "never" : `+${earliestSeconds - newYear}`;
   return revision === 0 ? `none, from ${earliest} on` : `${revision}${isDoubtful ? "?" : ""}`;
 }
 
-describe("a mark", () => {
-  it("dates all revisions that follow, to the next one", () => {
+describe("a time mark", () => {
+  it("timestamps all following revisions until the next mark", () => {
     mark(newYear);
     world.put("a", "1");
     world.put("a", "2");
@@ -70,7 +70,7 @@ describe("a mark", () => {
     ]);
   });
 
-  it("dates what a new leader wrote before it, and nothing of former leaders", () => {
+  it("also timestamps earlier writes of its own term, but not those of previous terms", () => {
     mark(newYear);
     world.put("a", "1");
     newTerm();
@@ -86,7 +86,7 @@ describe("a mark", () => {
     expect([59, 60].map(newestAt)).toEqual(["2?", "6"]);
   });
 
-  it("is kept when the state is opened again", () => {
+  it("survives reopening the state", () => {
     mark(newYear);
     world.put("a", "1");
     world.reopen();
@@ -95,8 +95,8 @@ describe("a mark", () => {
   });
 });
 
-describe("an author", () => {
-  it("is the user who asked, or the lease that ended", () => {
+describe("the author of a revision", () => {
+  it("is the user who made the request, or the lease that expired", () => {
     mark(newYear);
     world.grant(7n);
     world.put("a", "1", { lease: 7n });
@@ -107,7 +107,7 @@ describe("an author", () => {
     expect(world.rows("SELECT count(*) FROM moment")).toEqual([[3]]);
   });
 
-  it("is told to nobody who asks for other keys", () => {
+  it("is not returned for a key range that the revision did not change", () => {
     mark(newYear);
     world.put("b", "1");
     const ask = (key: string, rangeEnd: Uint8Array) =>
@@ -121,7 +121,7 @@ describe("an author", () => {
     ]);
   });
 
-  it("is told only to users who may read the keys", () => {
+  it("is returned only to users who may read the keys", () => {
     const own = new AuthWorld();
     try {
       own.enable();
@@ -135,7 +135,7 @@ describe("an author", () => {
     }
   });
 
-  it("is looked for piece by piece in a revision with very many changes", () => {
+  it("is looked up in pages if the revision has very many changes", () => {
     mark(newYear);
     const keys = Array.from({ length: 2500 }, (_, at) => `k${String(at).padStart(4, "0")}`);
     for (let from = 0; from < keys.length; from += 100) {
@@ -157,8 +157,8 @@ describe("an author", () => {
   });
 });
 
-describe("a clock that is wrong", () => {
-  it("is doubted once it goes back, and later times are right again", () => {
+describe("a wrong clock", () => {
+  it("has its timestamps marked uncertain once it jumps back, and later timestamps are reliable again", () => {
     const year2100 = 4_102_444_800;
     mark(newYear);
     world.put("a", "1");
@@ -180,7 +180,7 @@ describe("a clock that is wrong", () => {
     expect([89, 90, 91].map(newestAt)).toEqual(["2?", "5", "6"]);
   });
 
-  it("is doubted at once if it is behind what was written for longer", () => {
+  it("has its timestamps marked uncertain immediately if it is behind a longer run of earlier timestamps", () => {
     for (const second of [0, 10, 20, 30]) {
       mark(newYear + second);
       world.put("a", "");
@@ -195,7 +195,7 @@ describe("a clock that is wrong", () => {
     expect([29, 30, 39, 40].map(newestAt)).toEqual(["4", "5?", "5?", "8"]);
   });
 
-  it("of a new leader may be a little behind: time stands still meanwhile", () => {
+  it("on a new leader may lag slightly, and timestamps hold their value until it catches up", () => {
     mark(newYear + 10);
     world.put("a", "1");
     mark(newYear + 8);
@@ -207,7 +207,7 @@ describe("a clock that is wrong", () => {
 });
 
 describe("compaction", () => {
-  it("removes what nothing is left of, and lends no time", () => {
+  it("removes the timestamps of fully compacted revisions, and does not substitute others for them", () => {
     for (let second = 0; second < 6; second++) {
       mark(newYear + second);
       world.put(second === 1 ? "kept" : "a", String(second));
@@ -226,7 +226,7 @@ describe("compaction", () => {
     expect(world.rows("SELECT first FROM moment").flat()).toEqual([7]);
   });
 
-  it("makes no difference to what a wrong clock is taken for", () => {
+  it("does not affect which timestamps are considered uncertain", () => {
     const other = new World();
     const steps = [0, 10, 20, 5000, 5010, 40, 50, 60];
     try {
@@ -246,8 +246,8 @@ describe("compaction", () => {
   });
 });
 
-describe("the cluster's version", () => {
-  it("ends the keeping of times when an older litecd may take part, and begins it anew", () => {
+describe("the cluster version", () => {
+  it("stops timestamp recording while an older litecd may be a member, and restarts it afterwards", () => {
     const version = (to: string) => world.ok({ $case: "clusterVersionSet", value: { version: to } });
     mark(newYear);
     world.put("a", "1");
@@ -269,7 +269,7 @@ function restore(file: string): void {
   world.reopen({ file, bootstrap: undefined });
 }
 
-describe("milliseconds", () => {
+describe("millisecond timestamps", () => {
   const newYearMs = newYear * 1000;
 
   /** `seconds` is 0 if the leader does not trust its clock. */
@@ -313,7 +313,7 @@ describe("milliseconds", () => {
     expect(world.reader.revisionAt(newYear + 1)).toMatchObject({ revision: 6, orderedRevision: 2 });
   });
 
-  it("are not known of what a released leader proposed, or a new leader before its first mark", () => {
+  it("are unknown for proposals of a leader on an older release, or of a new leader before its first mark", () => {
     putAt(100);
     mark(newYear);
     world.put("a", "");
@@ -324,7 +324,7 @@ describe("milliseconds", () => {
     expect([500, 1000, 1200].map(at)).toEqual(["2..3", "3..5", "4..5"]);
   });
 
-  it("are not known of what a released member applied to the same file", () => {
+  it("are unknown for revisions that an older release applied to the same file", () => {
     putAt(100);
     world.put("a", "");
     const database = new BetterSqlite3(join(world.dir, world.state.file));
@@ -338,7 +338,7 @@ describe("milliseconds", () => {
     expect([200, 400].map(at)).toEqual(["2..4", "2..5"]);
   });
 
-  it("leave the hash of the state as a released member computes it", () => {
+  it("do not change the state hash, so it matches that of an older release", () => {
     const other = new World();
     try {
       for (const ms of [100, 200]) {

@@ -1,4 +1,4 @@
-/** Transactions: paths, checks before the first change, headers, compares. */
+/** Tests of transactions: branch selection, validation before the first change, response headers and compares. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { Compare, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -19,7 +19,7 @@ function run(request: Parameters<typeof txn>[0]): TxnResponse {
   return world.ok<"txn">({ $case: "txn", value: txn(request) }).response;
 }
 
-/** Revisions in the headers of the steps. */
+/** Returns the revision in the header of each operation's response. */
 function headers({ responses }: TxnResponse): (bigint | undefined)[] {
   return responses.map(({ response }) => response?.value.header?.revision);
 }
@@ -32,13 +32,13 @@ function versionOf(key: string, result: Compare["result"], value: bigint): Compa
   return compare(key, { target: target.VERSION, result, targetUnion: { $case: "version", value } });
 }
 
-describe("running", () => {
-  it("succeeds without conditions and steps, and changes nothing", () => {
+describe("a transaction", () => {
+  it("succeeds without compares and operations, and changes nothing", () => {
     expect(run({})).toEqual({ header: undefined, succeeded: true, responses: [] });
     expect(world.reader.revision()).toBe(1);
   });
 
-  it("takes one revision for all its changes", () => {
+  it("uses one revision for all its changes", () => {
     const applied = world.txn({ success: [op.put("a", "1"), op.put("b", "2"), op.del("a", "c")] });
     expect(applied.result.revision).toBe(2);
     expect(Array.from(applied.changes?.changes ?? [], ({ kind, kv }) => `${kind} ${text(kv.key)}`)).toEqual([
@@ -49,14 +49,14 @@ describe("running", () => {
     ]);
   });
 
-  it("takes none if it changes nothing", () => {
+  it("does not increment the revision if it changes nothing", () => {
     world.put("a", "1");
     const applied = world.txn({ success: [op.range("a"), op.del("x")] });
     expect(applied.result.revision).toBe(2);
     expect(applied.changes).toBeUndefined();
   });
 
-  it("shows each step the changes before it", () => {
+  it("lets each operation see the changes of the earlier ones", () => {
     const { responses } = run({
       success: [op.put("a", "1"), op.range("a"), op.put("a", "2", { prevKv: true }), op.del("a", none, true)],
     });
@@ -66,7 +66,7 @@ describe("running", () => {
     expect(deleted?.$case === "responseDeleteRange" && text(deleted.value.prevKvs[0]?.value ?? none)).toBe("2");
   });
 
-  it("puts the revision as it stands into the headers of the steps, and nothing else", () => {
+  it("sets only the revision in each operation's header, as of that operation", () => {
     world.put("a", "1");
     const response = run({ success: [op.range("a"), op.del("x"), op.put("a", "2"), op.range("a"), op.del("x")] });
     expect(headers(response)).toEqual([2n, 2n, 3n, 3n, 3n]);
@@ -78,7 +78,7 @@ describe("running", () => {
     });
   });
 
-  it("gives an inner transaction an empty header", () => {
+  it("gives a nested transaction an empty header", () => {
     const { responses } = run({ success: [op.txn({ success: [op.put("a", "1")] })] });
     const inner = responses[0]?.response;
     expect(inner?.$case === "responseTxn" && inner.value.header).toEqual({
@@ -90,7 +90,7 @@ describe("running", () => {
     expect(inner?.$case === "responseTxn" && headers(inner.value)).toEqual([2n]);
   });
 
-  it("reads history at an older revision, and its own changes only without one", () => {
+  it("reads history at an explicit revision, and sees its own changes only without a revision", () => {
     world.put("a", "1");
     world.put("a", "2");
     const { responses } = run({
@@ -115,38 +115,38 @@ describe("checks before the first change", () => {
 
   it.each([
     ["a lease that does not exist", op.put("b", "1", { lease: 7n }), status.LeaseNotFound],
-    ["a kept value of a missing key", op.put("b", "", { ignoreValue: true }), status.KeyNotFound],
-    ["a kept lease of a missing key", op.put("b", "1", { ignoreLease: true }), status.KeyNotFound],
-    ["a revision of the future", op.range("a", none, { revision: 9n }), status.FutureRev],
-    ["its own revision", op.range("a", none, { revision: 3n }), status.FutureRev],
-    ["a step without a request", { request: undefined }, status.KeyNotFound],
-  ])("refuse %s, and nothing is written", (_what, step, expected) => {
+    ["ignore_value on a missing key", op.put("b", "", { ignoreValue: true }), status.KeyNotFound],
+    ["ignore_lease on a missing key", op.put("b", "1", { ignoreLease: true }), status.KeyNotFound],
+    ["a future revision", op.range("a", none, { revision: 9n }), status.FutureRev],
+    ["the transaction's own revision", op.range("a", none, { revision: 3n }), status.FutureRev],
+    ["an operation without a request", { request: undefined }, status.KeyNotFound],
+  ])("reject %s, and nothing is written", (_what, step, expected) => {
     const applied = world.txn({ success: [op.put("a", "2"), op.txn({ success: [step] })] });
     expect(failure(applied)).toBe(expected.message);
     expect(applied.result.revision).toBe(2);
     expect(world.list("\0", toEnd)).toEqual(["a=1"]);
   });
 
-  it("do not look at the branch that is not taken", () => {
+  it("ignore the branch that is not taken", () => {
     const applied = world.txn({ success: [op.put("a", "2")], failure: [op.put("b", "1", { lease: 7n })] });
     expect(failure(applied)).toBeUndefined();
   });
 
-  it("look at the state before the transaction: a key it has just put does not count", () => {
+  it("use the state before the transaction, without the keys that it puts", () => {
     const applied = world.txn({
       success: [op.put("b", "1"), op.txn({ success: [op.put("b", "", { ignoreValue: true })] })],
     });
     expect(failure(applied)).toBe(status.KeyNotFound.message);
   });
 
-  it("survive the request that ends etcd 3.5.30: keep the value of a key that an earlier step deletes", () => {
+  it("reject the request that crashes etcd 3.5.30: ignore_value on a key that an earlier operation deletes", () => {
     const applied = world.txn({ success: [op.del("a", toEnd), op.put("a", "", { ignoreValue: true })] });
     expect(failure(applied)).toBe(status.KeyNotFound.message);
     expect(world.list("a")).toEqual(["a=1"]);
     expect(world.put("a", "2")).toBe(3);
   });
 
-  it("refuse a compacted revision", () => {
+  it("reject a compacted revision", () => {
     world.put("a", "2");
     world.compact(3);
     const applied = world.txn({ success: [op.range("a", none, { revision: 2n }), op.put("a", "3")] });
@@ -154,8 +154,8 @@ describe("checks before the first change", () => {
   });
 });
 
-describe("paths", () => {
-  it("are chosen before anything runs, inner transactions included", () => {
+describe("branches", () => {
+  it("are selected before any operation runs, including those of nested transactions", () => {
     const inner = op.txn({
       compare: [compare("a", { target: target.VERSION, result: is.GREATER })],
       success: [op.put("won", "1")],
@@ -166,7 +166,7 @@ describe("paths", () => {
     expect(world.list("won")).toEqual([]);
   });
 
-  it("take the failure branch if one condition does not hold", () => {
+  it("select failure if any compare is false", () => {
     const response = run({
       compare: [compare("a", { result: is.EQUAL }), compare("a", { result: is.NOT_EQUAL })],
       success: [op.put("won", "1")],
@@ -177,7 +177,7 @@ describe("paths", () => {
   });
 });
 
-describe("conditions", () => {
+describe("compares", () => {
   beforeEach(() => {
     world.grant(7n);
     world.put("a", "x"); // 2
@@ -191,42 +191,42 @@ describe("conditions", () => {
     ["mod revision", { target: target.MOD, targetUnion: { $case: "modRevision", value: 3n } }],
     ["value", { target: target.VALUE, targetUnion: { $case: "value", value: Buffer.from("y") } }],
     ["lease", { target: target.LEASE, targetUnion: { $case: "lease", value: 7n } }],
-  ] as const)("compare the %s", (_what, condition) => {
+  ] as const)("can target the %s", (_what, condition) => {
     const holds = (result: Compare["result"]): boolean => succeeds(compare("a", { ...condition, result }));
     expect([is.EQUAL, is.NOT_EQUAL, is.GREATER, is.LESS].map(holds)).toEqual([true, false, false, false]);
   });
 
-  it("ask whether what is stored is greater or less than what is given", () => {
+  it("test whether the stored value is greater or less than the operand", () => {
     expect(succeeds(versionOf("a", is.GREATER, 1n))).toBe(true);
     expect(succeeds(versionOf("a", is.LESS, 3n))).toBe(true);
     expect(succeeds(versionOf("a", is.LESS, 1n))).toBe(false);
   });
 
-  it("never hold for the value of a missing key, not even unequal", () => {
+  it("are always false for the value of a missing key, even NOT_EQUAL", () => {
     for (const result of Object.values(is)) {
       expect(succeeds(compare("x", { target: target.VALUE, result }))).toBe(false);
     }
   });
 
-  it("take every other target of a missing key as 0", () => {
+  it("treat every other target of a missing key as 0", () => {
     for (const one of [target.VERSION, target.CREATE, target.MOD, target.LEASE]) {
       expect(succeeds(compare("x", { target: one, result: is.EQUAL }))).toBe(true);
     }
   });
 
-  it("take an operand that does not fit the target as 0 or empty", () => {
+  it("treat an operand that does not match the target as 0 or empty", () => {
     const targetUnion = { $case: "lease" as const, value: 2n };
     expect(succeeds(compare("a", { target: target.VERSION, result: is.EQUAL, targetUnion }))).toBe(false);
     expect(succeeds(compare("a", { target: target.VERSION, result: is.GREATER, targetUnion }))).toBe(true);
     expect(succeeds(compare("a", { target: target.VALUE, result: is.GREATER, targetUnion }))).toBe(true);
   });
 
-  it("over a range have to hold for every key of it", () => {
+  it("over a range must hold for every key in the range", () => {
     expect(succeeds({ ...versionOf("a", is.LESS, 3n), rangeEnd: toEnd })).toBe(true);
     expect(succeeds({ ...versionOf("a", is.LESS, 2n), rangeEnd: toEnd })).toBe(false);
   });
 
-  it("over an empty range are those of a missing key", () => {
+  it("over an empty range behave as for a missing key", () => {
     expect(succeeds(compare("x", { rangeEnd: toEnd, result: is.EQUAL }))).toBe(true);
     expect(succeeds(compare("x", { rangeEnd: toEnd, target: target.VALUE, result: is.NOT_EQUAL }))).toBe(false);
   });
@@ -237,8 +237,8 @@ describe("conditions", () => {
   });
 });
 
-describe("a transaction outside the log", () => {
-  it("answers ranges with one revision", () => {
+describe("a read-only transaction that bypasses the log", () => {
+  it("serves its ranges at one revision", () => {
     world.put("a", "1");
     const { response, revision } = world.reader.readTxn(
       txn({ compare: [compare("a", { result: is.GREATER })], success: [op.range("a")] }),
@@ -246,14 +246,14 @@ describe("a transaction outside the log", () => {
     expect([response.succeeded, revision, headers(response)]).toEqual([true, 2, [2n]]);
   });
 
-  it("fails for a revision that can not be read", () => {
+  it("fails for a future revision", () => {
     expect(() => world.reader.readTxn(txn({ success: [op.range("a", none, { revision: 9n })] }))).toThrow(
       status.FutureRev.message,
     );
   });
 
   it("must not write", () => {
-    expect(() => world.reader.readTxn(txn({ failure: [op.put("a", "1")] }))).toThrow("has to go through the log");
-    expect(() => world.reader.readTxn(txn({ success: [op.txn({})] }))).toThrow("has to go through the log");
+    expect(() => world.reader.readTxn(txn({ failure: [op.put("a", "1")] }))).toThrow("must go through the Raft log");
+    expect(() => world.reader.readTxn(txn({ success: [op.txn({})] }))).toThrow("must go through the Raft log");
   });
 });

@@ -1,4 +1,4 @@
-/** A state in a temporary directory, driven with commands as the log would bring them. */
+/** Test fixture: a state in a temporary directory, driven with commands as if they came from the Raft log. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -30,7 +30,7 @@ export function text(data: Uint8Array): string {
 }
 
 export const none = new Uint8Array(0);
-/** `range_end` for "everything from here on". */
+/** The `range_end` that means "no upper bound". */
 export const toEnd = Uint8Array.of(0);
 
 type Partial<T> = { readonly [K in keyof T]?: T[K] };
@@ -72,14 +72,14 @@ export function compare(key: string, more: Partial<Compare>): Compare {
   return { result: 0, target: 0, key: bytes(key), targetUnion: undefined, rangeEnd: none, ...more };
 }
 
-/** Opens a state in a new directory; closes and removes both when the test ends (see {@link World.close}). */
+/** Opens a state in a new temporary directory. {@link World.close} closes the state and removes the directory. */
 export class World {
   readonly dir = mkdtempSync(join(tmpdir(), "litecd-state-"));
   state: State;
   term = 1;
   readonly #options: Partial<StateOptions>;
 
-  /** The options also hold when it is opened again. */
+  /** The options also apply when the state is reopened. */
   constructor(options: Partial<StateOptions> = {}) {
     this.#options = options;
     this.state = this.#open();
@@ -125,7 +125,7 @@ export class World {
     return applied;
   }
 
-  /** An entry that changes the membership. */
+  /** Builds a membership change entry. */
   changeEntry(change: MembershipChange, body: CommandBody, offset = 1): Entry {
     const entry = this.entry(body, offset);
     return { ...entry, kind: "change", data: encodeChange(change, entry.data) };
@@ -164,12 +164,12 @@ export class World {
     return this.apply({ $case: "compact", value: { revision: BigInt(revision), physical: false } });
   }
 
-  /** Runs physical compaction to its end. */
+  /** Runs physical compaction to completion. */
   sweep(rowsMax = 3): void {
     while (this.state.compactStep(rowsMax));
   }
 
-  /** Rows of a query on the state file, read through a connection of its own. */
+  /** Runs a query on the state file through a separate connection and returns the rows. */
   rows(sql: string): unknown[] {
     const database = new BetterSqlite3(join(this.dir, this.state.file), { readonly: true });
     try {
@@ -179,7 +179,7 @@ export class World {
     }
   }
 
-  /** `key=value` of a range, in the order it came. */
+  /** Returns the pairs of a range as `key=value`, in response order. */
   list(...args: Parameters<typeof range>): string[] {
     return this.reader.range(range(...args)).kvs.map(({ key, value }) => `${text(key)}=${text(value)}`);
   }
@@ -190,7 +190,7 @@ export class World {
   }
 }
 
-/** Text of the failure of a command; undefined if it succeeded. */
+/** Returns a command's error message, or `undefined` if it succeeded. */
 export function failure({ result }: Applied): string | undefined {
   return result.kind === "failed" ? result.status.message : undefined;
 }

@@ -1,4 +1,4 @@
-/** Puts and deletions, what they answer and what watchers are told. */
+/** Tests of puts and deletions: their responses, and the changes that watchers receive. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import type { AppliedChanges, Change, ChangePage } from "../../../src/server/state/types.js";
@@ -29,7 +29,7 @@ function readPage(from: number, revisionsMax: number, page: Partial<ChangePage>)
     .map(({ revision, changes, next }) => [revision, changes.map(({ kv }) => text(kv.key)).join(""), next]);
 }
 
-/** Kind and pair of each change, without what it replaced. */
+/** Formats the kind and pair of each change, without the previous pair. */
 function plain(revisions: readonly Omit<AppliedChanges, "counts">[]): unknown {
   return revisions.map(({ revision, changes }) => [
     revision,
@@ -55,12 +55,12 @@ describe("a put", () => {
     ]);
   });
 
-  it("takes a revision even if it changes nothing", () => {
+  it("increments the revision even if the value is unchanged", () => {
     world.put("a", "1");
     expect(world.put("a", "1")).toBe(3);
   });
 
-  it("returns the former pair if asked, and nothing for a new key", () => {
+  it("returns the previous pair with prev_kv, and none for a new key", () => {
     const previous = (value: string): unknown =>
       world.ok<"put">({ $case: "put", value: put("a", value, { prevKv: true }) }).previous;
     expect(previous("1")).toBeUndefined();
@@ -69,7 +69,7 @@ describe("a put", () => {
     expect(previous("3")).toBeUndefined();
   });
 
-  it("keeps the value or the lease if asked", () => {
+  it("keeps the value with ignore_value and the lease with ignore_lease", () => {
     world.grant(7n);
     world.put("a", "1", { lease: 7n });
     world.put("a", "", { ignoreValue: true });
@@ -79,7 +79,7 @@ describe("a put", () => {
     expect(world.reader.range(range("a")).kvs[0]).toMatchObject({ value: Buffer.from("3"), lease: 7n });
   });
 
-  it("can not keep what does not exist, and checks the lease first", () => {
+  it("rejects ignore_value and ignore_lease for a missing key, and checks the lease first", () => {
     const apply = (more: Parameters<typeof put>[2]): string | undefined =>
       failure(world.apply({ $case: "put", value: put("a", "", more) }));
     expect(apply({ ignoreValue: true })).toBe(status.KeyNotFound.message);
@@ -90,7 +90,7 @@ describe("a put", () => {
     expect(apply({ ignoreValue: true })).toBe(status.KeyNotFound.message);
   });
 
-  it("stores an empty value, and one of a mebibyte", () => {
+  it("stores an empty value and a 1 MiB value", () => {
     world.put("a", "");
     const large = "x".repeat(2 ** 20);
     world.put("b", large);
@@ -99,21 +99,21 @@ describe("a put", () => {
 });
 
 describe("a deletion", () => {
-  it("counts what it deletes and returns it in key order if asked", () => {
+  it("counts the deleted keys, and returns them in key order with prev_kv", () => {
     for (const key of ["b", "a", "c"]) world.put(key, key);
     const response = world.ok<"deleteRange">({ $case: "deleteRange", value: del("a", "c", true) });
     expect([response.deleted, response.previous.map(({ key }) => text(key))]).toEqual([2, ["a", "b"]]);
     expect(world.list("\0", toEnd)).toEqual(["c=c"]);
   });
 
-  it("of nothing takes no revision and tells nobody", () => {
+  it("that matches no key does not increment the revision or produce events", () => {
     world.put("a", "1");
     world.del("a");
     const applied = world.apply({ $case: "deleteRange", value: del("a", toEnd) });
     expect([applied.result.revision, applied.changes]).toEqual([3, undefined]);
   });
 
-  it("detaches the lease: the key that comes after has none", () => {
+  it("detaches the lease, so a recreated key has none", () => {
     world.grant(7n);
     world.put("a", "1", { lease: 7n });
     world.del("a");
@@ -122,8 +122,8 @@ describe("a deletion", () => {
   });
 });
 
-describe("what watchers are told", () => {
-  it("is the new pair, or key and revision of a deletion, in the order of the steps", () => {
+describe("the changes for watchers", () => {
+  it("contain the new pair, or the key and revision of a deletion, in operation order", () => {
     world.put("a", "1");
     const { changes } = world.txn({ success: [op.put("b", "2"), op.del("a")] });
     expect(changes).toMatchObject({
@@ -138,7 +138,7 @@ describe("what watchers are told", () => {
     });
   });
 
-  it("is the same when it is read again later", () => {
+  it("are the same when they are read from the history later", () => {
     world.grant(7n);
     const live = [
       world.apply({ $case: "put", value: put("a", "1", { lease: 7n }) }).changes,
@@ -150,7 +150,7 @@ describe("what watchers are told", () => {
     expect(shown(later)).toEqual(shown(live));
   });
 
-  it("has the pair before, as of the revision before", () => {
+  it("have the previous pair as of the preceding revision", () => {
     world.put("a", "1");
     const { changes } = world.txn({
       success: [op.txn({ success: [op.put("a", "2")] }), op.txn({ success: [op.del("a")] })],
@@ -158,14 +158,14 @@ describe("what watchers are told", () => {
     expect(shown(changes === undefined ? [] : [changes])).toEqual([[3, ["put a=2 was 1", "delete a= was 1"]]]);
   });
 
-  it("has no pair before for a key that the same revision made", () => {
+  it("have no previous pair for a key that was created in the same revision", () => {
     const { changes } = world.txn({
       success: [op.txn({ success: [op.put("a", "2")] }), op.txn({ success: [op.del("a")] })],
     });
     expect(shown(changes === undefined ? [] : [changes])).toEqual([[2, ["put a=2", "delete a="]]]);
   });
 
-  it("has no pair before if that is compacted by then, whether it is still in the file or not", () => {
+  it("have no previous pair once it is compacted, even if its row is still in the file", () => {
     world.put("a", "1"); // 2
     const [change] = world.apply({ $case: "put", value: put("a", "2") }).changes?.changes ?? []; // 3
     world.put("a", "3"); // 4
@@ -180,7 +180,7 @@ describe("what watchers are told", () => {
     ]);
   });
 
-  it("comes in whole revisions, bounded by their number and their bytes", () => {
+  it("are read in whole revisions, limited by count and by bytes", () => {
     for (let n = 0; n < 5; n++) world.txn({ success: [op.put("a", "x".repeat(100)), op.put("b", "y".repeat(100))] });
     expect(numbers(world.reader.changesSince(3, 2))).toEqual([3, 4]);
     expect(numbers(world.reader.changesSince(2, 100, 1))).toEqual([2]);
@@ -203,7 +203,7 @@ describe("what watchers are told", () => {
     expect(readPage(3, 9, { position: 2, changesMax: 1 })).toEqual([[3, "c", undefined]]);
   });
 
-  it("can not be had from before the compact revision, but from it on", () => {
+  it("cannot be read from before the compact revision, but can be read starting at it", () => {
     world.put("a", "1");
     world.del("a"); // 3
     world.put("b", "1");

@@ -1,6 +1,6 @@
 /**
- * A thread that writes a state as fast as it can, checkpoints and compacts it; for tests of readers beside it. Each batch
- * ends with a transaction that gives all keys of `row/` the same value, so that a reader can tell whether it sees one commit.
+ * A worker thread that writes, checkpoints and compacts a state as fast as it can, for tests of concurrent readers. Each batch ends with a
+ * transaction that gives all keys under `row/` the same value, so that a test can check that a read sees a single commit.
  */
 import { parentPort, workerData } from "node:worker_threads";
 import { PutRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -11,11 +11,11 @@ import { stateSchema } from "../../../src/server/state/schema.js";
 import { openState } from "../../../src/server/state/state.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 
-/** What the thread is started with; it writes until `stop` is 1. */
+/** The thread's `workerData`. The thread writes until `stop` is 1. */
 export interface WriterData {
   readonly dir: string;
   readonly clusterId: bigint;
-  /** Keys of `row/`, named by their number. */
+  /** Number of keys under `row/`. */
   readonly rows: number;
   readonly stop: Int32Array;
 }
@@ -23,7 +23,7 @@ export interface WriterData {
 const { dir, clusterId, rows, stop } = workerData as WriterData;
 const file = "state-1.db";
 const state = openState({ dir, file, clusterId });
-// A further connection that checkpoints, as the helper thread of a member does.
+// A second connection that runs checkpoints, like a member's helper thread.
 const helper = new Database({
   path: `${dir}/${file}`,
   synchronous: "NORMAL",

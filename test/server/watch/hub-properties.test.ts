@@ -1,6 +1,6 @@
 /**
- * Random histories, watchers with every option that come and go, slow consumers, compactions, replaced states and a
- * hub that hears late: what each watcher was sent is held against the plain history.
+ * Property test of the watch hub with random histories, watchers with every option being created and canceled, slow consumers, compactions,
+ * state replacement and delayed notifications. The events that each watcher received are compared with the full history.
  */
 
 import { describe, expect, it } from "vitest";
@@ -19,7 +19,7 @@ const write: fc.Arbitrary<Write> = fc.record({ kind: fc.constantFrom("put", "put
 const watch = fc.record({
   key,
   rangeEnd: fc.constantFrom("", "", "\0", "c", "e"),
-  /** Where to start, from the revision of that moment; undefined for revision 0. */
+  /** Start revision relative to the current revision; `undefined` for revision 0. */
   startOffset: fc.option(fc.integer({ min: -12, max: 5 }), { nil: undefined }),
   puts: fc.boolean(),
   deletes: fc.boolean(),
@@ -54,7 +54,7 @@ interface Watched {
   ended: "no" | "canceled" | { readonly compactedAt: number; freed: boolean };
 }
 
-/** The other end of a stream: it believes nothing and checks every message as it comes. */
+/** The client side of a stream. It validates every message on arrival. */
 class Client {
   readonly watchers = new Map<bigint, Watched>();
   private readonly requested: WatchOptions[] = [];
@@ -69,7 +69,7 @@ class Client {
       case "created":
         return this.created(message);
       case "denied":
-        throw new Error("nobody denies anything here");
+        throw new Error("unexpected denied message");
       case "refused":
         expect(this.requested.shift()?.interval).toSatisfy(isEmpty);
         return;
@@ -93,7 +93,7 @@ class Client {
     this.watchers.set(watchId, { options, received: [], createdAt: revision, progressedTo: 0, ended: "no" });
   }
 
-  /** A watcher that a compaction ended may be canceled once more, to free its id. */
+  /** A watcher that was ended by a compaction may still be canceled once, to free its ID. */
   private canceled(watchId: bigint): void {
     const ended = this.watchers.get(watchId)?.ended;
     if (typeof ended !== "object") {
@@ -127,10 +127,10 @@ class Client {
     const revisions = message.events.map(({ kv }) => Number(kv?.modRevision));
     const before = watched.received.at(-1)?.events.at(-1)?.kv?.modRevision ?? 0n;
     expect(revisions.length).toBeGreaterThan(0);
-    // Ordered, and a revision never split over two messages.
+    // Events are ordered, and a revision is never split across two messages.
     expect(revisions).toEqual(revisions.toSorted((a, b) => a - b));
     expect(revisions[0]).toBeGreaterThan(Number(before));
-    // Bookmarkable: nothing at or below what progress promised.
+    // Bookmarkable: no event at or below the revision of an earlier progress notification.
     expect(revisions[0]).toBeGreaterThan(watched.progressedTo);
     expect(message.revision).toBeGreaterThanOrEqual(revisions.at(-1) ?? 0);
     expect(message.revision).toBeLessThanOrEqual(store.revision);
@@ -142,7 +142,7 @@ function firstWanted({ options, createdAt }: Watched): number {
   return options.startRevision === 0 ? createdAt + 1 : options.startRevision;
 }
 
-/** What a watcher must see in the end, were it never canceled. */
+/** Returns the events that a watcher must eventually receive if it is never canceled. */
 function expectedOf(watched: Watched, store: NaiveStore): History[] {
   const { options } = watched;
   const from = firstWanted(watched);
@@ -177,9 +177,9 @@ function checkWatcher(watched: Watched, store: NaiveStore): void {
     const promised = expected.filter(({ revision }) => revision <= watched.progressedTo);
     expect(seen.length).toBeGreaterThanOrEqual(promised.length);
     const next = expected[seen.length];
-    // It ended between two revisions,
+    // The watcher ended at a revision boundary.
     expect(next?.revision).not.toBe(expected[seen.length - 1]?.revision ?? 0);
-    // and not for a compaction that left everything it still wanted.
+    // A compaction ended it only if revisions that it still needed were compacted.
     if (watched.ended !== "canceled") {
       const last = Number(events.at(-1)?.kv?.modRevision ?? 0);
       expect(Math.max(last + 1, firstWanted(watched))).toBeLessThan(watched.ended.compactedAt);
@@ -188,7 +188,7 @@ function checkWatcher(watched: Watched, store: NaiveStore): void {
   for (const [at, { prevKv }] of events.entries()) {
     const replaced = expected[at]?.replaced;
     if (prevKv === undefined) {
-      // Missing only if it was not asked for, nothing was there, or it is compacted.
+      // The previous pair may be missing only if it was not requested, did not exist, or is compacted.
       const gone = (expected[at]?.revision ?? 0) - 1 < store.compactRevision;
       expect(!watched.options.previousKv || replaced === undefined || gone).toBe(true);
     } else {
@@ -247,7 +247,7 @@ class Run {
       case "compact":
         return store.compact(Math.max(store.compactRevision, store.revision - one.back));
       case "replace":
-        // A snapshot holds more than the hub was ever told.
+        // A snapshot contains revisions of which the hub was never notified.
         this.tell();
         for (const single of one.writes) store.apply(single);
         return hub.restored();
@@ -290,9 +290,9 @@ class Run {
   }
 }
 
-describe("whatever happens, each watcher", () => {
+describe("in any history, each watcher", () => {
   it.each([Number.POSITIVE_INFINITY, 12, 1])(
-    "sees exactly its events: ordered, unique, whole revisions, nothing at or below its progress (slices of %d)",
+    "receives exactly its events: ordered, unique, in whole revisions, and none at or below a progress notification (slices of %d)",
     (sliceCostMax) => {
       fc.assert(
         fc.property(fc.array(step, { minLength: 10, maxLength: 120, size: "max" }), (steps) => {

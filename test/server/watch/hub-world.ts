@@ -1,4 +1,4 @@
-/** A hub over the naive store, with a clock that a test moves, and short words for what a stream says. */
+/** Test fixture: a watch hub over the naive store with a manual clock, and compact formatting of stream messages. */
 
 import { intervalOf } from "../../../src/base/keys.js";
 import { createWatchHub, type WatchHub } from "../../../src/server/watch/hub.js";
@@ -29,7 +29,7 @@ export class HubWorld {
     });
   }
 
-  /** One transaction, told to the hub at once. */
+  /** Applies one transaction and notifies the hub immediately. */
   write(...writes: readonly Write[]): void {
     this.hub.onApplied([this.store.apply(...writes)]);
   }
@@ -56,7 +56,7 @@ export class HubWorld {
   }
 }
 
-/** A watch of one key, or of a range when `rangeEnd` is given. */
+/** Returns the options for a watch of one key, or of a range if `rangeEnd` is given. */
 export function watching(key: string, options: Partial<WatchOptions> & { rangeEnd?: string } = {}): WatchOptions {
   const { rangeEnd = "", ...rest } = options;
   return {
@@ -72,7 +72,7 @@ export function watching(key: string, options: Partial<WatchOptions> & { rangeEn
   };
 }
 
-/** Takes what waits, reading from the state as long as a watcher is behind. */
+/** Takes all queued messages, and catches up from the state until no watcher is behind. */
 export function drain(stream: WatchStream): WatchMessage[] {
   const messages = takeAll(stream);
   while (stream.behind) {
@@ -88,14 +88,14 @@ export function catchUp(stream: WatchStream): void {
   });
 }
 
-/** Takes what waits and reads nothing. */
+/** Takes all queued messages without catching up. */
 export function takeAll(stream: WatchStream): WatchMessage[] {
   const messages: WatchMessage[] = [];
   for (let next = stream.take(); next !== undefined; next = stream.take()) messages.push(next);
   return messages;
 }
 
-/** A message as one line: `0 events @5: put a@5, delete b@5`. */
+/** Formats a message as one line: `0 events @5: put a@5, delete b@5`. */
 export function line(message: WatchMessage): string {
   switch (message.kind) {
     case "refused":

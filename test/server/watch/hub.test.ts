@@ -1,10 +1,10 @@
-/** The hub and its streams, case by case, the ways in which watches of etcd went wrong included. */
+/** Example-based tests of the watch hub and its streams, including regressions for known watch bugs of etcd. */
 import { describe, expect, it } from "vitest";
 import { catchUp, drain, HubWorld, lines, takeAll, text, watching } from "./hub-world.js";
 import { put, remove } from "./naive-store.js";
 
 describe("creating a watcher", () => {
-  it("answers created before any event of it", () => {
+  it("sends created before any of its events", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a"));
@@ -12,7 +12,7 @@ describe("creating a watcher", () => {
     expect(lines(drain(stream))).toEqual(["0 created @1", "0 events @2: put a@2"]);
   });
 
-  it("counts ids from zero, past those in use, and gives a freed one to nobody", () => {
+  it("assigns IDs from zero, skips those in use, and never reuses a freed ID", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { watchId: 1n }));
@@ -29,7 +29,7 @@ describe("creating a watcher", () => {
     ]);
   });
 
-  it("takes the id that the client chose, also again after a cancel, also a negative one", () => {
+  it("accepts an ID chosen by the client, including a canceled or negative one", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { watchId: 7n }));
@@ -39,7 +39,7 @@ describe("creating a watcher", () => {
     expect(lines(drain(stream))).toEqual(["7 created @1", "7 canceled @1", "7 created @1", "-5 created @1"]);
   });
 
-  it("refuses an id in use, and the id that speaks for all", () => {
+  it("rejects an ID that is in use, and the ID -1 that addresses all watchers", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { watchId: 7n }));
@@ -49,7 +49,7 @@ describe("creating a watcher", () => {
     expect(lines(drain(stream))).toEqual(["7 created @1", "refused duplicateId @1", "refused duplicateId @1"]);
   });
 
-  it("leaves watcher zero alone when a creation fails", () => {
+  it("does not affect watcher 0 when it fails", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a"));
@@ -58,14 +58,14 @@ describe("creating a watcher", () => {
     expect(lines(drain(stream))).toEqual(["0 created @1", "refused emptyRange @1", "0 events @2: put a@2"]);
   });
 
-  it("refuses a negative start before it looks at the range", () => {
+  it("rejects a negative start revision before validating the range", () => {
     const stream = new HubWorld().open();
     stream.create(watching("b", { rangeEnd: "a", startRevision: -1 }));
     stream.create(watching("b", { startRevision: -1 }));
     expect(lines(drain(stream))).toEqual(["refused compacted @1", "refused compacted @1"]);
   });
 
-  it("answers in the order of the requests", () => {
+  it("responds in request order", () => {
     const stream = new HubWorld().open();
     stream.create(watching("a", { watchId: 3n }));
     stream.create(watching("b", { rangeEnd: "a" }));
@@ -74,8 +74,8 @@ describe("creating a watcher", () => {
   });
 });
 
-describe("where a watcher starts", () => {
-  it("with revision 0 after the current one", () => {
+describe("a new watcher", () => {
+  it("with start revision 0 starts after the current revision", () => {
     const world = new HubWorld();
     world.write(put("a"));
     const stream = world.open();
@@ -84,7 +84,7 @@ describe("where a watcher starts", () => {
     expect(lines(drain(stream))).toEqual(["0 created @2", "0 events @3: put a@3"]);
   });
 
-  it("replays from a past revision on, in one message, then goes on live", () => {
+  it("replays history from a past revision in one message, then receives live events", () => {
     const world = new HubWorld();
     for (let n = 0; n < 3; n += 1) world.write(put("a"));
     const stream = world.open();
@@ -94,7 +94,7 @@ describe("where a watcher starts", () => {
     expect(lines(drain(stream))).toEqual(["0 events @5: put a@5"]);
   });
 
-  it("waits for a future revision and shows nothing below it", () => {
+  it("waits for a future start revision and receives no earlier events", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { startRevision: 4 }));
@@ -112,7 +112,7 @@ describe("where a watcher starts", () => {
     expect(lines(drain(stream))).toEqual(["0 created @3", "0 events @3: delete a@3"]);
   });
 
-  it("answers created and then compacted for a start below the compacted revision, and lives no longer", () => {
+  it("gets created and then compacted if it starts below the compact revision, and is removed", () => {
     const world = new HubWorld();
     for (let n = 0; n < 4; n += 1) world.write(put("a"));
     world.store.compact(4);
@@ -124,7 +124,7 @@ describe("where a watcher starts", () => {
     expect(world.hub.stats().watchers).toBe(0);
   });
 
-  it("keeps the id of a watcher that a compaction ended until the client cancels it too", () => {
+  it("that was ended by a compaction keeps its ID until the client cancels it", () => {
     const world = new HubWorld();
     for (let n = 0; n < 4; n += 1) world.write(put("a"));
     world.store.compact(4);
@@ -148,7 +148,7 @@ describe("where a watcher starts", () => {
     ]);
   });
 
-  it("gives up on a watcher that was still behind when its revision was compacted", () => {
+  it("is ended if its next revision is compacted while it is behind", () => {
     const world = new HubWorld({ queueMessagesMax: 1 });
     const stream = world.open();
     stream.create(watching("a"));
@@ -159,7 +159,7 @@ describe("where a watcher starts", () => {
     expect(lines(drain(stream))).toEqual(["0 events @2: put a@2", "0 compacted at 4"]);
   });
 
-  it("misses and repeats nothing when the state is ahead of what the hub was told", () => {
+  it("misses and repeats no event when the state is ahead of the hub's notifications", () => {
     const world = new HubWorld();
     world.write(put("a"));
     const early = world.store.apply(put("a"));
@@ -184,7 +184,7 @@ describe("where a watcher starts", () => {
     expect(drain(stream)).toHaveLength(3);
   });
 
-  it("starts from now where a read stands, though the hub was not told yet", () => {
+  it("without a start revision starts at the state's revision, even if the hub has not been notified of it", () => {
     const world = new HubWorld();
     const [early, late] = [world.store.apply(put("a")), world.store.apply(put("a"))];
     const stream = world.open();
@@ -198,7 +198,7 @@ describe("where a watcher starts", () => {
     expect(lines(drain(stream))).toEqual(["0 created @3", "-1 progress @3", "0 events @4: put a@4"]);
   });
 
-  it("ends only the watcher that needs it when the state compacts between two looks at it", () => {
+  it("is ended only if it needs compacted revisions, when a compaction happens between two reads of the state", () => {
     const world = new HubWorld();
     for (let n = 0; n < 3; n += 1) world.write(put("a"));
     const stream = world.open();
@@ -210,7 +210,7 @@ describe("where a watcher starts", () => {
 });
 
 describe("events", () => {
-  it("come as one message a revision, in the order of the transaction", () => {
+  it("are sent as one message per revision, in transaction order", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { rangeEnd: "\0" }));
@@ -218,7 +218,7 @@ describe("events", () => {
     expect(lines(drain(stream))).toEqual(["0 created @1", "0 events @2: put b@2, put a@2, delete b@2"]);
   });
 
-  it("reach every kind of interval that holds the key, and no other", () => {
+  it("reach every kind of interval that contains the key, and no other", () => {
     const world = new HubWorld();
     const stream = world.open();
     for (const [key, rangeEnd] of [
@@ -238,7 +238,7 @@ describe("events", () => {
     expect(world.events).toBe(4);
   });
 
-  it("are dropped by filters, and both filters make a silent watcher", () => {
+  it("are dropped by filters, and a watcher with both filters receives none", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { puts: false }));
@@ -250,7 +250,7 @@ describe("events", () => {
     expect(lines(drain(stream))).toEqual(["1 events @2: put a@2", "0 events @3: delete a@3"]);
   });
 
-  it("of a delete hold only key and revision; the rest comes as the previous pair when asked for", () => {
+  it("of a delete contain only the key and revision, plus the previous pair if requested", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { previousKv: true }));
@@ -272,7 +272,7 @@ describe("events", () => {
     expect(messages.at(-2)?.events[0]?.kv).toMatchObject({ version: 0n, createRevision: 0n, lease: 0n });
   });
 
-  it("stop with the canceled message; canceling an unknown id says nothing", () => {
+  it("stop after the canceled message, and canceling an unknown ID gets no response", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a"));
@@ -285,7 +285,7 @@ describe("events", () => {
 });
 
 describe("catching up", () => {
-  it("sends up to 1000 revisions in a message, each with the revision of the store", () => {
+  it("sends up to 1000 revisions per message, each message with the store's revision", () => {
     const world = new HubWorld();
     for (let n = 0; n < 2500; n += 1) world.write(put("a"));
     const stream = world.open();
@@ -312,7 +312,7 @@ describe("catching up", () => {
     ]);
   });
 
-  it("reads the state once for all watchers that are behind together", () => {
+  it("reads the state once for all watchers that are behind at the same revision", () => {
     const world = new HubWorld();
     for (let n = 0; n < 10; n += 1) world.write(put("a"));
     const streams = Array.from({ length: 50 }, () => world.open());
@@ -323,7 +323,7 @@ describe("catching up", () => {
 });
 
 describe("a slow consumer", () => {
-  it("makes its watchers fall behind at the limit of messages; nothing is lost, repeated or reordered", () => {
+  it("makes its watchers fall behind at the message limit, without losing, repeating or reordering events", () => {
     const world = new HubWorld({ queueMessagesMax: 4 });
     const stream = world.open();
     stream.create(watching("a"));
@@ -343,7 +343,7 @@ describe("a slow consumer", () => {
     expect(world.hub.stats()).toMatchObject({ slowWatchers: 0, pendingEvents: 0 });
   });
 
-  it("is also one that holds too many bytes", () => {
+  it("also falls behind at the byte limit", () => {
     const world = new HubWorld({ queueBytesMax: 2000 });
     const stream = world.open();
     stream.create(watching("a"));
@@ -353,7 +353,7 @@ describe("a slow consumer", () => {
     expect(drain(stream)).toHaveLength(4);
   });
 
-  it("harms no other stream", () => {
+  it("does not affect other streams", () => {
     const world = new HubWorld({ queueMessagesMax: 2 });
     const slow = world.open();
     const quick = world.open();
@@ -365,7 +365,7 @@ describe("a slow consumer", () => {
     }
   });
 
-  it("serves the oldest watcher first and fills no more than the queue", () => {
+  it("catches up the watcher that is furthest behind first, without exceeding the queue limit", () => {
     const world = new HubWorld({ queueMessagesMax: 3 });
     for (let n = 0; n < 4; n += 1) world.write(put("a"));
     const stream = world.open();
@@ -377,8 +377,8 @@ describe("a slow consumer", () => {
   });
 });
 
-describe("requested progress", () => {
-  it("is one message for all watchers, behind the events that it covers", () => {
+describe("a requested progress notification", () => {
+  it("is one message for all watchers, sent after the events that it covers", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a"));
@@ -388,7 +388,7 @@ describe("requested progress", () => {
     expect(lines(drain(stream))).toEqual(["0 created @1", "1 created @1", "0 events @2: put a@2", "-1 progress @2"]);
   });
 
-  it("is not given without watchers, to a stream that is behind, or with one that starts in the future", () => {
+  it("is not sent if the stream has no watchers, is behind, or has a watcher with a future start revision", () => {
     const world = new HubWorld({ queueMessagesMax: 1 });
     const empty = world.open();
     const behind = world.open();
@@ -403,7 +403,7 @@ describe("requested progress", () => {
     expect(lines(drain(future))).toEqual(["0 created @1", "1 created @1"]);
   });
 
-  it("never claims a revision of which the hub was not told", () => {
+  it("never reports a revision of which the hub has not been notified", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a"));
@@ -415,8 +415,8 @@ describe("requested progress", () => {
   });
 });
 
-describe("periodic progress", () => {
-  it("comes every interval to a watcher that asked for it, and skips one interval after events", () => {
+describe("a periodic progress notification", () => {
+  it("is sent every interval to a watcher that requested it, and skips one interval after events", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { progressNotify: true }));
@@ -434,7 +434,7 @@ describe("periodic progress", () => {
     expect(lines(takeAll(stream))).toEqual(["0 progress @2"]);
   });
 
-  it("covers changes that the watcher does not see", () => {
+  it("covers changes outside the watcher's range", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { progressNotify: true }));
@@ -444,7 +444,7 @@ describe("periodic progress", () => {
     expect(lines(takeAll(stream))).toEqual(["0 progress @2"]);
   });
 
-  it("is not for a watcher that is behind or starts in the future, but comes once it has caught up", () => {
+  it("is not sent to a watcher until it has caught up, or if its start revision is in the future", () => {
     const world = new HubWorld();
     world.write(put("a"));
     const stream = world.open();
@@ -458,7 +458,7 @@ describe("periodic progress", () => {
     expect(lines(takeAll(stream))).toEqual(["0 progress @2"]);
   });
 
-  it("waits while the queue is full", () => {
+  it("is postponed while the queue is full", () => {
     const world = new HubWorld({ queueMessagesMax: 1 });
     const stream = world.open();
     stream.create(watching("a", { progressNotify: true }));
@@ -469,8 +469,8 @@ describe("periodic progress", () => {
   });
 });
 
-describe("a state that was replaced", () => {
-  it("is read from each watcher's own next revision: no gap and no repetition", () => {
+describe("after the state is replaced by a snapshot", () => {
+  it("each watcher resumes from its own next revision, without gaps or duplicates", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a"));
@@ -484,7 +484,7 @@ describe("a state that was replaced", () => {
     expect(lines(drain(stream)).toSorted()).toEqual(["0 events @6: put a@6", "1 events @6: put a@6"]);
   });
 
-  it("serves a watcher whose future has come with it", () => {
+  it("a watcher whose future start revision is in the snapshot receives its events", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a", { startRevision: 3 }));
@@ -495,8 +495,8 @@ describe("a state that was replaced", () => {
   });
 });
 
-describe("a closed stream", () => {
-  it("leaves nothing behind in the hub", () => {
+describe("a stream", () => {
+  it("leaves nothing behind in the hub when it is closed", () => {
     const world = new HubWorld();
     const stream = world.open();
     stream.create(watching("a"));
@@ -508,7 +508,7 @@ describe("a closed stream", () => {
     expect(world.hub.stats()).toEqual({ streams: 0, watchers: 0, slowWatchers: 0, pendingEvents: 0 });
   });
 
-  it("is woken whenever there is something to take or to read", () => {
+  it("is woken whenever it has a queued message or needs to catch up", () => {
     const world = new HubWorld({ queueMessagesMax: 1 });
     let calls = 0;
     const stream = world.hub.open(() => {
@@ -522,14 +522,14 @@ describe("a closed stream", () => {
   });
 });
 
-it("refuses revisions that come out of order", () => {
+it("rejects revisions that arrive out of order", () => {
   const world = new HubWorld();
   const first = world.store.apply(put("a"));
   world.write(put("a"));
   expect(() => world.hub.onApplied([first])).toThrow(/in order/);
 });
 
-it("examines few of the watchers of other keys for a put", () => {
+it("examines only a few watchers of other keys for a put", () => {
   const world = new HubWorld();
   const stream = world.open();
   const examined = new Set<object>();

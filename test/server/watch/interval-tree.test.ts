@@ -1,4 +1,4 @@
-/** The interval tree against a plain list. */
+/** Compares the interval tree with a plain list. */
 
 import { describe, expect, it } from "vitest";
 import { contains, type Interval } from "../../../src/base/keys.js";
@@ -18,7 +18,7 @@ function name({ start, end }: Interval): string {
 }
 
 describe("the interval tree", () => {
-  it("finds the intervals that hold a key, as a list would, whatever was added and removed", () => {
+  it("finds the same intervals for a key as a list, after any insertions and deletions", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), shortKey, (steps, key) => {
         const tree = new IntervalTree<string>();
@@ -42,7 +42,7 @@ describe("the interval tree", () => {
     );
   });
 
-  it("stays fast when intervals come in order", () => {
+  it("stays fast when intervals are inserted in sorted order", () => {
     const tree = new IntervalTree<number>();
     for (let n = 0; n < 100_000; n += 1) tree.insert({ start: numbered(n), end: numbered(n + 1) }, n);
     const found: number[] = [];

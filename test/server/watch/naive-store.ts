@@ -1,4 +1,4 @@
-/** A store so simple that it is plainly right: every revision kept in a list. What the hub's tests compare with. */
+/** A trivially correct store that keeps every revision in a list. It is the reference for the hub's tests. */
 
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -10,7 +10,7 @@ export type Write =
   | { readonly kind: "put"; readonly key: string; readonly value?: string }
   | { readonly kind: "delete"; readonly key: string };
 
-/** One change with the pair it replaced, whatever was compacted since. */
+/** One change with the pair that it replaced, regardless of later compactions. */
 export interface History {
   readonly revision: number;
   readonly kind: "put" | "delete";
@@ -22,9 +22,9 @@ export interface History {
 export class NaiveStore {
   readonly history: History[] = [];
   readonly source: WatchSource;
-  /** What the state is asked for, in order; tests of sharing count these. */
+  /** The history reads made so far, in order. Tests of shared reads count them. */
   readonly reads: { readonly from: number; readonly revisionsMax: number }[] = [];
-  /** Changes that were returned, and previous values that were looked up. */
+  /** Number of changes returned plus previous values looked up. */
   changesRead = 0;
   private readonly pairs = new Map<string, KeyValue>();
   private currentRevision = 1;
@@ -50,7 +50,7 @@ export class NaiveStore {
     return this.compacted;
   }
 
-  /** Applies writes as one transaction and returns what the hub is told. Deleting nothing changes nothing. */
+  /** Applies writes as one transaction and returns the result to pass to the hub. Deleting a missing key is a no-op. */
   apply(...writes: readonly Write[]): Applied {
     const revision = this.currentRevision + 1;
     const entries = writes.flatMap((write) => this.write(write, revision));
@@ -68,7 +68,7 @@ export class NaiveStore {
     this.seenCompacted = revision;
   }
 
-  /** By another thread: the next read finds out. */
+  /** Simulates a compaction on another thread, which becomes visible at the next read. */
   compactUnseen(revision: number): void {
     this.compacted = revision;
   }

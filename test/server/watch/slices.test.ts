@@ -1,4 +1,4 @@
-/** A large revision is delivered, and read by watchers that are behind, in slices of bounded work. */
+/** Live delivery of a large revision, and catching up on it, run in slices of bounded work. */
 import { describe, expect, it, vi } from "vitest";
 import type { WatchMessage } from "../../../src/server/watch/stream.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
@@ -8,14 +8,14 @@ import { put, remove } from "./naive-store.js";
 const keys = Array.from({ length: 600 }, (_, n) => `k${n}`);
 const allKeys = { rangeEnd: "l", previousKv: true };
 
-/** Revision 2 holds the keys. A slice is enough for about 50 events with their previous values. */
+/** Returns a hub whose revision 2 contains the keys. A slice covers about 50 events with their previous values. */
 function filled(limits: Partial<WatchLimits> = {}): HubWorld {
   const world = new HubWorld({ sliceCostMax: 600, ...limits });
   world.write(...keys.map((key) => put(key)));
   return world;
 }
 
-/** The most changes that `start` or any later slice has read from the store. */
+/** Returns the largest number of changes read from the store by `start` or by any later slice. */
 function longestSlice(world: HubWorld, start: () => void): number {
   let before = world.store.changesRead;
   let longest = 0;
@@ -80,7 +80,7 @@ describe("a large revision", () => {
     expect(received.toSorted()).toEqual(["k100,k101,k101,k100", ...expected]);
   });
 
-  it("becomes one list of events for all watchers that want the same", () => {
+  it("is built as one shared event list for all watchers with the same options", () => {
     const world = filled();
     const streams = [world.open(), world.open()];
     for (const stream of streams) stream.create(watching("k", allKeys));
@@ -91,7 +91,7 @@ describe("a large revision", () => {
     expect(second?.events).toBe(first?.events);
   });
 
-  it("comes before later revisions and before the response to a progress request", () => {
+  it("is delivered before later revisions and before the response to a progress request", () => {
     const world = filled();
     const stream = world.open();
     stream.create(watching("k", allKeys));
@@ -107,7 +107,7 @@ describe("a large revision", () => {
     ]);
   });
 
-  it("reaches a watcher that is created during its delivery, and none that is canceled", () => {
+  it("reaches a watcher that is created during its delivery, but not one that is canceled", () => {
     const world = filled();
     const stream = world.open();
     stream.create(watching("k", allKeys));
@@ -136,7 +136,7 @@ describe("a large revision", () => {
     expect(shape(drain(stream))).toEqual(["0 created @2", "0: 600 events, 0 previous"]);
   });
 
-  it("makes watchers read from the state when too many revisions wait behind it", () => {
+  it("makes watchers catch up from the state when the backlog behind it is too large", () => {
     const world = filled({ backlogBytesMax: 1000 });
     const stream = world.open();
     stream.create(watching("k", allKeys));
@@ -150,7 +150,7 @@ describe("a large revision", () => {
     expect(shape(takeAll(stream))).toEqual(["0 created @2", "0: 602 events, 601 previous"]);
   });
 
-  it("is read no further when its stream or the hub is closed", () => {
+  it("is not read further once its stream or the hub is closed", () => {
     const world = filled();
     const [live, behind] = [world.open(), world.open()];
     live.create(watching("k", allKeys));
@@ -163,7 +163,7 @@ describe("a large revision", () => {
   });
 });
 
-it("the hub asks for its next tick at the time when the first progress notification is due", () => {
+it("the hub schedules its next tick for when the earliest progress notification is due", () => {
   const world = new HubWorld();
   expect(world.hub.tick(0)).toBe(1000);
   world.nowMs = 333;

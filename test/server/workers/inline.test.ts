@@ -1,4 +1,4 @@
-/** Runners inline, delayed by a scheduler as the simulator delays them: order holds whatever the delays are. */
+/** Tests of the inline runners with a scheduler that delays them, as in the simulator. Ordering must hold for any delays. */
 
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
@@ -16,7 +16,7 @@ let directory: ReturnType<typeof newDirectory>;
 let store: LogStore;
 let state: State;
 let fatal: unknown[];
-/** What the scheduler was given and has not called yet. */
+/** Callbacks that were scheduled and have not run yet. */
 let due: (() => void)[];
 let log: LogRunner;
 let runner: StateRunner;
@@ -47,13 +47,13 @@ afterEach(() => {
   directory.remove();
 });
 
-/** Lets the scheduler call back until it has nothing left, in an order that `pick` chooses. */
+/** Runs scheduled callbacks until none is left, in the order that `pick` selects. */
 function runAll(pick: () => number): void {
   while (due.length > 0) due.splice(pick() % due.length, 1)[0]?.();
 }
 
 describe("serial work", () => {
-  it("performs its work in order, each piece once, whatever else the scheduler does in between", () => {
+  it("runs each task once and in order, whatever else the scheduler runs in between", () => {
     fc.assert(
       fc.property(fc.infiniteStream(fc.nat()), fc.integer({ min: 1, max: 20 }), (picks, count) => {
         const waiting: (() => void)[] = [];
@@ -67,7 +67,7 @@ describe("serial work", () => {
     );
   });
 
-  it("takes work that is pushed by the work itself", () => {
+  it("accepts a task that is pushed by a running task", () => {
     const order: string[] = [];
     const work = new SerialWork();
     work.push(() => {
@@ -78,8 +78,8 @@ describe("serial work", () => {
   });
 });
 
-describe("runners that are delayed", () => {
-  it("do nothing before the scheduler says so, and report only when it says so again", () => {
+describe("delayed runners", () => {
+  it("do the work in one scheduled callback and report it in a second one", () => {
     const reports: number[] = [];
     runner.apply(puts(2, 3), (applied) => reports.push(applied.length));
     expect(state.reader.appliedIndex()).toBe(1);
@@ -111,7 +111,7 @@ describe("runners that are delayed", () => {
     expect(fatal).toEqual([]);
   });
 
-  it("perform and report nothing after a failure, and close all the same", () => {
+  it("run and report nothing after a failure, but still close", () => {
     const reports: string[] = [];
     runner.apply(puts(2, 1), () => reports.push("before"));
     runner.apply(puts(9, 1), () => reports.push("out of order"));
@@ -122,7 +122,7 @@ describe("runners that are delayed", () => {
     expect(reports).toEqual(["before", "closed"]);
   });
 
-  it("keep back a report that was waiting when something failed", () => {
+  it("suppress a report that was pending when a failure occurred", () => {
     const reports: string[] = [];
     const broken = new StorageFailure("io", "the disk is gone");
     const failing: LogStore = {
@@ -142,7 +142,7 @@ describe("runners that are delayed", () => {
     });
     runnerOfFailing.append(batch(puts(2, 1)), () => reports.push("durable"));
     runnerOfFailing.append(batch([]), () => reports.push("failed"));
-    // The first write is performed and its report waits; then the second write fails.
+    // The first write runs and its report is pending. Then the second write fails.
     delayed.shift()?.();
     expect(delayed).toHaveLength(2);
     const [report, write] = delayed.splice(0);
@@ -153,7 +153,7 @@ describe("runners that are delayed", () => {
     expect(reports).toEqual([]);
   });
 
-  it("apply nothing after a write that failed", () => {
+  it("apply nothing after a failed log write", () => {
     const reports: string[] = [];
     const order = new SerialWork();
     const options = { clock: systemClock, observer: undefined, onFatal: (error: unknown) => fatal.push(error), order };

@@ -1,6 +1,4 @@
-/**
- * Applied entries on their way to another thread: nothing is lost, and answers to calls of other members stay behind.
- */
+/** Tests of packing applied entries for another thread: nothing is lost, except the responses to requests of other members. */
 import { join } from "node:path";
 import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -25,7 +23,7 @@ afterEach(() => {
   world.close();
 });
 
-/** As another thread would get it: cloned, with the buffer handed over. */
+/** Passes the entries through a message channel, which clones them and transfers the buffer. */
 function send(packed: PackedApplied): PackedApplied {
   const { port1, port2 } = new MessageChannel();
   port1.postMessage(packed, transferList(packed));
@@ -35,7 +33,7 @@ function send(packed: PackedApplied): PackedApplied {
   return received?.message as PackedApplied;
 }
 
-/** Everything about applied entries in a form that can be compared: bytes as text, and what changes replaced. */
+/** Converts applied entries to a comparable form, with bytes as text and with each change's previous pair. */
 function plain(applied: readonly Applied[]): unknown {
   const seen = applied.map((entry) => {
     const changes = Array.from(entry.changes?.changes ?? [], (change) => [change.kind, change.kv, change.previous()]);
@@ -49,7 +47,7 @@ function plain(applied: readonly Applied[]): unknown {
   );
 }
 
-/** A Buffer has turned into what `toJSON` makes of it when a replacer sees it. */
+/** A JSON replacer receives a Buffer as the result of its `toJSON`. */
 function isBytes(value: unknown): value is Uint8Array | number[] {
   if (value instanceof Uint8Array) return true;
   const json = value as { type?: unknown; data?: unknown } | null;
@@ -61,7 +59,7 @@ function trip(applied: readonly Applied[], own?: Parameters<typeof packApplied>[
 }
 
 describe("applied entries", () => {
-  it("come out of another thread as they went in, whatever they hold", () => {
+  it("survive the transfer to another thread unchanged, for random commands", () => {
     const bodies = fc.sample(command, { seed: seedOr(99), numRuns: 400 });
     let changes = 0;
     for (let at = 0; at < bodies.length; at += 10) {
@@ -72,7 +70,7 @@ describe("applied entries", () => {
     expect(changes).toBeGreaterThan(100);
   });
 
-  it("keep the empty entry of a leader, alarms, leases, failures and changes of the membership", () => {
+  it("preserve a leader's no-op entry, alarms, leases, failures and membership changes", () => {
     const noop = world.state.apply([{ index: 2, term: 1, kind: "noop", data: new Uint8Array(0) }]);
     const others = world.applyBatch([
       { $case: "leaseGrant", value: { id: -7n, ttlSeconds: 60n } },
@@ -92,7 +90,7 @@ describe("applied entries", () => {
     expect(trip([])).toEqual([]);
   });
 
-  it("leave the pairs behind that only somebody else's caller wants to see", () => {
+  it("omit the pairs in responses to other members' requests", () => {
     world.put("a", "former");
     const applied = world.applyBatch([
       { $case: "put", value: put("a", "1", { prevKv: true }) },
@@ -111,7 +109,7 @@ describe("applied entries", () => {
       { response: { responses: [{}, {}] } },
       { previous: [{ version: 3n }] },
     ]);
-    // What the watchers want is there all the same.
+    // The changes for watchers are still included.
     const foreign = trip(applied, { origin: memberId, boot: 2 });
     expect(plain(foreign.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied))).toEqual(
       plain(applied.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied)),
@@ -154,7 +152,7 @@ describe("applied entries", () => {
     expect(small?.value.buffer.byteLength).toBe(1);
   });
 
-  it("tell what they replaced although the file has moved on, until it is compacted", () => {
+  it("return previous pairs after later writes and a file switch, until those pairs are compacted", () => {
     world.put("a", "1");
     const [applied] = trip(world.applyBatch([{ $case: "put", value: put("a", "2") }]));
     const previous = (): string | undefined => {

@@ -1,4 +1,4 @@
-/** Pages that are in neither the database file nor its WAL. */
+/** Tests of reading pages that are in neither the database file nor its WAL. */
 import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

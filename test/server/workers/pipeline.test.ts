@@ -1,4 +1,4 @@
-/** What is durable is applied while the disk syncs what came after it, and nothing is applied before it is durable. */
+/** Tests of pipelining: durable entries are applied while later entries are being synced, and no entry is applied before it is durable. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { beforeEach, describe, expect, it, vi } from "vitest";
 import type { LogBatch, PipelinedLogStore } from "../../../src/server/raft-log/types.js";
@@ -11,7 +11,7 @@ function batch(from: number, to = from): LogBatch {
   return { ...none, entries: indexes.map((index) => ({ index, term: 1, kind: "noop", data: new Uint8Array() })) };
 }
 
-/** A log whose syncs end when a test says so. */
+/** A fake log whose asynchronous syncs complete when the test calls `endSync`. */
 class SlowLog implements Pick<PipelinedLogStore, "append" | "write" | "sync" | "syncAside" | "durableIndex"> {
   durableIndex = 0;
   private last = 0;
@@ -35,7 +35,7 @@ class SlowLog implements Pick<PipelinedLogStore, "append" | "write" | "sync" | "
 
   syncAside(done: (failure?: unknown) => void): void {
     const reached = this.last;
-    happened.push(`sync to ${reached} aside`);
+    happened.push(`start async sync to ${reached}`);
     this.syncs.push((failure) => {
       if (failure === undefined) this.durableIndex = reached;
       done(failure);
@@ -65,30 +65,37 @@ function apply(index: number): void {
   pipeline.perform(index, () => happened.push(`applied ${index}`));
 }
 
-/** What has happened since the last call, once nothing more does by itself. */
+/** Waits for pending work to settle, and returns the events since the last call. */
 async function since(): Promise<string[]> {
   for (let turn = 0; turn < 5; turn += 1) await nextTurn();
   return happened.splice(0);
 }
 
 describe("the log and the state in one thread", () => {
-  it("wait for the disk where they are if there is nothing to do meanwhile", async () => {
+  it("sync synchronously if there is nothing to apply meanwhile", async () => {
     append(batch(1), "first");
     apply(1);
     expect(await since()).toEqual(["write 1", "sync", "first durable", "applied 1"]);
   });
 
-  it("apply what is durable while the disk syncs what came after it", async () => {
+  it("apply durable entries while later entries are being synced", async () => {
     append(batch(1), "first");
     apply(1);
     append(batch(2, 3), "second");
     apply(3);
-    expect(await since()).toEqual(["write 1", "sync", "first durable", "write 2", "sync to 3 aside", "applied 1"]);
+    expect(await since()).toEqual([
+      "write 1",
+      "sync",
+      "first durable",
+      "write 2",
+      "start async sync to 3",
+      "applied 1",
+    ]);
     log.endSync();
     expect(await since()).toEqual(["second durable", "applied 3"]);
   });
 
-  it("write what comes during a sync, and sync it after that one", async () => {
+  it("write batches that arrive during a sync, and sync them after it", async () => {
     append(batch(1), "first");
     apply(1);
     append(batch(2), "second");
@@ -98,12 +105,12 @@ describe("the log and the state in one thread", () => {
     apply(4);
     await since();
     log.endSync();
-    expect(await since()).toEqual(["second durable", "sync to 4 aside", "applied 2"]);
+    expect(await since()).toEqual(["second durable", "start async sync to 4", "applied 2"]);
     log.endSync();
     expect(await since()).toEqual(["third durable", "fourth durable", "applied 4"]);
   });
 
-  it("replace entries only in a write that is durable when it ends", async () => {
+  it("replace entries only with a synchronous, durable append", async () => {
     append(batch(1), "first");
     apply(1);
     append({ ...batch(1), truncateFrom: 1 }, "second");
@@ -120,7 +127,7 @@ describe("the log and the state in one thread", () => {
     expect(await since()).toEqual(["second failed"]);
   });
 
-  it("do nothing more after a write has failed, not even what was given before", async () => {
+  it("do nothing more after a write has failed, not even work that was queued earlier", async () => {
     append(batch(1), "first");
     apply(1);
     vi.spyOn(log, "write").mockImplementation(() => {

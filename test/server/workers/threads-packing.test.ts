@@ -1,4 +1,4 @@
-/** What travels between threads arrives as it was: entries in one buffer, failures with their class. */
+/** Data sent between threads arrives intact: entries packed into one buffer, and errors with their class. */
 
 import { describe, expect, it } from "vitest";
 import { InvariantError } from "../../../src/base/invariant.js";
@@ -20,7 +20,7 @@ function throughAThread(error: unknown): Error {
 }
 
 describe("packed entries", () => {
-  it("arrive as they were", () => {
+  it("round-trip unchanged", () => {
     fc.assert(
       fc.property(fc.array(entry, { maxLength: 50 }), (entries) => {
         expect(unpackEntries(packEntries(entries))).toEqual(entries);
@@ -28,7 +28,7 @@ describe("packed entries", () => {
     );
   });
 
-  it("take along only their own bytes of a larger buffer", () => {
+  it("copy only their own bytes out of a larger buffer", () => {
     const frame = new Uint8Array(100_000).fill(7);
     const data = frame.subarray(50_000, 50_010);
     const packed = packEntries([{ index: 1, term: 1, kind: "command", data }]);
@@ -37,14 +37,14 @@ describe("packed entries", () => {
     expect(unpackEntries(packed)[0]?.data).toEqual(new Uint8Array(10).fill(7));
   });
 
-  it("can be handed over instead of copied", () => {
+  it("can be transferred instead of copied", () => {
     const packed = packEntries([{ index: 1, term: 1, kind: "noop", data: new Uint8Array() }]);
     const arrived = structuredClone(packed, { transfer: [packed] });
     expect(packed.byteLength).toBe(0);
     expect(unpackEntries(arrived)).toHaveLength(1);
   });
 
-  it("can be unpacked into memory of their own", () => {
+  it("can be unpacked into separate buffers", () => {
     const entries = [1, 2].map((index): Entry => ({ index, term: 1, kind: "command", data: new Uint8Array([index]) }));
     const packed = packEntries(entries);
     const own = unpackOwnEntries(packed);
@@ -53,7 +53,7 @@ describe("packed entries", () => {
     for (const { data } of own) expect(data.buffer.byteLength).toBe(1);
   });
 
-  it("that do not end where the buffer ends are a broken invariant", () => {
+  it("with trailing bytes in the buffer cause an invariant error", () => {
     const packed = packEntries([{ index: 1, term: 1, kind: "command", data: new Uint8Array(4) }]);
     const longer = new Uint8Array(packed.byteLength + 1);
     longer.set(new Uint8Array(packed));
@@ -61,8 +61,8 @@ describe("packed entries", () => {
   });
 });
 
-describe("a failure from another thread", () => {
-  it("of the storage keeps class, reason, exit code, text and stack", () => {
+describe("an error from another thread", () => {
+  it("keeps the class, reason, exit code, message and stack of a StorageFailure", () => {
     const failure = new StorageFailure("lostTail", "the tail is gone");
     const arrived = throughAThread(failure);
     expect(arrived).toBeInstanceOf(StorageFailure);
@@ -70,13 +70,13 @@ describe("a failure from another thread", () => {
     expect(arrived.stack).toBe(failure.stack);
   });
 
-  it("to open the directory keeps class, reason and text", () => {
+  it("keeps the class, reason and message of a StorageRefused", () => {
     const arrived = throughAThread(new StorageRefused("inUse", "somebody else has it"));
     expect(arrived).toBeInstanceOf(StorageRefused);
     expect(arrived).toMatchObject({ reason: "inUse", message: "somebody else has it" });
   });
 
-  it("of an invariant keeps the numbers that prove it, and says them once", () => {
+  it("keeps the details of an InvariantError without repeating them in the message", () => {
     const original = new InvariantError("counts differ", { here: 1, id: 2n ** 63n });
     const arrived = throughAThread(original);
     expect(arrived).toBeInstanceOf(InvariantError);
@@ -84,7 +84,7 @@ describe("a failure from another thread", () => {
     expect((arrived as InvariantError).details).toEqual({ here: 1, id: (2n ** 63n).toString() });
   });
 
-  it("of any other kind keeps its text, even if it is no error at all", () => {
+  it("of any other kind keeps its message, even if it is not an Error", () => {
     expect(throughAThread(new TypeError("no such thing")).message).toBe("no such thing");
     expect(throughAThread("just a text").message).toBe("just a text");
   });

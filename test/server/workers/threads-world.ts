@@ -1,6 +1,6 @@
 /**
- * A member's data directory behind its runners, inline or in threads, driven with commands as the core would bring
- * them.
+ * Test fixture: a member's data directory with its log and state runners, inline or threaded, driven with entries as if they came from the
+ * Raft core.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -20,8 +20,8 @@ export type Mode = "inline" | "threaded";
 export const modes: readonly Mode[] = ["inline", "threaded"];
 
 /**
- * The thread files as a server has them: TypeScript cannot be run by a thread of Node 20, and many small modules take
- * long.
+ * Directory of the bundled thread entry points, as a server uses them. A worker thread on Node 20 cannot run TypeScript, and many small
+ * modules load slowly.
  */
 export const compiledThreads = new URL("../../../dist/server/", import.meta.url);
 
@@ -86,7 +86,7 @@ export function newDirectory(): { readonly dir: string; remove(): void } {
   return { dir: join(parent, "member"), remove: () => rmSync(parent, { recursive: true }) };
 }
 
-/** One put an entry, of the caller `memberId` in its first boot. */
+/** Returns entries with one put each, proposed by `memberId` in its first boot. */
 export function puts(first: number, count: number, valueBytes = 10): readonly Entry[] {
   return Array.from({ length: count }, (_, n) =>
     command(first + n, { $case: "put", value: put(`k${first + n}`, "v".repeat(valueBytes)) }),

@@ -1,4 +1,4 @@
-/** The runners, inline and in threads: the same order, the same results, the same failures. */
+/** Tests of the log and state runners. Inline and threaded runners must have the same ordering, results and failures. */
 import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -62,7 +62,7 @@ async function end(durable: Durable): Promise<void> {
   await close(durable);
 }
 
-/** Thread files of which one ends its thread as soon as it is asked for more than to open. */
+/** Writes thread entry points in which the `victim` thread exits on its first message that is not an open request. */
 function dyingThreads(victim: "store" | "helper"): URL {
   const entries = join(directory.dir, "..", "threads");
   mkdirSync(entries);
@@ -80,7 +80,7 @@ function dyingThreads(victim: "store" | "helper"): URL {
 
 const fromTheStart: PieceAside = { keys: 30, bytes: 1_000_000, lastKey: undefined, revision: 0 };
 
-/** What another thread reads of all keys, in pieces of 30. */
+/** Reads all keys on the range worker thread, in chunks of 30. */
 async function readAside(
   { state }: Durable,
   known: Partial<PieceAside> = {},
@@ -97,7 +97,7 @@ function valueOf({ state }: Durable, key: string): string | undefined {
   return kv === undefined ? undefined : text(kv.value);
 }
 
-/** What was applied, as text: bytes in hexadecimal, whatever they are views of. */
+/** Serializes applied entries as JSON, with bytes in hex regardless of their array type. */
 function seen(applied: readonly Applied[]): string {
   const plain = applied.map(({ changes, ...others }) => ({
     ...others,
@@ -118,13 +118,13 @@ function readable(value: unknown): unknown {
   return isBufferJson(value) ? Buffer.from(value.data).toString("hex") : value;
 }
 
-/** What a Buffer's `toJSON` makes of it before a replacer sees it. */
+/** Matches the result of a Buffer's `toJSON`, which is what a JSON replacer receives. */
 function isBufferJson(value: unknown): value is { readonly type: "Buffer"; readonly data: number[] } {
   return typeof value === "object" && value !== null && "type" in value && value.type === "Buffer";
 }
 
 describe.each(modes)("%s runners", (mode) => {
-  it("found a member and find it again with its entries", async () => {
+  it("bootstrap a member and reopen it with its entries", async () => {
     const first = await start({ mode });
     expect(first.initial).toMatchObject({
       identity: { clusterId, memberId },
@@ -143,7 +143,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("perform and report appends in the order they are given", async () => {
+  it("perform and report appends in submission order", async () => {
     const durable = await start({ mode });
     const reports: number[] = [];
     for (let n = 0; n < 20; n += 1) durable.log.append(batch(puts(2 + n, 1)), () => reports.push(n));
@@ -153,7 +153,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect((await start({ mode })).initial.entries.map(({ index }) => index)).toEqual([2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
   });
 
-  it("write entries that are parts of a larger buffer", async () => {
+  it("write entries that are views of a larger buffer", async () => {
     const durable = await start({ mode });
     const frame = new Uint8Array(4096).fill(9);
     await append(durable, batch([{ index: 2, term: 1, kind: "command", data: frame.subarray(100, 200) }]));
@@ -162,7 +162,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect((await start({ mode })).initial.entries[0]?.data).toHaveLength(100);
   });
 
-  it("show what was applied to a read in the very report", async () => {
+  it("make applied entries visible to a read inside the completion callback", async () => {
     const durable = await start({ mode });
     const { reader } = durable.state;
     for (let n = 0; n < 30; n += 1) {
@@ -176,7 +176,7 @@ describe.each(modes)("%s runners", (mode) => {
     }
   });
 
-  it("answer what was applied in order, with several batches on their way", async () => {
+  it("report applied entries in order, with several batches in flight", async () => {
     const durable = await start({ mode });
     const indexes: number[] = [];
     const wait = Array.from({ length: 10 }, (_, n) => apply(durable, puts(2 + n * 7, 7)));
@@ -184,7 +184,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(indexes).toEqual(Array.from({ length: 70 }, (_, n) => n + 2));
   });
 
-  it("make durable what is applied, and say up to where", async () => {
+  it("make applied entries durable and report the durable index", async () => {
     const durable = await start({ mode });
     void apply(durable, puts(2, 5));
     expect(await report<number>((done) => durable.state.makeDurable(done))).toBe(6);
@@ -198,13 +198,13 @@ describe.each(modes)("%s runners", (mode) => {
     ]);
     const step = (compactRevision = 51): Promise<boolean> =>
       report((done) => durable.state.compactStep({ rowsMax: 1000, compactRevision }, ({ more }) => done(more)));
-    expect(await step(50), "one that has not heard of the last compaction").toBe(false);
+    expect(await step(50), "a step with a stale compact revision").toBe(false);
     expect(await step()).toBe(true);
     expect(await step()).toBe(false);
     expect(durable.state.reader.compactRevision()).toBe(51);
   });
 
-  it("copy the state of one moment while it goes on", async () => {
+  it("export a consistent copy of the state while applying continues", async () => {
     const durable = await start({ mode });
     await apply(durable, puts(2, 100));
     const path = join(directory.dir, "copy.db");
@@ -218,7 +218,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(await report<Reception>((done) => durable.state.receive(path, done))).toEqual({ kind: "sound", facts });
   });
 
-  it("hash the state of one moment while it goes on, as its reader does", async () => {
+  it("hash a consistent state while applying continues, with the same result as the reader", async () => {
     const durable = await start({ mode });
     await apply(durable, puts(2, 100));
     const { reader } = durable.state;
@@ -236,11 +236,11 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("hash and copy also while they go over to another state file", async () => {
+  it("hash and export while switching to another state file", async () => {
     const durable = await start({ mode });
     await apply(durable, puts(2, 10));
     const { reader } = durable.state;
-    // Not by the helper, which has not opened anything yet.
+    // Export directly, so that the helper thread has no file open yet.
     const store = new StateStore({ dir: directory.dir, file: durable.state.file, mode: "beside" });
     store.exportTo(join(directory.dir, "state-2.db"));
     store.close();
@@ -254,7 +254,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("say why a copy could not be written, and go on", async () => {
+  it("report why a copy could not be written, and keep running", async () => {
     const durable = await start({ mode });
     const path = join(directory.dir, "copy.db");
     writeFileSync(path, "taken");
@@ -264,7 +264,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("find nothing in a file that is damaged, empty, foreign or missing", async () => {
+  it("refuse a received file that is damaged, empty, foreign or missing", async () => {
     const durable = await start({ mode });
     for (const content of ["", "this is no database".repeat(1000)]) {
       const path = join(directory.dir, `foreign-${content.length}.db`);
@@ -277,7 +277,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("go over to another state file, and read on through the same reader", async () => {
+  it("switch to another state file and keep the same reader", async () => {
     const durable = await start({ mode });
     await apply(durable, puts(2, 10));
     const { reader, file } = durable.state;
@@ -302,7 +302,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(again.state.reader.revision()).toBe(21);
   });
 
-  it("finish what they were given before they close", async () => {
+  it("finish all submitted work before they close", async () => {
     const durable = await start({ mode });
     const reports: string[] = [];
     for (let n = 0; n < 10; n += 1) durable.log.append(batch(puts(2 + n * 100, 100)), () => reports.push("durable"));
@@ -318,7 +318,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("tell a failure once, and report nothing after it", async () => {
+  it("report a failure once, and nothing after it", async () => {
     const durable = await start({ mode });
     const reports: string[] = [];
     durable.state.apply(puts(2, 1), () => reports.push("before"));
@@ -333,7 +333,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toHaveLength(1);
   });
 
-  it("take an error in a report for a failure", async () => {
+  it("treat an exception in a completion callback as fatal", async () => {
     const durable = await start({ mode });
     const bug = new Error("a bug in whoever asked");
     durable.log.append(batch(puts(2, 1)), () => {
@@ -342,7 +342,7 @@ describe.each(modes)("%s runners", (mode) => {
     await expect.poll(() => fatal, polling).toEqual([bug]);
   });
 
-  it("refuse a directory that is in use, in its own words", async () => {
+  it("refuse a directory that is in use with a StorageRefused error", async () => {
     await start({ mode });
     const refused = openDurable({ mode, dir: directory.dir, onFatal: (error) => fatal.push(error) });
     await expect(refused).rejects.toBeInstanceOf(StorageRefused);
@@ -350,7 +350,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("let go of the directory when the state cannot be opened", async () => {
+  it("release the directory when the state cannot be opened", async () => {
     await end(await start({ mode }));
     const onFatal = (error: unknown): number => fatal.push(error);
     const refused = openDurable({ mode, dir: directory.dir, onFatal, expectedCluster: 7n });
@@ -359,16 +359,16 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("tell the size of the write-ahead log", async () => {
+  it("report the size of the WAL", async () => {
     const durable = await start({ mode });
     await apply(durable, puts(2, 50, 2000));
     expect(durable.state.walBytes()).toBeGreaterThan(50 * 2000);
   });
 
-  it("move the write-ahead log into the file while it grows", async () => {
+  it("checkpoint the WAL as it grows", async () => {
     const durable = await start({ mode });
     for (let n = 0; n < 40; n += 1) await apply(durable, puts(2 + n * 100, 100, 2000));
-    // As a member does with every tick.
+    // A member does this on every tick.
     const written = (): number => {
       durable.state.checkpoint();
       return statSync(join(directory.dir, durable.state.file)).size;
@@ -377,7 +377,7 @@ describe.each(modes)("%s runners", (mode) => {
     expect(fatal).toEqual([]);
   });
 
-  it("tell how long the work took and how much was written", async () => {
+  it("report the duration of the work and the bytes written", async () => {
     const told: [string, number][] = [];
     const observer = {
       logAppended: (durationMs: number, bytes: number) => told.push([`log ${bytes}`, durationMs]),
@@ -396,7 +396,7 @@ describe.each(modes)("%s runners", (mode) => {
 });
 
 describe("threads", () => {
-  it("apply and answer exactly as the same work inline", async () => {
+  it("apply entries with exactly the same results as inline runners", async () => {
     const property = fc.asyncProperty(fc.array(anyCommand, { minLength: 1, maxLength: 40 }), async (commands) => {
       const entries = commands.map((body, n) => command(2 + n, body));
       const results: unknown[] = [];
@@ -417,7 +417,7 @@ describe("threads", () => {
     expect(fatal).toEqual([]);
   });
 
-  it.each(["store", "helper"] as const)("end the member when the %s thread dies", async (victim) => {
+  it.each(["store", "helper"] as const)("stop the member when the %s thread dies", async (victim) => {
     const durable = await start({ mode: "threaded", entries: dyingThreads(victim) });
     const reports: string[] = [];
     if (victim === "helper") durable.state.exportTo(join(directory.dir, "copy.db"), () => reports.push("exported"));
@@ -425,24 +425,24 @@ describe("threads", () => {
     if (victim === "store") durable.state.apply(puts(2, 1), () => reports.push("applied"));
     await expect.poll(() => fatal, polling).toHaveLength(1);
     expect(fatal[0]).toBeInstanceOf(StorageFailure);
-    expect(fatal[0]).toMatchObject({ message: `the ${victim} thread has ended by itself (3)`, exitCode: 70 });
+    expect(fatal[0]).toMatchObject({ message: `the ${victim} thread exited unexpectedly (code 3)`, exitCode: 70 });
     durable.log.append(batch(puts(2, 1)), () => reports.push("durable"));
     await end(durable);
     expect(reports).toEqual([]);
     expect(fatal).toHaveLength(1);
   });
 
-  it("end the member when one dies while it is closed with work to do", async () => {
+  it("stop the member when a thread dies with pending work during close", async () => {
     const durable = await start({ mode: "threaded", entries: dyingThreads("store") });
     const reports: string[] = [];
     durable.log.append(batch(puts(2, 1)), () => reports.push("durable"));
     await end(durable);
     expect(reports).toEqual([]);
     expect(fatal).toHaveLength(1);
-    expect(fatal[0]).toMatchObject({ message: "the store thread has ended by itself (3)" });
+    expect(fatal[0]).toMatchObject({ message: "the store thread exited unexpectedly (code 3)" });
   });
 
-  it("read a range beside the main thread, all at one commit and never an old one", async () => {
+  it("read a range on a worker thread from a single commit that is never stale", async () => {
     const durable = await start({ mode: "threaded" });
     const taken: number[] = [];
     for (let round = 0; round < 30; round += 1) {
@@ -460,7 +460,7 @@ describe("threads", () => {
     expect(fatal).toEqual([]);
   });
 
-  it("read a range beside the main thread after another file has taken the place of the state", async () => {
+  it("read a range on a worker thread after a switch to another state file", async () => {
     const durable = await start({ mode: "threaded" });
     await apply(durable, puts(2, 50));
     expect((await readAside(durable, { keys: 100 })).kvs).toHaveLength(50);
@@ -485,7 +485,7 @@ describe("threads", () => {
     expect(fatal).toEqual([]);
   });
 
-  it("count, sort and filter beside the main thread, and refuse what is compacted", async () => {
+  it("count, sort and filter on a worker thread, and reject compacted revisions", async () => {
     const durable = await start({ mode: "threaded" });
     const { reader } = durable.state;
     await apply(durable, puts(2, 50));
@@ -548,7 +548,7 @@ describe("threads", () => {
     expect(fatal).toEqual([]);
   });
 
-  it("let the main thread read while several ranges wait", async () => {
+  it("leave ranges to the main thread while the worker has too many in flight", async () => {
     const durable = await start({ mode: "threaded" });
     await apply(durable, puts(2, 50));
     const turns: RangeTurn[] = [];
@@ -559,7 +559,7 @@ describe("threads", () => {
     expect(ask()).toBe(true);
   });
 
-  it("copy the state without holding up what is applied meanwhile", async () => {
+  it("export the state without blocking concurrent applies", async () => {
     const durable = await start({ mode: "threaded" });
     for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
     const order: string[] = [];
@@ -572,7 +572,7 @@ describe("threads", () => {
     expect(order).toEqual(["applied", "exported"]);
   });
 
-  it("hash the state without holding up what is applied meanwhile", async () => {
+  it("hash the state without blocking concurrent applies", async () => {
     const durable = await start({ mode: "threaded" });
     for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
     const order: string[] = [];
@@ -583,7 +583,7 @@ describe("threads", () => {
     expect(order).toEqual(["applied", "hashed"]);
   });
 
-  it("keep no entry of the start once the core writes its own", async () => {
+  it("release the entries loaded at startup once the core appends new ones", async () => {
     const first = await start({ mode: "threaded" });
     await append(first, batch(puts(2, 20)));
     await end(first);
@@ -593,12 +593,12 @@ describe("threads", () => {
     expect(second.initial.entries).toHaveLength(0);
   });
 
-  it("that cannot even be started are a reason not to open", async () => {
+  it("that fail to start make opening fail", async () => {
     const refused = start({ mode: "threaded", entries: new URL("./nowhere/", compiledThreads) });
     await expect(refused).rejects.toThrow("-thread.js");
   });
 
-  it("give the log back to the directory's next owner when they are closed", async () => {
+  it("release the log's lock when they are closed", async () => {
     await end(await start({ mode: "threaded" }));
     const inline = await start({ mode: "inline" });
     expect(inline.initial.bootCount).toBe(2);

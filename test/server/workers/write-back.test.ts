@@ -1,4 +1,4 @@
-/** Copies of the state are brought to the disk while they are written, and are whole and closed when that is told. */
+/** Copies of the state are synced to disk while they are written, and are complete and closed when the export is reported. */
 import {
   appendFileSync,
   existsSync,
@@ -21,7 +21,7 @@ import { apply, close, newDirectory, openDurable, puts, report } from "./threads
 const polling = { timeout: 15_000, interval: 1 };
 
 let dir: string;
-/** What every open file of this process has. */
+/** The prototype of all file handles in this process. */
 let handle: Pick<FileHandle, "datasync">;
 
 beforeEach(async () => {
@@ -36,13 +36,13 @@ afterEach(() => {
   rmSync(dir, { recursive: true });
 });
 
-/** Whether this process has the file open; only Linux tells. */
+/** Returns whether this process has the file open. Works only on Linux. */
 function isOpen(path: string): boolean {
   return readdirSync("/proc/self/fd").some((descriptor) => {
     try {
       return readlinkSync(`/proc/self/fd/${descriptor}`) === path;
     } catch {
-      // The one that read the directory.
+      // The descriptor that was used to list the directory is already closed.
       return false;
     }
   });
@@ -52,8 +52,8 @@ function failSyncs(code: string): void {
   vi.spyOn(handle, "datasync").mockRejectedValue(Object.assign(new Error(`${code}: from the disk`), { code }));
 }
 
-describe.runIf(process.platform === "linux")("writing back", () => {
-  it("goes on until it is stopped, and has let go of the file then", async () => {
+describe.runIf(process.platform === "linux")("write-back", () => {
+  it("syncs repeatedly until it is stopped, and then closes the file", async () => {
     const path = join(dir, "copy.db");
     writeFileSync(path, "a");
     const synced = vi.spyOn(handle, "datasync");
@@ -67,7 +67,7 @@ describe.runIf(process.platform === "linux")("writing back", () => {
     expect(isOpen(path)).toBe(false);
   });
 
-  it("waits for a file that is not there yet, and not longer than it is wanted", async () => {
+  it("waits for a file that does not exist yet, but only until it is stopped", async () => {
     const synced = vi.spyOn(handle, "datasync");
     const late = new WriteBack(join(dir, "late.db"));
     const never = new WriteBack(join(dir, "never.db"));
@@ -77,13 +77,13 @@ describe.runIf(process.platform === "linux")("writing back", () => {
     expect(readdirSync(dir)).toEqual(["late.db"]);
   });
 
-  it("tells whoever stops it what did not get to the disk", async () => {
+  it("rejects stop() with the error if the file could not be synced", async () => {
     mkdirSync(join(dir, "no-file"));
     await expect(new WriteBack(join(dir, "no-file")).stop()).rejects.toThrow("EISDIR");
   });
 });
 
-describe("a copy that threads make", () => {
+describe("an export by the threaded runner", () => {
   let directory: ReturnType<typeof newDirectory>;
   let fatal: unknown[];
 
@@ -104,7 +104,7 @@ describe("a copy that threads make", () => {
     return durable;
   }
 
-  it("is brought to the disk while it grows", async () => {
+  it("is synced to disk while it grows", async () => {
     const durable = await start();
     const synced = vi.spyOn(handle, "datasync");
     const path = join(directory.dir, "copy.db");
@@ -115,7 +115,7 @@ describe("a copy that threads make", () => {
     expect(fatal).toEqual([]);
   });
 
-  it("is told of before the files are closed", async () => {
+  it("is reported before the files are closed", async () => {
     const durable = await start();
     const order: string[] = [];
     durable.state.exportTo(join(directory.dir, "copy.db"), () => order.push("exported"));
@@ -123,7 +123,7 @@ describe("a copy that threads make", () => {
     expect([...order, "closed"]).toEqual(["exported", "closed"]);
   });
 
-  it("fails, and is gone, when there is no space for it on the disk", async () => {
+  it("fails and is deleted when the disk is full", async () => {
     const durable = await start();
     failSyncs("ENOSPC");
     const path = join(directory.dir, "copy.db");
@@ -134,7 +134,7 @@ describe("a copy that threads make", () => {
     expect(fatal).toEqual([]);
   });
 
-  it("ends the member when nobody can tell what is on the disk", async () => {
+  it("stops the member on an I/O error, which leaves the disk's content unknown", async () => {
     const durable = await start();
     failSyncs("EIO");
     const told: unknown[] = [];
