@@ -1,4 +1,4 @@
-/** Conformance: alarms, what they forbid, and the quota that raises one. */
+/** Conformance: alarms, the requests that they block, and the backend quota that raises NOSPACE. */
 
 import { expect } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
@@ -25,7 +25,7 @@ function lower(t: Context, alarm: AlarmType, memberID = 7n) {
 
 async function fillsQuota(t: Context, quotaBytes: number): Promise<void> {
   await t.put("first", "x".repeat(1000));
-  const puts = t.differs({ etcd35: 10_000, ours: 100, why: "etcd learns its size only when it commits, every 100 ms" });
+  const puts = t.differs({ etcd35: 10_000, ours: 100, why: "etcd updates its size only on commit, every 100 ms" });
   const more = async (): Promise<void> => {
     for (let count = 0; count < puts; count += 1) await t.put(`more/${count}`, "x".repeat(quotaBytes / 40));
   };
@@ -37,14 +37,14 @@ async function fillsQuota(t: Context, quotaBytes: number): Promise<void> {
 }
 
 conformance("Alarm", (test) => {
-  test("there are none at first", async (t) => {
+  test("lists no alarms on a new server", async (t) => {
     const response = await t.client.alarm();
     expect(response.alarms).toEqual([]);
     expect(headerOf(response).revision).toBe(t.base);
   });
 
   test(
-    "activate answers with the alarm and it stays until deactivate",
+    "activate returns the alarm, which stays active until it is deactivated",
     async (t) => {
       expect((await raise(t, NOSPACE)).alarms).toEqual([{ memberID: 7n, alarm: NOSPACE }]);
       expect(await alarms(t)).toEqual([`7 ${NOSPACE}`]);
@@ -55,7 +55,7 @@ conformance("Alarm", (test) => {
   );
 
   test(
-    "activating it again answers with the one there is",
+    "activating an active alarm returns it without adding a duplicate",
     async (t) => {
       await raise(t, NOSPACE);
       expect((await raise(t, NOSPACE)).alarms).toEqual([{ memberID: 7n, alarm: NOSPACE }]);
@@ -70,7 +70,7 @@ conformance("Alarm", (test) => {
   });
 
   test(
-    "get filters by type, NONE means all, the member is not looked at",
+    "get filters by type, treats NONE as all types and ignores the member ID",
     async (t) => {
       await raise(t, NOSPACE, 7n);
       await raise(t, NOSPACE, 8n);
@@ -87,7 +87,7 @@ conformance("Alarm", (test) => {
   );
 
   test(
-    "deactivate takes exactly this member and this type",
+    "deactivate requires both the member ID and the type to match",
     async (t) => {
       await raise(t, NOSPACE);
       expect((await lower(t, NOSPACE, 0n)).alarms).toEqual([]);
@@ -100,7 +100,7 @@ conformance("Alarm", (test) => {
   );
 
   test(
-    "one of two members' alarms may be lowered; the other still forbids writes",
+    "writes stay blocked until the alarms of all members are deactivated",
     async (t) => {
       await raise(t, NOSPACE, 7n);
       await raise(t, NOSPACE, 8n);
@@ -129,7 +129,7 @@ conformance("Alarm", (test) => {
   );
 
   test(
-    "takes no revision",
+    "does not increment the revision",
     async (t) => {
       expect(headerOf(await raise(t, NOSPACE)).revision).toBe(t.base);
       expect(await t.revision()).toBe(t.base);
@@ -138,7 +138,7 @@ conformance("Alarm", (test) => {
   );
 
   test(
-    "an unknown action or type is refused",
+    "rejects an unknown action or type",
     async (t) => {
       const unknown = [
         t.client.alarm({ action: 9 as never, alarm: NOSPACE }),
@@ -147,13 +147,13 @@ conformance("Alarm", (test) => {
       for (const call of unknown) await expect(call).rejects.toMatchObject({ code: Code.INVALID_ARGUMENT });
       expect(await alarms(t)).toEqual([]);
     },
-    { oursOnly: "an unknown action ends the process of 3.5.30" },
+    { oursOnly: "an unknown action crashes etcd 3.5.30" },
   );
 });
 
 conformance("Alarm NOSPACE", (test) => {
   test(
-    "refuses put, lease grant and every txn with a put in either branch",
+    "rejects put, lease grant and every txn with a put in either branch",
     async (t) => {
       await t.put("a", "v");
       await raise(t, NOSPACE);
@@ -168,12 +168,12 @@ conformance("Alarm NOSPACE", (test) => {
   );
 
   test(
-    "a put in a nested txn",
+    "rejects a put in a nested txn, except on etcd 3.5",
     async (t) => {
       await raise(t, NOSPACE);
       const call = t.client.txn({ success: [txnOp({ success: [putOp(t.key("b"))] })] });
       if (t.target.isEtcd35)
-        expect((await call).succeeded).toBe(true); // counted since 3.5.33
+        expect((await call).succeeded).toBe(true); // rejected since 3.5.33
       else await t.rejects(call, status.NoSpace);
     },
     FRESH,
@@ -204,28 +204,28 @@ conformance("Alarm NOSPACE", (test) => {
   );
 
   test(
-    "a fault of the request itself comes first",
+    "request validation errors take precedence over the alarm",
     async (t) => {
       await raise(t, NOSPACE);
       await t.rejects(t.client.put({}), status.EmptyKey);
       await t.rejects(t.client.txn({ success: [{}] }), status.KeyNotFound);
-      // The TTL is looked at when the entry is applied, after the alarm.
+      // The TTL is validated when the entry is applied, which is after the alarm check.
       await t.rejects(t.client.leaseGrant({ TTL: 2n ** 62n }), status.NoSpace);
     },
     FRESH,
   );
 
-  test("a small quota takes first puts, and raises it in the end", (t) => fillsQuota(t, 100_000), {
+  test("a small quota accepts the first puts and eventually raises the alarm", (t) => fillsQuota(t, 100_000), {
     fresh: { "quota-backend-bytes": "100000" },
   });
 
-  test("a quota of ten pages does too", (t) => fillsQuota(t, 40_000), {
+  test("a quota of ten pages accepts the first puts and eventually raises the alarm", (t) => fillsQuota(t, 40_000), {
     fresh: { "quota-backend-bytes": "40000" },
-    oursOnly: "after a slow start its empty database can take ten pages too",
+    oursOnly: "after a slow start, etcd's empty database can already occupy ten pages",
   });
 
   test(
-    "the quota raises it for this member; delete, compact, defragment and disarm bring the member back",
+    "exceeding the quota raises the alarm for this member; delete, compact, defragment and disarm restore writes",
     async (t) => {
       const value = "x".repeat(500_000);
       let refused = false;
@@ -240,7 +240,7 @@ conformance("Alarm NOSPACE", (test) => {
       await t.eventually(async () => {
         expect(await alarms(t)).toEqual([`${header?.memberId} ${NOSPACE}`]);
       });
-      // What would not fit is refused before the request itself is looked at.
+      // The quota check precedes request validation.
       await t.rejects(t.client.put({ value: bytes(value) }), status.NoSpace);
       await t.rejects(t.client.txn({ success: [putOp(t.key("k0"), value), {}] }), status.NoSpace);
       await t.delAll();
@@ -257,7 +257,7 @@ conformance("Alarm NOSPACE", (test) => {
 
 conformance("Alarm CORRUPT", (test) => {
   test(
-    "refuses every write with DATA_LOSS",
+    "rejects every write with DATA_LOSS",
     async (t) => {
       const lease = await t.grant();
       await t.put("a", "v");

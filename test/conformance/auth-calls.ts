@@ -1,28 +1,28 @@
-/** Every call of the API as one row of the table of rights; `auth-table.test.ts` finds out which callers may do it. */
+/** Every RPC as a row of the permission table. `auth-table.test.ts` checks which callers may make each call. */
 
 import type { ServiceError } from "@grpc/grpc-js";
 import { Code } from "../../proto/status.js";
 import type { CallExtras, RawClient } from "../support/raw-client.js";
 import { bytes } from "./words.js";
 
-/** What a row can use: the client, and root's token to prepare what the call needs. */
+/** Context passed to each row: the client, and root's token for setting up the call. */
 export interface Scene {
   readonly client: RawClient;
   readonly root: CallExtras;
-  /** A number that no other call gets. */
+  /** Returns a different number on each call. */
   readonly unique: () => number;
 }
 
-/** Runs the call as one of the callers. Resolves or rejects as the call does; a watch that is refused rejects with its reason. */
+/** Makes the call as `actor` and settles as the call does. A denied watch rejects with its cancel reason. */
 export type Row = (scene: Scene, actor: CallExtras) => Promise<unknown>;
 
-/** Keys from a/ to a0 are those that the user with rights may read and write; only root has rights to the others. */
+/** The range that the read-write user may access. Only root has permissions outside a/ and b/. */
 const inside = { key: bytes("a/"), rangeEnd: bytes("a0") };
 const key = bytes("a/key");
 const put = { key, value: bytes("v") };
 const unknownId = 0x1234n;
 
-/** A lease with a key that only the user with rights may touch. */
+/** Grants a lease and attaches a key in the read-write user's range. */
 async function leased({ client, root }: Scene): Promise<bigint> {
   const { ID } = await client.leaseGrant({ TTL: 600n }, root);
   await client.put({ key: bytes("a/leased"), value: bytes("v"), lease: ID }, root);
@@ -42,8 +42,9 @@ const kvRows: Readonly<Record<string, Row>> = {
   Range: ({ client }, actor) => client.range(inside, actor),
   "Range serializable": ({ client }, actor) => client.range({ ...inside, serializable: true }, actor),
   "Range of one key": ({ client }, actor) => client.range({ key }, actor),
-  "Range beyond the end": ({ client }, actor) => client.range({ key: bytes("a/"), rangeEnd: bytes("a1") }, actor),
-  "Range without end": ({ client }, actor) => client.range({ key, rangeEnd: Buffer.from([0]) }, actor),
+  "Range past the permitted end": ({ client }, actor) =>
+    client.range({ key: bytes("a/"), rangeEnd: bytes("a1") }, actor),
+  "Range open-ended": ({ client }, actor) => client.range({ key, rangeEnd: Buffer.from([0]) }, actor),
   "Range reversed": ({ client }, actor) => client.range({ key: bytes("a/z"), rangeEnd: bytes("a/a") }, actor),
   "Range without a key": ({ client }, actor) => client.range({}, actor),
   Put: ({ client }, actor) => client.put(put, actor),
@@ -72,17 +73,18 @@ const kvRows: Readonly<Record<string, Row>> = {
     const value = { compare: [{ key }], success: [] };
     return client.txn({ success: [{ request: { $case: "requestTxn", value } }] }, actor);
   },
-  "Txn of a compare and a foreign put": ({ client }, actor) =>
+  "Txn of a compare and a put under b/": ({ client }, actor) =>
     client.txn({ compare: [{ key, rangeEnd: bytes("a0") }], success: [requestPut({ key: bytes("b/key") })] }, actor),
-  "Txn of nothing": ({ client }, actor) => client.txn({}, actor),
+  "Txn without ops": ({ client }, actor) => client.txn({}, actor),
   Compact: ({ client }, actor) => client.compact({ revision: 1_000_000n }, actor),
 };
 
 const watchRows: Readonly<Record<string, Row>> = {
   Watch: ({ client }, actor) => watched(client, inside, actor),
   "Watch of one key": ({ client }, actor) => watched(client, { key }, actor),
-  "Watch beyond the end": ({ client }, actor) => watched(client, { key: bytes("a/"), rangeEnd: bytes("a1") }, actor),
-  "Watch without end": ({ client }, actor) => watched(client, { key, rangeEnd: Buffer.from([0]) }, actor),
+  "Watch past the permitted end": ({ client }, actor) =>
+    watched(client, { key: bytes("a/"), rangeEnd: bytes("a1") }, actor),
+  "Watch open-ended": ({ client }, actor) => watched(client, { key, rangeEnd: Buffer.from([0]) }, actor),
   "Watch of everything": ({ client }, actor) => watched(client, { rangeEnd: Buffer.from([0]) }, actor),
 };
 
@@ -162,35 +164,37 @@ const authRows: Readonly<Record<string, Row>> = {
   Authenticate: ({ client }, actor) => client.authenticate({ name: "alice", password: "alice" }, actor),
   "Authenticate with a wrong password": ({ client }, actor) =>
     client.authenticate({ name: "alice", password: "bob" }, actor),
-  "Authenticate as nobody who exists": ({ client }, actor) =>
+  "Authenticate as an unknown user": ({ client }, actor) =>
     client.authenticate({ name: "nobody", password: "alice" }, actor),
-  "Authenticate without having a password": ({ client }, actor) =>
+  "Authenticate as a passwordless user": ({ client }, actor) =>
     client.authenticate({ name: "bare", password: "" }, actor),
   UserAdd: ({ client, unique }, actor) => client.userAdd({ name: `user${unique()}`, password: "p" }, actor),
   "UserAdd without a name": ({ client }, actor) => client.userAdd({ password: "p" }, actor),
   "UserAdd with a long password": ({ client }, actor) =>
     client.userAdd({ name: "long", password: "p".repeat(73) }, actor),
-  "UserAdd again": ({ client }, actor) => client.userAdd({ name: "alice", password: "p" }, actor),
+  "UserAdd of an existing user": ({ client }, actor) => client.userAdd({ name: "alice", password: "p" }, actor),
   "UserGet of alice": ({ client }, actor) => client.userGet({ name: "alice" }, actor),
-  "UserGet of nobody who exists": ({ client }, actor) => client.userGet({ name: "nobody" }, actor),
+  "UserGet of an unknown user": ({ client }, actor) => client.userGet({ name: "nobody" }, actor),
   UserList: ({ client }, actor) => client.userList({}, actor),
   "UserDelete of root": ({ client }, actor) => client.userDelete({ name: "root" }, actor),
-  "UserDelete of nobody who exists": ({ client }, actor) => client.userDelete({ name: "nobody" }, actor),
+  "UserDelete of an unknown user": ({ client }, actor) => client.userDelete({ name: "nobody" }, actor),
   UserChangePassword: ({ client }, actor) => client.userChangePassword({ name: "bare", password: "p" }, actor),
   UserGrantRole: ({ client }, actor) => client.userGrantRole({ user: "alice", role: "a" }, actor),
-  "UserGrantRole of no role": ({ client }, actor) => client.userGrantRole({ user: "alice", role: "none" }, actor),
+  "UserGrantRole of an unknown role": ({ client }, actor) =>
+    client.userGrantRole({ user: "alice", role: "none" }, actor),
   "UserRevokeRole of root": ({ client }, actor) => client.userRevokeRole({ name: "root", role: "root" }, actor),
   "UserRevokeRole not granted": ({ client }, actor) => client.userRevokeRole({ name: "alice", role: "none" }, actor),
   RoleAdd: ({ client, unique }, actor) => client.roleAdd({ name: `role${unique()}` }, actor),
-  "RoleAdd again": ({ client }, actor) => client.roleAdd({ name: "a" }, actor),
+  "RoleAdd of an existing role": ({ client }, actor) => client.roleAdd({ name: "a" }, actor),
   "RoleGet of a": ({ client }, actor) => client.roleGet({ role: "a" }, actor),
-  "RoleGet of none": ({ client }, actor) => client.roleGet({ role: "none" }, actor),
+  "RoleGet of an unknown role": ({ client }, actor) => client.roleGet({ role: "none" }, actor),
   RoleList: ({ client }, actor) => client.roleList({}, actor),
   "RoleDelete of root": ({ client }, actor) => client.roleDelete({ role: "root" }, actor),
-  "RoleDelete of none": ({ client }, actor) => client.roleDelete({ role: "none" }, actor),
+  "RoleDelete of an unknown role": ({ client }, actor) => client.roleDelete({ role: "none" }, actor),
   RoleGrantPermission: ({ client }, actor) =>
     client.roleGrantPermission({ name: "other", perm: { permType: 2, key: bytes("o") } }, actor),
-  "RoleGrantPermission of nothing": ({ client }, actor) => client.roleGrantPermission({ name: "other" }, actor),
+  "RoleGrantPermission without a permission": ({ client }, actor) =>
+    client.roleGrantPermission({ name: "other" }, actor),
   RoleRevokePermission: ({ client }, actor) => client.roleRevokePermission({ role: "a", key: bytes("none") }, actor),
 };
 
@@ -236,7 +240,7 @@ export const rows: Readonly<Record<string, Row>> = {
 
 const codeNames = new Map<number, string>(Object.entries(Code).map(([name, code]) => [code, name]));
 
-/** How a call ended, in one line: `ok`, or the code and the text. */
+/** Returns the outcome of a call as one line: `ok`, or the status code and message. */
 export async function outcomeOf(call: Promise<unknown>): Promise<string> {
   try {
     await call;
@@ -248,7 +252,7 @@ export async function outcomeOf(call: Promise<unknown>): Promise<string> {
   }
 }
 
-/** A stream that has ended says its status as JSON. */
+/** Extracts the status from the error of an ended stream, whose message contains it as JSON. */
 function ended(error: Partial<ServiceError>): Partial<ServiceError> {
   const [, status] = /^the stream ended: (\{.*\})$/.exec(error.message ?? "") ?? [];
   return status === undefined ? error : (JSON.parse(status) as Partial<ServiceError>);

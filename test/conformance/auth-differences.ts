@@ -1,4 +1,4 @@
-/** Where etcd 3.5.30 answers differently from etcd 3.7 and litecd, by cell of the table of rights. */
+/** Cells of the permission tables in which etcd 3.5.30 differs from etcd 3.7 and litecd. */
 
 export interface Difference {
   readonly theirs: string;
@@ -9,40 +9,42 @@ export interface Difference {
 const denied = "PERMISSION_DENIED etcdserver: permission denied";
 const nobody = "INVALID_ARGUMENT etcdserver: user name is empty";
 const badToken = "UNAUTHENTICATED etcdserver: invalid auth token";
-const unprivileged = ["without rights", "reader", "writer", "with rights"] as const;
+const unprivileged = ["no permission", "reader", "writer", "read-write"] as const;
 
 type Cells = readonly (readonly [cell: string, difference: Difference])[];
 
 const emptyTxn: Cells = [
-  ["Txn of nothing: no token", { theirs: "ok", ours: nobody, reason: "a call needs an identity" }],
+  ["Txn without ops: no token", { theirs: "ok", ours: nobody, reason: "every call requires an authenticated user" }],
 ];
 
-const watchLeak: Cells = ["reader", "with rights"].map((actor) => [
-  `Watch without end: ${actor}`,
+const watchLeak: Cells = ["reader", "read-write"].map((actor) => [
+  `Watch open-ended: ${actor}`,
   {
     theirs: "ok",
     ours: `canceled: rpc error: code = PermissionDenied desc = etcdserver: permission denied`,
-    reason: "who may read one key must not watch all keys after it (fixed in 3.5.33)",
+    reason: "read permission on one key must not allow watching all later keys (fixed in 3.5.33)",
   },
 ]);
 
 const openStatus: Cells = [
   ...unprivileged.map(
-    (actor) => [`Status: ${actor}`, { theirs: denied, ours: "ok", reason: "any user may ask since 3.5.32" }] as const,
+    (actor) =>
+      [`Status: ${actor}`, { theirs: denied, ours: "ok", reason: "allowed for any user since 3.5.32" }] as const,
   ),
   ...unprivileged.map(
-    (actor) => [`AuthStatus: ${actor}`, { theirs: denied, ours: "ok", reason: "since 3.7 anybody may ask" }] as const,
+    (actor) =>
+      [`AuthStatus: ${actor}`, { theirs: denied, ours: "ok", reason: "allowed for any caller since 3.7" }] as const,
   ),
-  ["AuthStatus: no token", { theirs: nobody, ours: "ok", reason: "since 3.7 anybody may ask" }],
+  ["AuthStatus: no token", { theirs: nobody, ours: "ok", reason: "allowed for any caller since 3.7" }],
 ];
 
-/** 3.5 lets the inner error through as it is. */
+/** 3.5 returns the internal error without mapping it to a gRPC status. */
 const unmapped: Cells = ["Defragment", "Hash", "HashKV", "Snapshot"].flatMap((call) => {
-  const reason = "3.5 forgot to give these errors their codes and texts";
+  const reason = "3.5 does not map these errors to gRPC codes and messages";
   return [
     [`${call}: no token`, { theirs: "UNKNOWN auth: user name is empty", ours: nobody, reason }],
     [`${call}: bad token`, { theirs: "UNKNOWN auth: invalid auth token", ours: badToken, reason }],
-    [`${call}: void token`, { theirs: "UNKNOWN auth: invalid auth token", ours: badToken, reason }],
+    [`${call}: revoked token`, { theirs: "UNKNOWN auth: invalid auth token", ours: badToken, reason }],
     ...unprivileged.map((actor) => {
       return [`${call}: ${actor}`, { theirs: "UNKNOWN auth: permission denied", ours: denied, reason }] as const;
     }),
@@ -53,13 +55,17 @@ const silentObserve: Cells = (
   [
     ["no token", "user name is empty"],
     ["bad token", "invalid auth token"],
-    ["void token", "invalid auth token"],
-    ["without rights", "permission denied"],
+    ["revoked token", "invalid auth token"],
+    ["no permission", "permission denied"],
     ["writer", "permission denied"],
   ] as const
 ).map(([actor, text]) => [
   `Observe: ${actor}`,
-  { theirs: "OK", ours: `UNKNOWN etcdserver: ${text}`, reason: "3.5 ends the stream as if all were well; we say why" },
+  {
+    theirs: "OK",
+    ours: `UNKNOWN etcdserver: ${text}`,
+    reason: "3.5 ends the stream with OK; litecd returns the error",
+  },
 ]);
 
 export const differences35: ReadonlyMap<string, Difference> = new Map([
@@ -69,7 +75,7 @@ export const differences35: ReadonlyMap<string, Difference> = new Map([
   ...unmapped,
   ...silentObserve,
 ]);
-/** Callers by what is wrong with their web tokens. For administrators' calls the age of a token does not matter. */
+/** Callers with an invalid JWT, named by its defect. Admin calls do not check whether a token's auth revision is outdated. */
 const webBad = [
   "expired",
   "other method",
@@ -79,13 +85,13 @@ const webBad = [
   "no name",
   "no revision",
 ] as const;
-const webUsers = ["without rights", "with rights", "old user"] as const;
+const webUsers = ["no permission", "read-write", "old user"] as const;
 const noUser = ["no such user", "old, no user"] as const;
 const notFound = "FAILED_PRECONDITION etcdserver: user name not found";
 
-const webWithRights: Cells = watchLeak.filter(([cell]) => cell.endsWith(": with rights"));
+const webWithRights: Cells = watchLeak.filter(([cell]) => cell.endsWith(": read-write"));
 
-/** What any user may do, and what etcd 3.5 answers to one that does not exist. */
+/** Calls that any user may make, with etcd 3.5's response to a user that does not exist. */
 const forUsers = {
   LeaseGrant: "ok",
   "LeaseRevoke of an unknown lease": "NOT_FOUND etcdserver: requested lease not found",
@@ -98,27 +104,27 @@ const forUsers = {
   Status: notFound,
 } as const;
 
-const outlived = "a token can outlive its user, who then is no user any more";
+const outlived = "a token can outlive its user, and must then be rejected";
 
 const usersThatAreNone: Cells = [
   ...Object.entries(forUsers).flatMap(([call, theirs]) =>
     noUser.map((actor) => [`${call}: ${actor}`, { theirs, ours: denied, reason: outlived }] as const),
   ),
-  ["Txn of nothing: no such user", { theirs: "ok", ours: denied, reason: outlived }],
+  ["Txn without ops: no such user", { theirs: "ok", ours: denied, reason: outlived }],
 ];
 
-const anybodys = "since 3.7 anybody may ask";
+const anybodys = "allowed for any caller since 3.7";
 
 const webStatus: Cells = [
   ...webUsers.flatMap((actor) => [
-    [`Status: ${actor}`, { theirs: denied, ours: "ok", reason: "any user may ask since 3.5.32" }] as const,
+    [`Status: ${actor}`, { theirs: denied, ours: "ok", reason: "allowed for any user since 3.5.32" }] as const,
     [`AuthStatus: ${actor}`, { theirs: denied, ours: "ok", reason: anybodys }] as const,
   ]),
   ...noUser.map((actor) => [`AuthStatus: ${actor}`, { theirs: notFound, ours: "ok", reason: anybodys }] as const),
 ];
 
 const webUnmapped: Cells = ["Defragment", "Hash", "HashKV", "Snapshot"].flatMap((call) => {
-  const reason = "3.5 forgot to give these errors their codes and texts";
+  const reason = "3.5 does not map these errors to gRPC codes and messages";
   const cell = (actor: string, theirs: string, ours: string) =>
     [`${call}: ${actor}`, { theirs: `UNKNOWN ${theirs}`, ours, reason }] as const;
   return [
@@ -130,11 +136,15 @@ const webUnmapped: Cells = ["Defragment", "Hash", "HashKV", "Snapshot"].flatMap(
 
 const webObserve: Cells = [
   ...webBad.map((actor) => [actor, "invalid auth token"] as const),
-  ...["without rights", "no such user"].map((actor) => [actor, "permission denied"] as const),
+  ...["no permission", "no such user"].map((actor) => [actor, "permission denied"] as const),
   ...["old user", "old root", "old, no user"].map((actor) => [actor, "revision of auth store is old"] as const),
 ].map(([actor, text]) => [
   `Observe: ${actor}`,
-  { theirs: "OK", ours: `UNKNOWN etcdserver: ${text}`, reason: "3.5 ends the stream as if all were well; we say why" },
+  {
+    theirs: "OK",
+    ours: `UNKNOWN etcdserver: ${text}`,
+    reason: "3.5 ends the stream with OK; litecd returns the error",
+  },
 ]);
 
 export const jwtDifferences35: ReadonlyMap<string, Difference> = new Map([

@@ -1,6 +1,6 @@
 /**
- * Conformance: forged web tokens: unsigned, signed with a key that the token itself names, combined from parts of others, out of
- * their time, and with claims of other types. A real etcd 3.5 decides alike, except where a case says otherwise.
+ * Conformance: forged and malformed JWTs. They are unsigned, signed with a key that the token itself names, assembled from parts of other
+ * tokens, outside their validity period, or have claims of the wrong type. etcd 3.5 behaves the same except for `differences35`.
  */
 import { createHmac, generateKeyPairSync, type KeyObject, sign } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -32,7 +32,7 @@ function part(content: Claims | string): string {
 
 const rs256: Claims = { alg: "RS256", typ: "JWT" };
 
-/** By hand, since no library makes most of these. */
+/** Builds a token by hand, since JWT libraries refuse to produce most of these. */
 function signed(claims: Claims | string, header: Claims | string = rs256, key: KeyObject = ours.privateKey): string {
   const content = `${part(header)}.${part(claims)}`;
   return `${content}.${sign("sha256", Buffer.from(content), key).toString("base64url")}`;
@@ -43,7 +43,7 @@ function hmac(claims: Claims, secret: string): string {
   return `${content}.${createHmac("sha256", secret).update(content).digest("base64url")}`;
 }
 
-/** All tokens to try; `good` are the claims of a valid token of alice's. */
+/** Returns the tokens to test, by label. `good` holds the claims of a valid token for alice. */
 function tokens(good: Claims & { readonly revision: number }): Readonly<Record<string, string>> {
   const [head = "", body = "", signature = ""] = signed(good).split(".");
   const nowSeconds = Math.floor(Date.now() / 1000);
@@ -51,49 +51,57 @@ function tokens(good: Claims & { readonly revision: number }): Readonly<Record<s
   const jwk = stranger.publicKey.export({ format: "jwk" });
   return {
     good: signed(good),
-    "with more claims, some of them long": signed({ ...good, more: "x".repeat(4000), admin: true }),
+    "with extra claims, one of them long": signed({ ...good, more: "x".repeat(4000), admin: true }),
     "not signed": `${part({ alg: "none", typ: "JWT" })}.${body}.`,
-    "not signed, in capitals": `${part({ alg: "None" })}.${body}.`,
-    "none, with a signature": `${part({ alg: "NONE" })}.${body}.${signature}`,
-    "of no method": `${part({ typ: "JWT" })}.${body}.${signature}`,
-    "of a method that is a number": `${part({ alg: 256 })}.${body}.${signature}`,
-    "the public key as a secret": hmac(good, publicPem),
-    "the public key as a secret, without its last newline": hmac(good, publicPem.trimEnd()),
-    "the empty secret": hmac(good, ""),
-    "of another family, by a stranger": signed(good, { alg: "ES256" }, curve.privateKey),
-    "of another padding, by name only": `${part({ alg: "PS256" })}.${body}.${signature}`,
-    "by a stranger": signed(good, rs256, stranger.privateKey),
-    "by a stranger who brings a key": signed(good, { ...rs256, jwk }, stranger.privateKey),
-    "by a stranger who names a file": signed(good, { ...rs256, kid: publicFile }, stranger.privateKey),
-    "by a stranger who names a page": signed(good, { ...rs256, jku: "http://127.0.0.1:1/" }, stranger.privateKey),
-    "with the claims of another": `${head}.${part({ ...good, username: "root" })}.${signature}`,
-    "with another header": `${part({ alg: "RS256", typ: "JWT", kid: "1" })}.${body}.${signature}`,
+    "not signed, with alg capitalized": `${part({ alg: "None" })}.${body}.`,
+    "with alg none and a signature": `${part({ alg: "NONE" })}.${body}.${signature}`,
+    "without alg": `${part({ typ: "JWT" })}.${body}.${signature}`,
+    "with a numeric alg": `${part({ alg: 256 })}.${body}.${signature}`,
+    "HMAC with the public key as the secret": hmac(good, publicPem),
+    "HMAC with the public key as the secret, without its trailing newline": hmac(good, publicPem.trimEnd()),
+    "HMAC with an empty secret": hmac(good, ""),
+    "signed with an untrusted key of another algorithm family": signed(good, { alg: "ES256" }, curve.privateKey),
+    "with alg changed to another padding scheme": `${part({ alg: "PS256" })}.${body}.${signature}`,
+    "signed with an untrusted key": signed(good, rs256, stranger.privateKey),
+    "signed with an untrusted key embedded as jwk": signed(good, { ...rs256, jwk }, stranger.privateKey),
+    "signed with an untrusted key, with a file path as kid": signed(
+      good,
+      { ...rs256, kid: publicFile },
+      stranger.privateKey,
+    ),
+    "signed with an untrusted key, with a URL as jku": signed(
+      good,
+      { ...rs256, jku: "http://127.0.0.1:1/" },
+      stranger.privateKey,
+    ),
+    "with another user's claims": `${head}.${part({ ...good, username: "root" })}.${signature}`,
+    "with a modified header": `${part({ alg: "RS256", typ: "JWT", kid: "1" })}.${body}.${signature}`,
     "without its signature": `${head}.${body}.`,
     "without its third part": `${head}.${body}`,
     "with a fourth part": `${head}.${body}.${signature}.${signature}`,
     "with half its signature": `${head}.${body}.${signature.slice(0, signature.length / 2)}`,
     "with padding": `${head}.${body}.${signature}==`,
-    "over now": signed({ ...good, exp: nowSeconds - 1 }),
-    "over since 1970": signed({ ...good, exp: -1 }),
-    "over soon": signed({ ...good, exp: "soon" }),
-    "over never": signed(endless),
-    "good from tomorrow on": signed({ ...good, nbf: nowSeconds + 86_400 }),
-    "good from some time on": signed({ ...good, nbf: "x" }),
-    "made tomorrow": signed({ ...good, iat: nowSeconds + 86_400 }),
-    "of a number": signed({ ...good, username: 7 }),
-    "of an object": signed({ ...good, username: { name: "alice" } }),
-    "of no name": signed({ ...good, username: "" }),
-    "of nobody who exists": signed({ ...good, username: "__proto__" }),
-    "for a revision in words": signed({ ...good, revision: String(good.revision) }),
-    "for a revision in between": signed({ ...good, revision: good.revision + 0.5 }),
-    "for a revision before": signed({ ...good, revision: good.revision - 1 }),
-    "for a revision below all": signed({ ...good, revision: -1 }),
-    "for no revision": signed({ ...good, revision: null }),
-    "with claims that are a list": signed("[]"),
-    "with claims that are no JSON": signed('{"username":"alice"'),
-    "with a header that is no JSON": signed(good, "RS256"),
-    "with what it must understand and nobody does": signed(good, { ...rs256, crit: ["x"], x: 1 }),
-    "as a token in a token": signed(signed(good)),
+    "just expired": signed({ ...good, exp: nowSeconds - 1 }),
+    "with a negative exp": signed({ ...good, exp: -1 }),
+    "with a non-numeric exp": signed({ ...good, exp: "soon" }),
+    "without exp": signed(endless),
+    "with nbf in the future": signed({ ...good, nbf: nowSeconds + 86_400 }),
+    "with a non-numeric nbf": signed({ ...good, nbf: "x" }),
+    "with iat in the future": signed({ ...good, iat: nowSeconds + 86_400 }),
+    "with a number as username": signed({ ...good, username: 7 }),
+    "with an object as username": signed({ ...good, username: { name: "alice" } }),
+    "with an empty username": signed({ ...good, username: "" }),
+    "for an unknown user": signed({ ...good, username: "__proto__" }),
+    "with a string as revision": signed({ ...good, revision: String(good.revision) }),
+    "with a fractional revision": signed({ ...good, revision: good.revision + 0.5 }),
+    "with an outdated revision": signed({ ...good, revision: good.revision - 1 }),
+    "with a negative revision": signed({ ...good, revision: -1 }),
+    "with a null revision": signed({ ...good, revision: null }),
+    "with an array as claims": signed("[]"),
+    "with invalid JSON as claims": signed('{"username":"alice"'),
+    "with invalid JSON as header": signed(good, "RS256"),
+    "with an unknown critical header parameter": signed(good, { ...rs256, crit: ["x"], x: 1 }),
+    "with a nested token as claims": signed(signed(good)),
     "ten kilobytes of dots": ".".repeat(10_000),
     "ten kilobytes of letters": "x".repeat(10_000),
   };
@@ -102,27 +110,27 @@ function tokens(good: Claims & { readonly revision: number }): Readonly<Record<s
 const old = "INVALID_ARGUMENT etcdserver: revision of auth store is old";
 const notGood = "UNAUTHENTICATED etcdserver: invalid auth token";
 
-/** All tokens that are not listed are invalid. */
+/** Expected outcomes. Every token that is not listed is invalid. */
 const outcomes: Readonly<Record<string, string>> = {
   good: "ok",
-  "with more claims, some of them long": "ok",
-  // The owner of the key may issue tokens that become invalid only with the next change of users and roles.
-  "over never": "ok",
-  "made tomorrow": "ok",
+  "with extra claims, one of them long": "ok",
+  // The key's owner may issue tokens that stay valid until the next change to users or roles.
+  "without exp": "ok",
+  "with iat in the future": "ok",
   "with padding": "ok",
-  "of nobody who exists": "PERMISSION_DENIED etcdserver: permission denied",
-  "for a revision before": old,
-  "for a revision below all": old,
+  "for an unknown user": "PERMISSION_DENIED etcdserver: permission denied",
+  "with an outdated revision": old,
+  "with a negative revision": old,
 };
 
 const differences35: Readonly<Record<string, string>> = {
-  // Its library accepts one spelling of a signature only, and checks this claim, which that of etcd 3.7 does not.
+  // etcd 3.5's JWT library rejects a padded signature and checks `iat`. The library of etcd 3.7 does neither.
   "with padding": notGood,
-  "made tomorrow": notGood,
-  // It cuts off fractions, takes a missing name for that of an unknown user, and ignores what RFC 7515 (4.1.11) forbids to ignore.
-  "for a revision in between": "ok",
-  "of no name": "PERMISSION_DENIED etcdserver: permission denied",
-  "with what it must understand and nobody does": "ok",
+  "with iat in the future": notGood,
+  // etcd 3.5 truncates fractions, treats an empty name as an unknown user, and ignores `crit` in violation of RFC 7515 (4.1.11).
+  "with a fractional revision": "ok",
+  "with an empty username": "PERMISSION_DENIED etcdserver: permission denied",
+  "with an unknown critical header parameter": "ok",
 };
 
 async function judged(client: RawClient): Promise<Readonly<Record<string, string>>> {
@@ -137,8 +145,8 @@ async function judged(client: RawClient): Promise<Readonly<Record<string, string
   return Object.fromEntries(await Promise.all(ends));
 }
 
-describe.each(targets)("a web token [$name]", (target) => {
-  it("is judged by its signature, its time and its claims alone", async () => {
+describe.each(targets)("JWT validation [$name]", (target) => {
+  it("depends only on the signature, the validity period and the claims", async () => {
     const token = `jwt,pub-key=${publicFile},priv-key=${privateFile},sign-method=RS256,ttl=10m`;
     const server = await target.start({ "bcrypt-cost": "4", "auth-token": token });
     const client = rawClient(server.endpoint);

@@ -1,6 +1,6 @@
 /**
- * Conformance: every call with JSON web tokens of every kind, good and bad, made here with the server's key and with others.
- * The table of outcomes is in `auth-jwt-table.txt`, and a real etcd 3.5 must give the same one, except for what is listed.
+ * Conformance: every RPC with valid and invalid JWTs, signed here with the server's key and with other keys. The expected outcomes are in
+ * `auth-jwt-table.txt`. etcd 3.5 must produce the same table, except for `jwtDifferences35`.
  */
 import { createPublicKey, generateKeyPairSync, type KeyObject } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -24,7 +24,7 @@ function pemPair(name: string): { readonly publicFile: string; readonly privateF
 }
 
 const { publicFile, privateFile, key } = pemPair("server");
-const stranger = pemPair("stranger").key;
+const stranger = pemPair("untrusted").key;
 interface Signature {
   readonly alg?: string;
   readonly with?: KeyObject;
@@ -42,7 +42,7 @@ async function signed(claims: Claims, how: Signature = {}): Promise<CallExtras> 
   return { metadata: { token } };
 }
 
-/** Signed with the public key as if it were a secret. */
+/** Returns an algorithm-confusion token, signed with the public key as the HMAC secret. */
 async function confused(claims: Claims): Promise<CallExtras> {
   const pem = createPublicKey(key).export({ type: "spki", format: "pem" });
   const token = await new SignJWT({ ...claims })
@@ -53,7 +53,7 @@ async function confused(claims: Claims): Promise<CallExtras> {
 }
 
 authTable({
-  title: "every kind of web token",
+  title: "permissions for each kind of JWT",
   file: "./auth-jwt-table.txt",
   flags: {
     "bcrypt-cost": "4",
@@ -71,8 +71,8 @@ authTable({
     const alice = { username: "alice", revision: await current() };
     const unsigned = new UnsecuredJWT({ ...alice }).setExpirationTime("10m").encode();
     return {
-      "without rights": now("bob"),
-      "with rights": now("alice"),
+      "no permission": now("bob"),
+      "read-write": now("alice"),
       root: now("root"),
       "no such user": now("nobody"),
       "old user": await signed({ username: "alice", revision: 2 }),

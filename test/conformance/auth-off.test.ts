@@ -1,4 +1,4 @@
-/** Conformance: a server on which authentication is off, and the health service. */
+/** Conformance: the Auth service with authentication disabled, and the health service. */
 
 import { expect } from "vitest";
 import { HealthCheckResponse_ServingStatus as Serving } from "../../proto/gen/etcd/health.js";
@@ -6,8 +6,8 @@ import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
 import { bytes, headerOf } from "./words.js";
 
-conformance("Auth off", (test) => {
-  test("status: not enabled, auth revision 1", async (t) => {
+conformance("Auth disabled", (test) => {
+  test("status reports disabled and auth revision 1", async (t) => {
     const response = await t.client.authStatus();
     expect({ enabled: response.enabled, authRevision: response.authRevision }).toEqual({
       enabled: false,
@@ -16,15 +16,15 @@ conformance("Auth off", (test) => {
     expect(headerOf(response).revision).toBe(t.base);
   });
 
-  test("disable is fine", async (t) => {
+  test("disable succeeds", async (t) => {
     expect(headerOf(await t.client.authDisable()).revision).toBe(t.base);
   });
 
-  test("enable needs the user root", async (t) => {
+  test("enable requires the root user", async (t) => {
     await t.rejects(t.client.authEnable(), status.RootUserNotExist);
   });
 
-  test("authenticate is refused", async (t) => {
+  test("authenticate is rejected", async (t) => {
     await t.rejects(t.client.authenticate({ name: "root", password: "secret" }), status.AuthNotEnabled);
     await t.rejects(t.client.authenticate(), status.AuthNotEnabled);
   });
@@ -34,7 +34,7 @@ conformance("Auth off", (test) => {
     expect((await t.client.roleList()).roles).toEqual([]);
   });
 
-  test("an unknown user is not found by any call", async (t) => {
+  test("every call on an unknown user fails with user not found", async (t) => {
     await t.rejects(t.client.userGet({ name: "nobody" }), status.UserNotFound);
     await t.rejects(t.client.userDelete({ name: "nobody" }), status.UserNotFound);
     await t.rejects(t.client.userChangePassword({ name: "nobody", password: "p" }), status.UserNotFound);
@@ -42,7 +42,7 @@ conformance("Auth off", (test) => {
     await t.rejects(t.client.userRevokeRole({ name: "nobody", role: "r" }), status.UserNotFound);
   });
 
-  test("an unknown role is not found by any call", async (t) => {
+  test("every call on an unknown role fails with role not found", async (t) => {
     await t.rejects(t.client.roleGet({ role: "none" }), status.RoleNotFound);
     await t.rejects(t.client.roleDelete({ role: "none" }), status.RoleNotFound);
     await t.rejects(t.client.roleRevokePermission({ role: "none", key: bytes("k") }), status.RoleNotFound);
@@ -50,16 +50,16 @@ conformance("Auth off", (test) => {
     await t.rejects(t.client.roleGrantPermission({ name: "none", perm }), status.RoleNotFound);
   });
 
-  test("the role root is not found until it is added", async (t) => {
+  test("the root role does not exist until it is added", async (t) => {
     await t.rejects(t.client.roleGet({ role: "root" }), status.RoleNotFound);
   });
 
-  test("a user and a role need a name", async (t) => {
+  test("rejects an empty user or role name", async (t) => {
     await t.rejects(t.client.userAdd({ password: "p" }), status.UserEmpty);
     await t.rejects(t.client.roleAdd(), status.RoleEmpty);
   });
 
-  test("a permission must be given and cover something", async (t) => {
+  test("rejects a missing permission or an empty range", async (t) => {
     const grant = (perm?: { key?: Uint8Array; rangeEnd?: Uint8Array }) =>
       t.client.roleGrantPermission(perm === undefined ? { name: "none" } : { name: "none", perm });
     await t.rejects(grant(), status.PermissionNotGiven);
@@ -74,7 +74,7 @@ conformance("Auth off", (test) => {
     ["authorization", { authorization: "garbage" }],
     ["Bearer authorization", { authorization: "Bearer garbage.1" }],
   ] as const) {
-    test(`a ${name}, even garbage, is ignored`, async (t) => {
+    test(`ignores invalid ${name} metadata`, async (t) => {
       await t.client.put({ key: t.key("a"), value: bytes("v") }, { metadata });
       expect((await t.client.range({ key: t.key("a") }, { metadata })).count).toBe(1n);
       expect((await t.client.authStatus({}, { metadata })).enabled).toBe(false);
@@ -83,17 +83,17 @@ conformance("Auth off", (test) => {
 });
 
 conformance("Health service", (test) => {
-  test("the server as a whole is SERVING", async (t) => {
+  test("reports SERVING for the server as a whole", async (t) => {
     expect((await t.client.healthCheck()).status).toBe(Serving.SERVING);
   });
 
   for (const service of ["etcdserverpb.KV", "nothing"]) {
-    test(`the name ${service} is not known`, async (t) => {
+    test(`rejects the service name ${service} as unknown`, async (t) => {
       await t.rejects(t.client.healthCheck({ service }), status.HealthServiceUnknown);
     });
   }
 
-  test("watch tells SERVING and stays open", async (t) => {
+  test("watch reports SERVING and stays open", async (t) => {
     const stream = t.client.healthWatch();
     expect((await stream.next()).status).toBe(Serving.SERVING);
     await t.client.healthCheck();
@@ -102,7 +102,7 @@ conformance("Health service", (test) => {
     await stream.ended();
   });
 
-  test("watch of another name tells SERVICE_UNKNOWN and stays open", async (t) => {
+  test("watch of an unknown service reports SERVICE_UNKNOWN and stays open", async (t) => {
     const stream = t.client.healthWatch({ service: "nothing" });
     expect((await stream.next()).status).toBe(Serving.SERVICE_UNKNOWN);
     await t.client.healthCheck();

@@ -1,6 +1,6 @@
 /**
- * Differential: the same random changes of users and roles, and the same random uses of their rights, on a real etcd and on
- * ours; every answer must be the same, and so must be what the store holds in the end.
+ * Differential test: applies the same random changes to users and roles, and the same random KV requests, to etcd and litecd. Every
+ * response and the final contents of the auth store must match.
  */
 import { describe, expect, it } from "vitest";
 import { type CallExtras, type RawClient, rawClient } from "../support/raw-client.js";
@@ -12,7 +12,7 @@ import { Dice } from "./random-requests.js";
 const STEPS = 500;
 const users = ["root", "u1", "u2", "u3", "nobody"] as const;
 const roles = ["root", "r1", "r2", "r3"] as const;
-/** A user with the role root may do everything, so the role is rare. */
+/** Roles to pick from. The root role is rare because it bypasses every permission check. */
 const usualRoles = [
   "r1",
   "r2",
@@ -34,12 +34,12 @@ const usualRoles = [
 /** Few keys, so that granted ranges touch and overlap. */
 const keys = ["a", "b", "c", "c\0", "d", "e"] as const;
 
-/** A call, and who makes it; everything in it is the same for both servers. */
+/** A call and the user who makes it. Both servers get the same steps. */
 interface Step {
   readonly words: string;
   readonly as: "root" | (typeof users)[number];
   readonly call: (client: RawClient, extras: CallExtras) => Promise<unknown>;
-  /** Deletes a user or a role. */
+  /** Set if the call deletes a user or a role. */
   readonly deletes?: true;
 }
 
@@ -48,7 +48,7 @@ interface KeyRange {
   readonly rangeEnd: Buffer;
 }
 
-/** One key, a range that is not reversed (3.5 answers those differently), or all from a key on. */
+/** Returns a single key, a forward range (3.5 treats reversed ranges differently), or an open-ended range. */
 function randomRange(dice: Dice): KeyRange {
   const [from, to] = [dice.below(keys.length), dice.below(keys.length)].toSorted((a, b) => a - b);
   const key = Buffer.from(keys[from ?? 0] ?? "");
@@ -58,8 +58,8 @@ function randomRange(dice: Dice): KeyRange {
 }
 
 /**
- * What a role may get at a key: always the same range. When a role has two ranges that begin at one key, 3.5 may find neither of
- * them again, and grants one twice instead of replacing it.
+ * Returns a range to grant, always the same for a given role and start key. If a role has two ranges with the same start key, 3.5 can fail
+ * to look up either, and then adds a duplicate instead of replacing it.
  */
 function grantable(dice: Dice, role: (typeof roles)[number]): KeyRange {
   const at = dice.below(keys.length);
@@ -69,7 +69,7 @@ function grantable(dice: Dice, role: (typeof roles)[number]): KeyRange {
   return { key, rangeEnd: length === 0 ? Buffer.alloc(0) : Buffer.from(keys[at + length] ?? "z") };
 }
 
-/** A change that root makes. */
+/** Returns a step that root performs. */
 function step(name: keyof RawClient, request: object): Step {
   const call = (client: RawClient, extras: CallExtras): Promise<unknown> =>
     (client[name] as (request: object, extras: CallExtras) => Promise<unknown>)(request, extras);
@@ -116,7 +116,7 @@ function randomUse(dice: Dice): Step {
   return { words: `txn ${words}`, as, call: (client, extras) => client.txn({ compare, failure: [put] }, extras) };
 }
 
-/** Runs one seed on one server; one line a step, and the store at the end. */
+/** Runs one seed on one server. Records one line per step, then the contents of the auth store. */
 class Run {
   private readonly client: RawClient;
   private readonly lines: string[] = [];
@@ -130,7 +130,7 @@ class Run {
     const dice = new Dice(seed);
     for (let at = 0; at < STEPS / 2; at += 1) await this.step(randomChange(dice), {});
     await this.step({ words: "enable", as: "root", call: () => client.authEnable() }, {});
-    // After any random changes root can still log in, and authentication is on.
+    // Make sure that root can log in and authentication is enabled, whatever the random changes did.
     await client.userAdd({ name: "root", password: "root" }).catch(() => undefined);
     await client.userChangePassword({ name: "root", password: "root" }).catch(() => undefined);
     await client.userGrantRole({ user: "root", role: "root" }).catch(() => undefined);
@@ -144,7 +144,7 @@ class Run {
     return this.lines;
   }
 
-  /** A fresh one each time: what a login comes to is part of the comparison. */
+  /** Logs in again on every call, because the outcome of the login is also compared. */
   private async token(name: string): Promise<CallExtras> {
     let token = "";
     const login = async (): Promise<void> => {
@@ -156,7 +156,7 @@ class Run {
 
   private async step({ words, call, deletes }: Step, extras: CallExtras): Promise<void> {
     this.lines.push(`${words}: ${await outcomeOf(call(this.client, extras))}`);
-    // 3.5 knows deleted users for another tenth of a second, unless it has to write everything down.
+    // 3.5 still sees a deleted user for up to 100 ms, unless a call such as Hash forces a backend commit.
     if (deletes === true) await this.client.hash({}, extras);
   }
 
@@ -183,7 +183,7 @@ describe("random users and roles", () => {
   const compared: string[] = [];
   const perSeed = (ending: string): number => compared.filter((line) => line.endsWith(ending)).length / chosen.length;
 
-  it.each(chosen)("seed %i comes to the same on both", async (seed) => {
+  it.each(chosen)("seed %i gives the same results on etcd and litecd", async (seed) => {
     const servers = await Promise.all(targets.map((target) => target.start({ "bcrypt-cost": "4" })));
     try {
       const [ours = [], theirs = []] = await Promise.all(servers.map(({ endpoint }) => new Run(endpoint).lived(seed)));
@@ -195,7 +195,7 @@ describe("random users and roles", () => {
   });
 
   // A single seed may give most users the root role.
-  it("include both refused and allowed calls", () => {
+  it("include both denied and allowed calls", () => {
     expect(perSeed("permission denied")).toBeGreaterThan(10);
     expect(perSeed(": ok")).toBeGreaterThan(100);
   });

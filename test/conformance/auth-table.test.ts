@@ -1,12 +1,12 @@
 /**
- * Conformance: every call as every kind of caller. The table of outcomes is in `auth-table.txt`, and a real etcd 3.5 must
- * give the same one, except for what is listed with its reason.
+ * Conformance: every RPC as every kind of caller. The expected outcomes are in `auth-table.txt`. etcd 3.5 must produce the same table,
+ * except for `differences35`.
  */
 import { differences35 } from "./auth-differences.js";
 import { authTable, loggedIn, populate } from "./auth-world.js";
 
 authTable({
-  title: "every kind of caller",
+  title: "permissions for each kind of caller",
   file: "./auth-table.txt",
   flags: { "bcrypt-cost": "4" },
   differences35,
@@ -20,10 +20,10 @@ authTable({
       await loggedIn(client, "bob"),
       await loggedIn(client, "carol"),
     ];
-    // Ends all her tokens.
+    // Changing carol's password revokes all her tokens.
     await client.userChangePassword({ name: "carol", password: "other" }, root);
     const bad = { metadata: { token: "AbCdEfGhIjKlMnOp.1" } };
-    const tokens = { "no token": {}, "bad token": bad, "void token": carol };
-    return { ...tokens, "without rights": bob, reader: rita, writer: wendy, "with rights": alice, root };
+    const tokens = { "no token": {}, "bad token": bad, "revoked token": carol };
+    return { ...tokens, "no permission": bob, reader: rita, writer: wendy, "read-write": alice, root };
   },
 });

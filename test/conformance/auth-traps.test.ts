@@ -1,6 +1,6 @@
 /**
- * Conformance: attempts to get around rights: ranges that are wider than they look, leases and keys of other users, and calls
- * whose caller loses its rights while they run. A real etcd 3.5 answers alike, except where a case says otherwise.
+ * Conformance: attempts to bypass permissions with open-ended ranges or other users' leases and keys, and calls whose caller loses
+ * permission while they are in flight. etcd 3.5 behaves the same unless a test notes otherwise.
  */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Event_EventType } from "../../proto/gen/etcd/kv.js";
@@ -15,12 +15,12 @@ const deniedInside = "UNKNOWN etcdserver: permission denied";
 const deniedWatch = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 const openEnd = Buffer.from([0]);
 
-/** The place of a lease in a queue, as a range to grant. */
+/** Returns the key of a lease in a lock or election queue, as a range to grant. */
 const place = (name: string, lease: bigint) => ({ key: bytes(`${name}/${lease.toString(16)}`) });
 
 type Calls = Readonly<Record<string, Promise<unknown>>>;
 
-/** How calls under way end, by name. */
+/** Waits for the calls and returns their outcomes by name. */
 async function outcomesOf(calls: Calls): Promise<Readonly<Record<string, string>>> {
   const ends = Object.entries(calls).map(async ([name, call]) => [name, await outcomeOf(call)] as const);
   return Object.fromEntries(await Promise.all(ends));
@@ -31,7 +31,7 @@ function everywhere(calls: Calls, outcome: string): Readonly<Record<string, stri
 }
 
 for (const target of targets) {
-  describe(`ways around rights [${target.name}]`, () => {
+  describe(`permission bypass attempts [${target.name}]`, () => {
     let server: TargetServer;
     let client: RawClient;
     let root: CallExtras;
@@ -48,7 +48,7 @@ for (const target of targets) {
       await server.close();
     });
 
-    /** Creates a user with this right to these ranges, and logs in; `revoke` takes the rights away again. */
+    /** Creates a user with the given permission on `ranges` and logs in. `revoke` removes the permission. */
     async function userWith(permType: 0 | 1 | 2, ...ranges: readonly { key: Uint8Array; rangeEnd?: Uint8Array }[]) {
       lastUser += 1;
       const name = `narrow${lastUser}`;
@@ -68,7 +68,7 @@ for (const target of targets) {
       return (await client.range({ key: bytes(prefix), rangeEnd: bytes(`${prefix}\xff`) }, root)).count;
     }
 
-    it("a right to one key is none to all keys from it on, by whatever call", async () => {
+    it("permission on one key does not cover an open-ended range from that key in any call", async () => {
       const key = bytes("one/key");
       await client.put({ key, value: bytes("v") }, root);
       const { as } = await userWith(2, { key });
@@ -90,13 +90,13 @@ for (const target of targets) {
       }
     });
 
-    it("a watch by who may read one key sees that key alone", async () => {
+    it("a user who may read one key can watch only that key", async () => {
       const key = bytes("watched");
       const { as } = await userWith(0, { key });
       const stream = client.watch(as);
       const watch = (value: object): void => stream.send({ requestUnion: { $case: "createRequest", value } });
       watch({ key, rangeEnd: openEnd });
-      // 3.5.30 forgets the open end before it looks at the rights, and lets this one see every later key (GHSA-xg4h-6gfc-h4m8).
+      // 3.5.30 drops the open range end before it checks permissions, so this watch sees every later key (GHSA-xg4h-6gfc-h4m8).
       const { canceled, cancelReason } = await stream.next();
       expect([canceled, cancelReason]).toEqual(target.isEtcd35 ? [false, ""] : [true, deniedWatch]);
       stream.cancel();
@@ -109,7 +109,7 @@ for (const target of targets) {
       second.cancel();
     });
 
-    it("a lock and a candidacy want to read the whole queue, and what is refused leaves nothing behind", async () => {
+    it("Lock and Campaign require read permission on the whole queue, and a denied call leaves no key behind", async () => {
       const [id, other] = [await lease(), await lease()];
       const { as } = await userWith(2, place("queue", id), place("race", other));
       expect(await outcomeOf(client.lock({ name: bytes("queue"), lease: id }, as))).toBe(deniedInside);
@@ -117,12 +117,12 @@ for (const target of targets) {
       expect(await outcomeOf(client.campaign({ name: bytes("race"), lease: other, value: bytes("v") }, as))).toBe(
         deniedInside,
       );
-      // 3.5.30 has put the candidate when it finds that it may not read the others.
+      // 3.5.30 writes the candidate's key before it checks read permission on the queue.
       expect(await countOf("race/")).toBe(target.isEtcd35 ? 1n : 0n);
       expect(await outcomeOf(client.leader({ name: bytes("race") }, as))).toBe(deniedInside);
     });
 
-    it("what a leader's key says of its name gives no right to the key", async () => {
+    it("a forged name in a LeaderKey does not grant access to its key", async () => {
       const bob = await loggedIn(client, "bob");
       const { leader } = await client.campaign(
         { name: bytes("a/lead"), lease: await lease(), value: bytes("v") },
@@ -136,7 +136,7 @@ for (const target of targets) {
       expect(Buffer.from(kv?.value ?? []).toString()).toBe("v");
     });
 
-    it("no user stands in a queue on a lease with keys that it may not write: it could end them", async () => {
+    it("a user cannot join a queue with a lease that has keys which the user may not write", async () => {
       const bob = await loggedIn(client, "bob");
       const id = await lease();
       await client.put({ key: bytes("a/leased"), value: bytes("v"), lease: id }, root);
@@ -152,7 +152,7 @@ for (const target of targets) {
       expect(keys.map((key) => Buffer.from(key).toString())).toEqual(["a/leased"]);
     });
 
-    it("a watch that runs outlives the right to it, and no new one begins, nor with a token that is void", async () => {
+    it("an existing watch survives a revoked permission, but a new watch is denied, also with a revoked token", async () => {
       const range = { key: bytes("while/"), rangeEnd: bytes("while0") };
       const { as, name, revoke } = await userWith(0, range);
       const stream = client.watch(as);
@@ -166,13 +166,13 @@ for (const target of targets) {
       create();
       const badToken = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
       expect((await stream.next()).cancelReason).toBe(badToken);
-      // As in etcd, rights are checked when a watch begins; revoking them does not end it.
+      // As in etcd, permissions are checked only when a watch is created.
       await client.put({ key: bytes("while/1"), value: bytes("v") }, root);
       expect((await stream.next()).events).toHaveLength(1);
       stream.cancel();
     });
 
-    it("a lease is kept alive only while its keys may be written, also on a stream that is open already", async () => {
+    it("keep-alive requires write permission on the lease's keys, even on an open stream", async () => {
       const range = { key: bytes("kept/"), rangeEnd: bytes("kept0") };
       const { as, revoke } = await userWith(2, range);
       const id = await lease();
@@ -187,7 +187,7 @@ for (const target of targets) {
       expect((await client.leaseTimeToLive({ ID: id }, as)).keys).toEqual([]);
     });
 
-    it("a user that waits for a lock and loses its rights does not get it", async () => {
+    it("a user who loses permission while waiting for a lock does not acquire it", async () => {
       const range = { key: bytes("wait/"), rangeEnd: bytes("wait0") };
       const { as, revoke } = await userWith(2, range);
       const { key } = await client.lock({ name: bytes("wait"), lease: await lease() }, root);
@@ -199,7 +199,7 @@ for (const target of targets) {
     });
 
     // 3.5.30 cleans up without the caller's credentials, so its key stays until its lease ends.
-    it.skipIf(target.isEtcd35)("a user that gives up waiting takes its place in the queue away", async () => {
+    it.skipIf(target.isEtcd35)("a Lock call that times out removes the user's key from the queue", async () => {
       const alice = await loggedIn(client, "alice");
       await client.lock({ name: bytes("a/given up"), lease: await lease() }, root);
       const stream = client.watch(root);
@@ -214,7 +214,7 @@ for (const target of targets) {
       stream.cancel();
     });
 
-    it("a stream of nobody's watches nothing and tells nothing, whatever it asks for", async () => {
+    it("an unauthenticated watch stream creates no watch and gets no response to progress or cancel requests", async () => {
       const stream = client.watch({});
       stream.send({ requestUnion: { $case: "progressRequest", value: {} } });
       stream.send({ requestUnion: { $case: "cancelRequest", value: { watchId: 0n } } });

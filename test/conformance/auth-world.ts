@@ -1,4 +1,4 @@
-/** A server with users, roles and rights, and the table of how every call ends for every kind of caller. */
+/** Auth fixture: sets up users, roles and permissions, and builds the table of outcomes of every RPC for every kind of caller. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type CallExtras, type RawClient, rawClient } from "../support/raw-client.js";
 import { type Flags, type TargetServer, targets } from "../support/targets.js";
@@ -9,8 +9,8 @@ import { bytes } from "./words.js";
 export const userNames = ["root", "alice", "rita", "wendy", "bob", "carol"] as const;
 
 /**
- * Users whose passwords are their names, and authentication on. Alice may read and write a/ and b/, bob only b/; rita may read
- * what alice may, wendy may write it; carol has no rights, and bare no password.
+ * Creates the users, each with its name as the password, and enables authentication. alice may read and write a/ and b/, and bob only b/.
+ * rita may read both prefixes and wendy may write them. carol has no permissions, and bare has no password.
  */
 export async function populate(client: RawClient): Promise<void> {
   for (const name of userNames) await client.userAdd({ name, password: name });
@@ -32,29 +32,29 @@ export async function populate(client: RawClient): Promise<void> {
   await client.authEnable();
 }
 
-/** A caller with a token that it got for its password. */
+/** Logs in as `name` and returns call options that carry the token. */
 export async function loggedIn(client: RawClient, name: string): Promise<CallExtras> {
   const { token } = await client.authenticate({ name, password: name });
   return { metadata: { token } };
 }
 
-/** Credentials that become outdated with every change are made again for each call. */
+/** Fixed credentials, or a function called before each call for credentials that any auth change invalidates. */
 type Credentials = CallExtras | (() => Promise<CallExtras>);
 
-/** What the rows are called with, by name; one is `root`, who also prepares what a row needs. */
+/** Callers by name. `root` is required because it also sets up each row. */
 export type Actors = Readonly<Record<string, Credentials>> & { readonly root: Credentials };
 
 export interface AuthTable {
   readonly title: string;
-  /** The file with the table of outcomes. */
+  /** Snapshot file with the expected outcomes. */
   readonly file: string;
   readonly flags: Flags;
   readonly actors: (client: RawClient) => Promise<Actors>;
-  /** By `row: actor`. */
+  /** Known differences of etcd 3.5, keyed by `row: actor`. */
   readonly differences35: ReadonlyMap<string, Difference>;
 }
 
-/** Defines a test a target: all must give the same table, a real etcd 3.5 but for the differences. */
+/** Defines one test per target. Every target must produce the same table, apart from the known differences of etcd 3.5. */
 export function authTable({ title, file, flags, actors, differences35 }: AuthTable): void {
   for (const target of targets) {
     describe(`${title} [${target.name}]`, () => {
@@ -69,7 +69,7 @@ export function authTable({ title, file, flags, actors, differences35 }: AuthTab
         await server.close();
       });
 
-      it("every call ends as the table says", async () => {
+      it("every call has the outcome listed in the table", async () => {
         const differences = target.isEtcd35 ? differences35 : new Map<string, Difference>();
         const used: string[] = [];
         const lines: string[] = [];
@@ -108,7 +108,7 @@ async function extrasOf(credentials: Credentials): Promise<CallExtras> {
   return typeof credentials === "function" ? credentials() : credentials;
 }
 
-/** The outcome on a real etcd 3.5, replaced by litecd's if it is a known difference. */
+/** Replaces an outcome on etcd 3.5 with litecd's if it matches the known difference. */
 function translated(outcome: string, { theirs, ours }: Difference): string {
   return outcome === theirs ? ours : `${outcome} (expected of etcd 3.5: ${theirs})`;
 }

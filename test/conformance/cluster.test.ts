@@ -1,4 +1,4 @@
-/** Conformance: the Cluster service of a cluster of one. What takes several members is in test/cluster. */
+/** Conformance: the Cluster service on a single-member cluster. Multi-member tests are in test/cluster. */
 
 import { createHash } from "node:crypto";
 import { expect } from "vitest";
@@ -20,11 +20,11 @@ const BAD_URLS: readonly (readonly string[])[] = [
 
 async function onlyMember(t: Context) {
   const [member] = (await t.client.memberList()).members;
-  if (member === undefined) throw new Error("a cluster of one has a member");
+  if (member === undefined) throw new Error("the member list is empty");
   return member;
 }
 
-/** The first eight bytes of the SHA-1 of these parts, as etcd makes ids. */
+/** Derives an ID as etcd does: the first eight bytes of the SHA-1 of `parts`. */
 function idOf(...parts: readonly (string | Buffer)[]): bigint {
   const sum = createHash("sha1");
   for (const part of parts) sum.update(part);
@@ -32,7 +32,7 @@ function idOf(...parts: readonly (string | Buffer)[]): bigint {
 }
 
 conformance("Member list", (test) => {
-  test("holds the one member with its name and URLs", async (t) => {
+  test("contains the only member with its name and URLs", async (t) => {
     const { members } = await t.client.memberList();
     expect(members).toHaveLength(1);
     expect(members[0]).toMatchObject({ name: expect.stringMatching(/./), isLearner: false });
@@ -40,13 +40,13 @@ conformance("Member list", (test) => {
     expect(members[0]?.clientURLs[0]).toMatch(/^http:\/\//);
   });
 
-  test("the member's id is the one in every header", async (t) => {
+  test("the member ID matches the response header", async (t) => {
     const { header, ID } = { ...(await t.client.memberList()), ...(await onlyMember(t)) };
     expect(ID).not.toBe(0n);
     expect(header?.memberId).toBe(ID);
   });
 
-  test("linearizable or not, the answer is the same", async (t) => {
+  test("returns the same members whether or not it is linearizable", async (t) => {
     const local = await t.client.memberList({ linearizable: false });
     const linearizable = await t.client.memberList({ linearizable: true });
     expect(linearizable.members).toEqual(local.members);
@@ -60,7 +60,7 @@ conformance("Member list", (test) => {
     expect(header.clusterId).not.toBe(0n);
   });
 
-  test("the member id comes from the peer URLs and the token, the cluster id from the member ids", async (t) => {
+  test("derives the member ID from the peer URLs and the token, and the cluster ID from the member IDs", async (t) => {
     const { ID, peerURLs } = await onlyMember(t);
     expect(ID).toBe(idOf([...peerURLs].toSorted((a, b) => (a < b ? -1 : 1)).join(""), "etcd-cluster"));
     const bytes = Buffer.alloc(8);
@@ -71,13 +71,13 @@ conformance("Member list", (test) => {
 
 conformance("Member add", (test) => {
   for (const peerURLs of BAD_URLS) {
-    test(`refuses the peer URLs ${JSON.stringify(peerURLs)}`, async (t) => {
+    test(`rejects the peer URLs ${JSON.stringify(peerURLs)}`, async (t) => {
       await t.rejects(t.client.memberAdd({ peerURLs: [...peerURLs] }), status.MemberBadURLs);
       await t.rejects(t.client.memberAdd({ peerURLs: [...peerURLs], isLearner: true }), status.MemberBadURLs);
     });
   }
 
-  test("refuses the URL of the member there is", async (t) => {
+  test("rejects the peer URL of an existing member", async (t) => {
     const { peerURLs } = await onlyMember(t);
     await t.rejects(t.client.memberAdd({ peerURLs }), status.PeerURLExist);
     await t.rejects(t.client.memberAdd({ peerURLs, isLearner: true }), status.PeerURLExist);
@@ -85,11 +85,11 @@ conformance("Member add", (test) => {
   });
 });
 
-conformance("Member add to a cluster of one", (test) => {
+conformance("Member add to a single-member cluster", (test) => {
   const [second, third] = ["http://127.0.0.1:11", "http://127.0.0.1:12"];
 
   test(
-    "takes a second member, and no third before that has started, with code UNKNOWN",
+    "accepts a second member, and rejects a third with code UNKNOWN until the second has started",
     async (t) => {
       const { member, members, header } = await t.client.memberAdd({ peerURLs: [second] });
       expect(member).toMatchObject({ name: "", peerURLs: [second], clientURLs: [], isLearner: false });
@@ -101,7 +101,7 @@ conformance("Member add to a cluster of one", (test) => {
   );
 
   test(
-    "takes a learner, and no second one, and promotes none that has not come",
+    "accepts only one learner, and does not promote it before it has started",
     async (t) => {
       const { member } = await t.client.memberAdd({ peerURLs: [second], isLearner: true });
       await t.rejects(t.client.memberAdd({ peerURLs: [third], isLearner: true }), status.TooManyLearners);
@@ -117,7 +117,7 @@ conformance("Member add to a cluster of one", (test) => {
 
 conformance("Member remove, update and promote", (test) => {
   for (const ID of [0n, 12345n, 2n ** 64n - 1n]) {
-    test(`know no member ${ID}`, async (t) => {
+    test(`reject the unknown member ${ID}`, async (t) => {
       await t.rejects(t.client.memberRemove({ ID }), status.MemberNotFound);
       await t.rejects(t.client.memberPromote({ ID }), status.MemberNotFound);
       const peerURLs = ["http://127.0.0.1:12380"];
@@ -125,26 +125,26 @@ conformance("Member remove, update and promote", (test) => {
     });
   }
 
-  test("remove refuses to take the only voter, with code UNKNOWN", async (t) => {
+  test("remove rejects the only voter with code UNKNOWN", async (t) => {
     const { ID } = await onlyMember(t);
     await t.rejects(t.client.memberRemove({ ID }), status.MemberNotEnoughStarted);
     expect((await t.client.memberList()).members).toHaveLength(1);
   });
 
-  test("promote refuses a voter", async (t) => {
+  test("promote rejects a voter", async (t) => {
     const { ID } = await onlyMember(t);
     await t.rejects(t.client.memberPromote({ ID }), status.MemberNotLearner);
   });
 
   for (const peerURLs of BAD_URLS) {
     test(
-      `update refuses the peer URLs ${JSON.stringify(peerURLs)}`,
+      `update rejects the peer URLs ${JSON.stringify(peerURLs)}`,
       async (t) => {
         const { ID } = await onlyMember(t);
         await t.rejects(t.client.memberUpdate({ ID, peerURLs: [...peerURLs] }), status.MemberBadURLs);
         await t.put("a");
       },
-      { oursOnly: "etcd takes any text and ends, again at each restart, when it cannot parse it" },
+      { oursOnly: "etcd accepts any string, then crashes on every restart if it cannot parse it" },
     );
   }
 });

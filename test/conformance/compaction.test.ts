@@ -6,7 +6,7 @@ import { conformance } from "./harness.js";
 import { headerOf, putOp, rangeOp, responseOf } from "./words.js";
 
 conformance("Compaction", (test) => {
-  test("reads below the compact revision are refused, at and above it they are exact", async (t) => {
+  test("rejects reads below the compact revision and serves reads at or above it", async (t) => {
     await t.put("a", "1");
     await t.put("a", "2");
     await t.put("a", "3");
@@ -25,14 +25,14 @@ conformance("Compaction", (test) => {
     expect(t.names((await t.list({ revision: t.base + 4n })).kvs)).toEqual(["a", "b"]);
   });
 
-  test("the header holds the current revision, not the compacted one, and no revision is taken", async (t) => {
+  test("returns the current revision in the header and does not increment it", async (t) => {
     await t.putAll("a", "b", "c");
     const response = await t.client.compact({ revision: t.base + 1n });
     expect(t.since(headerOf(response).revision)).toBe(3);
     expect(await t.revision()).toBe(t.base + 3n);
   });
 
-  test("at the current revision it is allowed and the current state stays readable", async (t) => {
+  test("is allowed at the current revision, and the current state stays readable", async (t) => {
     await t.putAll("a", "b");
     await t.client.compact({ revision: t.base + 2n, physical: true });
     expect((await t.list({ revision: t.base + 2n })).count).toBe(2n);
@@ -41,12 +41,12 @@ conformance("Compaction", (test) => {
     expect((await t.list()).count).toBe(3n);
   });
 
-  test("a future revision is refused", async (t) => {
+  test("rejects a future revision", async (t) => {
     await t.rejects(t.client.compact({ revision: t.base + 1n }), status.FutureRev);
     await t.rejects(t.client.compact({ revision: 2n ** 63n - 1n }), status.FutureRev);
   });
 
-  test("the same revision again, and any below, are refused as compacted", async (t) => {
+  test("rejects the same or a lower revision as compacted", async (t) => {
     await t.putAll("a", "b", "c");
     await t.client.compact({ revision: t.base + 2n });
     await t.rejects(t.client.compact({ revision: t.base + 2n }), status.Compacted);
@@ -54,14 +54,14 @@ conformance("Compaction", (test) => {
     await t.rejects(t.client.compact({ revision: t.base + 2n, physical: true }), status.Compacted);
   });
 
-  test("a higher revision may follow", async (t) => {
+  test("accepts a higher revision after an earlier compaction", async (t) => {
     await t.putAll("a", "b", "c");
     await t.client.compact({ revision: t.base + 1n });
     await t.client.compact({ revision: t.base + 3n, physical: true });
     await t.rejects(t.get("a", { revision: t.base + 2n }), status.Compacted);
   });
 
-  test("reads below are refused at once even when physical is false", async (t) => {
+  test("rejects older reads immediately even when physical is false", async (t) => {
     await t.putAll("a", "b", "c");
     await t.client.compact({ revision: t.base + 3n, physical: false });
     await t.rejects(t.get("a", { revision: t.base + 2n }), status.Compacted);
@@ -69,7 +69,7 @@ conformance("Compaction", (test) => {
     await t.rejects(t.get("a", { revision: t.base + 2n, countOnly: true }), status.Compacted);
   });
 
-  test("a key that was deleted before the compact revision is gone, its new generation is whole", async (t) => {
+  test("keeps only the new generation of a key that was deleted and recreated", async (t) => {
     await t.put("a", "old");
     await t.del("a");
     await t.put("a", "new");
@@ -86,7 +86,7 @@ conformance("Compaction", (test) => {
     expect((await t.get("a", { revision: t.base + 3n })).count).toBe(0n);
   });
 
-  test("at the revision of a delete the key is absent", async (t) => {
+  test("a key deleted at the compact revision is absent", async (t) => {
     await t.put("a", "v");
     await t.del("a");
     await t.client.compact({ revision: t.base + 2n, physical: true });
@@ -95,7 +95,7 @@ conformance("Compaction", (test) => {
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ created: 3, version: 1 });
   });
 
-  test("version and create revision survive", async (t) => {
+  test("preserves the version and the create revision", async (t) => {
     for (let turn = 0; turn < 5; turn += 1) await t.put("a", String(turn));
     await t.client.compact({ revision: t.base + 5n, physical: true });
     await t.put("a", "after");
@@ -117,7 +117,7 @@ conformance("Compaction", (test) => {
     expect((await t.get("a", { revision: 0 })).count).toBe(1n);
   });
 
-  test("a range in a txn at a compacted revision undoes the txn", async (t) => {
+  test("a range at a compacted revision rolls back its txn", async (t) => {
     await t.putAll("a", "b");
     await t.client.compact({ revision: t.base + 2n });
     const success = [putOp(t.key("c")), rangeOp(t.key("a"), { revision: t.base + 1n })];
@@ -125,7 +125,7 @@ conformance("Compaction", (test) => {
     expect((await t.get("c")).count).toBe(0n);
   });
 
-  test("a read-only txn at a compacted revision is refused, at the compact revision it reads", async (t) => {
+  test("a read-only txn fails below the compact revision and succeeds at it", async (t) => {
     await t.putAll("a", "b");
     await t.client.compact({ revision: t.base + 2n });
     const at = (revision: bigint) => t.client.txn({ success: [rangeOp(t.key("a"), { revision })] });
@@ -133,7 +133,7 @@ conformance("Compaction", (test) => {
     expect(responseOf((await at(t.base + 2n)).responses[0], "responseRange").count).toBe(1n);
   });
 
-  test("many keys and revisions: the state at the compact revision and after is exact", async (t) => {
+  test("preserves the state at and after the compact revision with many keys and revisions", async (t) => {
     const names = Array.from({ length: 40 }, (_, index) => `k${String(index).padStart(2, "0")}`);
     for (const round of [1, 2, 3]) {
       for (const name of names) await t.put(name, `${name}-${round}`);
@@ -147,7 +147,7 @@ conformance("Compaction", (test) => {
     expect((await t.list()).count).toBe(20n);
   });
 
-  test("writes go on during compactions", async (t) => {
+  test("writes continue during compactions", async (t) => {
     for (let round = 1; round <= 10; round += 1) {
       const { header } = await t.put("other");
       const compacting = t.client.compact({ revision: header?.revision ?? 0n });
@@ -158,9 +158,9 @@ conformance("Compaction", (test) => {
   });
 });
 
-conformance("Compaction of a store that never was", (test) => {
+conformance("Compaction of a store that was never compacted", (test) => {
   test(
-    "a negative revision is refused as compacted",
+    "rejects a negative revision as compacted",
     async (t) => {
       await t.put("a");
       await t.rejects(t.client.compact({ revision: -5 }), status.Compacted);
@@ -170,12 +170,12 @@ conformance("Compaction of a store that never was", (test) => {
   );
 
   test(
-    "revision 0",
+    "rejects revision 0, except on etcd 3.5",
     async (t) => {
       await t.put("a");
       const call = t.client.compact({ revision: 0 });
       if (t.target.isEtcd35)
-        await call; // 3.5 takes it, and answers HashKV(0) from that "compaction" ever after
+        await call; // 3.5 accepts it, and from then on computes HashKV(0) from that "compaction"
       else await expect(call).rejects.toMatchObject({ code: Code.OUT_OF_RANGE });
       expect((await t.get("a", { revision: 1 })).count).toBe(0n);
       expect((await t.get("a")).count).toBe(1n);
@@ -195,7 +195,7 @@ conformance("Compaction of a store that never was", (test) => {
   );
 
   test(
-    "compacting everything away leaves an empty store at the same revision",
+    "compacting after all keys are deleted leaves an empty store at the same revision",
     async (t) => {
       await t.putAll("a", "b");
       await t.delAll();
@@ -209,9 +209,9 @@ conformance("Compaction of a store that never was", (test) => {
   );
 });
 
-conformance("Compaction by itself", (test) => {
+conformance("Auto-compaction", (test) => {
   test(
-    "periodic: what is older than the retention goes, the present stays",
+    "periodic mode removes history older than the retention and keeps the current values",
     async (t) => {
       await t.put("a", "old");
       await t.put("a", "new");

@@ -1,6 +1,6 @@
 /**
- * What starts a member and what does not, beside a real etcd 3.5: flags, environment and config files, good ones and bad ones.
- * Both must end with the same code, and name what was wrong.
+ * Conformance: valid and invalid flags, environment variables and config files, compared with etcd 3.5. Both servers must exit with the
+ * same code and name the invalid setting.
  */
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -18,13 +18,13 @@ interface Sources {
   readonly file?: string;
 }
 
-/** Exit code 0: a member would start. */
+/** Result of parsing a config. Code 0 means that the member would start. */
 interface Verdict {
   readonly code: number;
   readonly message: string;
 }
 
-/** Nothing can be stored there, so that etcd ends once it has accepted its config. */
+/** An unusable data directory, so that etcd exits right after it has accepted its config. */
 const nowhere = "/dev/null/x";
 const configTaken = "failed to list data directory";
 
@@ -82,7 +82,7 @@ const good: readonly Sources[] = [
       .replace(/^#data-dir.*$/m, "")
       .replaceAll(/^#(?=\S| {2}.*:)/gm, ""),
   },
-  // Its directory is empty, and would be the last word.
+  // The sample's empty `data-dir` would override the one that the test sets.
   { file: etcdSample.replace(/^data-dir:$/m, "") },
   { file: "nmae: a" },
   { file: 'name: "1e3"\ninitial-cluster-token: "0123"' },
@@ -90,7 +90,7 @@ const good: readonly Sources[] = [
   { line: "--name=b", env: { ETCD_NAME: "c", ETCD_MAX_TXN_OPS: "x" }, file: "name: a" },
 ];
 
-/** With the words that both messages must have. */
+/** Invalid configs, each with its exit code and a substring that both error messages must contain. */
 const bad: readonly (readonly [Sources, code: 1 | 2, names: string])[] = [
   [{ line: "--bogus" }, 2, "-bogus"],
   [{ line: "--max-txn-ops=abc" }, 2, "-max-txn-ops"],
@@ -102,7 +102,7 @@ const bad: readonly (readonly [Sources, code: 1 | 2, names: string])[] = [
   [{ line: "--listen-peer-urls=ftp://127.0.0.1:1" }, 2, "ftp://127.0.0.1:1"],
   [{ line: "--listen-peer-urls=http://127.0.0.1:1/x" }, 2, "http://127.0.0.1:1/x"],
   [{ line: "--cors=foo" }, 2, "-cors"],
-  // etcd crashes on it.
+  // etcd panics on this value.
   [{ line: "--log-level=foo" }, 2, "foo"],
   [{ line: "word" }, 1, "word"],
   [{ line: client }, 1, "--advertise-client-urls"],
@@ -143,23 +143,23 @@ const bad: readonly (readonly [Sources, code: 1 | 2, names: string])[] = [
 
 /** Where litecd and etcd differ, and why. */
 const differences: readonly (readonly [Sources, ours: 0 | 1 | 2, etcds: 0 | 1 | 2, why: string])[] = [
-  [{ line: "--metrics=foo" }, 1, 0, "etcd takes any word for basic"],
-  [{ line: "--cert-file=a" }, 1, 0, "etcd notices the missing key when it serves, or never"],
-  [{ line: "--auth-token=foo" }, 1, 0, "etcd notices when it opens its store"],
-  [{ line: "--auto-compaction-retention=foo" }, 1, 0, "etcd notices after it has opened its ports"],
-  [{ line: "--initial-cluster=foo" }, 1, 0, "etcd notices when it bootstraps"],
-  [{ line: "--listen-peer-urls=" }, 1, 0, "etcd crashes on it later"],
-  [{ line: "--discovery-srv-name=x" }, 1, 0, "etcd then finds no initial cluster"],
-  [{ file: "name: 5" }, 0, 1, "a number is as good as its text"],
-  [{ file: "auto-compaction-retention: 5" }, 0, 1, "a number is as good as its text"],
-  [{ file: "log-outputs: stdout" }, 0, 1, "one word is a list, too"],
+  [{ line: "--metrics=foo" }, 1, 0, "etcd treats any unknown value as basic"],
+  [{ line: "--cert-file=a" }, 1, 0, "etcd detects the missing key only when it serves, if at all"],
+  [{ line: "--auth-token=foo" }, 1, 0, "etcd detects the error when it opens its store"],
+  [{ line: "--auto-compaction-retention=foo" }, 1, 0, "etcd detects the error after it has opened its ports"],
+  [{ line: "--initial-cluster=foo" }, 1, 0, "etcd detects the error during bootstrap"],
+  [{ line: "--listen-peer-urls=" }, 1, 0, "etcd crashes later"],
+  [{ line: "--discovery-srv-name=x" }, 1, 0, "etcd fails later, when it finds no initial cluster"],
+  [{ file: "name: 5" }, 0, 1, "litecd accepts a number for a string setting"],
+  [{ file: "auto-compaction-retention: 5" }, 0, 1, "litecd accepts a number for a string setting"],
+  [{ file: "log-outputs: stdout" }, 0, 1, "litecd accepts a single value for a list"],
 ];
 
 const title = (sources: Sources): string => JSON.stringify(sources).slice(0, 100);
 
-describe("A config, beside a real etcd", () => {
+describe("Config validation compared with etcd", () => {
   it.concurrent.each(good.map((sources) => [title(sources), sources] as const))(
-    "starts both: %s",
+    "both accept %s",
     async (_title, sources) => {
       expect(litecd(sources)).toEqual({ code: 0, message: "" });
       expect(await etcd(sources)).toEqual({ code: 0, message: "" });
@@ -167,7 +167,7 @@ describe("A config, beside a real etcd", () => {
   );
 
   it.concurrent.each(bad.map(([sources, code, names]) => [title(sources), code, { sources, names }] as const))(
-    "stops both: %s, with code %i",
+    "both reject %s with code %i",
     async (_title, code, { sources, names }) => {
       const told = { code, message: expect.stringContaining(names) as string };
       expect(litecd(sources)).toEqual(told);
@@ -177,7 +177,7 @@ describe("A config, beside a real etcd", () => {
 
   it.concurrent.each(
     differences.map(([sources, ours, etcds, why]) => [title(sources), why, { sources, ours, etcds }] as const),
-  )("is judged otherwise: %s, because %s", async (_title, _why, { sources, ours, etcds }) => {
+  )("the results differ for %s, because %s", async (_title, _why, { sources, ours, etcds }) => {
     expect([litecd(sources).code, (await etcd(sources)).code]).toEqual([ours, etcds]);
   });
 });

@@ -1,4 +1,4 @@
-/** What a case works with: a client of its server, a key prefix of its own, and short forms of the usual calls and checks. */
+/** Context of a conformance test: a client, a private key prefix, and shorthands for common calls and assertions. */
 
 import type { ServiceError } from "@grpc/grpc-js";
 import { expect, vi } from "vitest";
@@ -18,7 +18,7 @@ import type { Flags, Target, TargetServer } from "../support/targets.js";
 import { Watch } from "./watch.js";
 import { bytes, prefixEnd, putOp, text } from "./words.js";
 
-/** A KeyValue with its key without the prefix and its revisions counted from the start of the case. */
+/** A KeyValue with the prefix removed from its key, and revisions relative to the start of the test. */
 export interface Facts {
   readonly key: string;
   readonly value: string;
@@ -33,13 +33,13 @@ interface ExpectedStatus {
   readonly message: string;
 }
 
-/** Where a case runs. */
+/** The server and key prefix that a test uses. */
 export interface Origin {
   readonly target: Target;
   readonly server: TargetServer;
   /** The flags that the server was started with. */
   readonly flags: Flags;
-  /** What every key of the case begins with. */
+  /** Prefix of every key in the test. */
   readonly prefix: string;
 }
 
@@ -49,7 +49,7 @@ export class Context {
   readonly server: TargetServer;
   readonly prefix: string;
   readonly client: RawClient;
-  /** The store's revision when the case began. */
+  /** The store's revision at the start of the test. */
   readonly base: bigint;
   readonly #cleanups: (() => void | Promise<void>)[] = [];
 
@@ -74,7 +74,7 @@ export class Context {
     }
   }
 
-  /** Runs when the case ends, last registered first. */
+  /** Registers `work` to run at the end of the test, in reverse order of registration. */
   cleanup(work: () => void | Promise<void>): void {
     this.#cleanups.unshift(work);
   }
@@ -83,17 +83,17 @@ export class Context {
     for (const work of this.#cleanups) await work();
   }
 
-  /** What this target answers where a real etcd 3.5 and our level differ; `why` is for the reader. */
+  /** Returns the expected value for this target where etcd 3.5 and litecd differ. `why` is only documentation. */
   differs<T>({ etcd35, ours }: { etcd35: T; ours: T; why: string }): T {
     return this.target.isEtcd35 ? etcd35 : ours;
   }
 
-  /** The full key of `name` in this case's space. */
+  /** Returns `name` with the test's prefix. */
   key(name: string): Buffer {
     return bytes(this.prefix + name);
   }
 
-  /** `key` and `rangeEnd` of this case's whole space. */
+  /** The range that covers the test's whole prefix. */
   get everything(): { key: Buffer; rangeEnd: Buffer } {
     return { key: bytes(this.prefix), rangeEnd: prefixEnd(this.prefix) };
   }
@@ -107,7 +107,7 @@ export class Context {
     for (const name of names) await this.put(name, name);
   }
 
-  /** Puts `k0` to `k<count - 1>`, a hundred a revision. */
+  /** Puts `k0` to `k<count - 1>`, 100 keys per revision. */
   async putTogether(count: number, extra: DeepPartial<PutRequest> = {}): Promise<void> {
     const puts = Array.from({ length: count }, (_, index) => putOp(this.key(`k${index}`), "v", extra));
     while (puts.length > 0) await this.client.txn({ success: puts.splice(0, 100) });
@@ -117,12 +117,12 @@ export class Context {
     return this.client.range({ key: this.key(name), ...extra });
   }
 
-  /** Ranges over this case's whole space. */
+  /** Reads all keys under the test's prefix. */
   list(extra: DeepPartial<RangeRequest> = {}): Promise<RangeResponse> {
     return this.client.range({ ...this.everything, ...extra });
   }
 
-  /** Ranges over [from, to) of this case's space. */
+  /** Reads the range [from, to) under the test's prefix. */
   between(from: string, to: string, extra: DeepPartial<RangeRequest> = {}): Promise<RangeResponse> {
     return this.client.range({ key: this.key(from), rangeEnd: this.key(to), ...extra });
   }
@@ -135,21 +135,21 @@ export class Context {
     return this.client.deleteRange({ ...this.everything, ...extra });
   }
 
-  /** A lease that the case revokes at its end. */
+  /** Grants a lease, which is revoked at the end of the test. */
   async grant(ttl: bigint = 600n, id = 0n): Promise<bigint> {
     const { ID } = await this.client.leaseGrant({ TTL: ttl, ID: id });
     this.cleanup(() => this.client.leaseRevoke({ ID }).then(ignore, ignore));
     return ID;
   }
 
-  /** Opens a watch stream, canceled at the end of the case. */
+  /** Opens a watch stream, which is canceled at the end of the test. */
   watchStream(metadata: Record<string, string> = {}): Watch {
     const watch = new Watch(this.client.watch({ metadata }));
     this.cleanup(() => watch.cancelStream());
     return watch;
   }
 
-  /** A stream with one watcher on this case's whole space (or as asked), already created. */
+  /** Opens a stream and creates one watcher, by default on the test's whole prefix. */
   async watch(request: DeepPartial<WatchCreateRequest> = {}): Promise<Watch> {
     const watch = this.watchStream();
     await watch.create({ ...this.everything, ...request });
@@ -161,7 +161,7 @@ export class Context {
     return header?.revision ?? 0n;
   }
 
-  /** How far a revision lies beyond the start of the case; 0 stays for "no revision". */
+  /** Returns `revision` relative to the start of the test. An undefined revision is treated as 0. */
   since(revision: bigint | undefined): number {
     return Number((revision ?? 0n) - this.base);
   }
@@ -188,21 +188,21 @@ export class Context {
     };
   }
 
-  /** Events as words: "put a=1 @1", "delete a @2" (revision counted from the start of the case). */
+  /** Formats events as "put a=1 @1" or "delete a @2", with revisions relative to the start of the test. */
   eventWords(events: readonly Event[]): string[] {
     return events.map(({ type, kv }) => {
-      if (kv === undefined) throw new Error("an event without kv");
+      if (kv === undefined) throw new Error("event has no kv");
       const at = `@${this.since(kv.modRevision)}`;
       return type === 0 ? `put ${this.name(kv.key)}=${text(kv.value)} ${at}` : `delete ${this.name(kv.key)} ${at}`;
     });
   }
 
-  /** Repeats the checks until they pass; the last failure counts when ten seconds are over. */
+  /** Retries `checks` until they pass. Throws the last failure after ten seconds. */
   eventually(checks: () => Promise<void>): Promise<void> {
     return vi.waitFor(checks, { interval: 50, timeout: 10_000 });
   }
 
-  /** Checks that the call fails with exactly this code and text. */
+  /** Asserts that the call fails with exactly this code and message. */
   async rejects(call: Promise<unknown>, { code, message }: ExpectedStatus): Promise<void> {
     const outcome = await call.then(
       (response) => ({ succeeded: response }),
@@ -213,5 +213,5 @@ export class Context {
 }
 
 function ignore(): void {
-  // A lease may be gone by the end of its case; then there is nothing to clean.
+  // The lease may already be gone at the end of the test.
 }

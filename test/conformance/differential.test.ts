@@ -1,4 +1,4 @@
-/** Differential: the same random requests to a real etcd and to ours; every answer must be the same. */
+/** Differential test: sends the same random requests to etcd and litecd. Every response must match. */
 
 import { describe, expect, it } from "vitest";
 import { type RawClient, rawClient } from "../support/raw-client.js";
@@ -27,7 +27,7 @@ function step<Req extends object>(
   return { name, request, call: (client) => call(client, request) };
 }
 
-/** One random request; both servers get the same bytes. */
+/** Returns a random request, which is sent unchanged to both servers. */
 function randomStep(dice: Dice, revision: number): Step {
   const side = dice.below(40);
   if (side < 12) return step("put", randomPut(dice), (client, request) => client.put(request));
@@ -46,7 +46,7 @@ function randomStep(dice: Dice, revision: number): Step {
   return step("compact", { revision: at, physical: true }, (client, request) => client.compact(request));
 }
 
-/** A revision not long ago. Those of 0 and below, which 3.5 takes and ours refuses, have cases of their own. */
+/** Returns a recent revision, at least 1. Lower revisions, which 3.5 accepts and litecd rejects, are tested separately. */
 function past(dice: Dice, revision: number): number {
   return Math.max(1, revision - dice.below(15));
 }
@@ -56,7 +56,7 @@ async function sortedTtl(client: RawClient, request: { ID: bigint; keys: boolean
   return { grantedTTL, keys: keys.map((key) => Buffer.from(key).toString()).toSorted((a, b) => (a < b ? -1 : 1)) };
 }
 
-/** The answer or the error, without what differs between any two servers. */
+/** Returns the response or error as text, without the fields that differ between any two servers. */
 async function outcome(call: Promise<object>): Promise<string> {
   const settled = await call.then(
     (response) => ({ response }),
@@ -65,7 +65,7 @@ async function outcome(call: Promise<object>): Promise<string> {
   return inWords(settled);
 }
 
-/** JSON with bytes as text; ids of the server and fields that 3.5 lacks or 3.7 left out are dropped. */
+/** Formats a value as JSON with bytes as text. Omits server IDs and the fields that 3.5 or 3.7 lacks. */
 function inWords(value: object): string {
   const dropped = new Set(["clusterId", "memberId", "raftTerm", "hashRevision"]);
   return JSON.stringify(
@@ -79,7 +79,7 @@ function inWords(value: object): string {
   );
 }
 
-/** What a Buffer makes of itself before a replacer sees it. */
+/** Whether `field` is the result of `Buffer.toJSON`, which runs before the replacer. */
 function isBuffer(field: unknown): field is { data: number[] } {
   return typeof field === "object" && field !== null && "type" in field && field.type === "Buffer";
 }
@@ -98,7 +98,7 @@ async function everyEvent(client: RawClient, startRevision: bigint, upTo: bigint
   return events;
 }
 
-/** Watchers that see the whole run, told apart by their order. */
+/** Creates watchers that stay open for the whole run. Their IDs follow the order of creation. */
 async function openWatchers(client: RawClient, seed: number): Promise<Watch> {
   const dice = new Dice(seed);
   const watch = new Watch(client.watch());
@@ -106,10 +106,10 @@ async function openWatchers(client: RawClient, seed: number): Promise<Watch> {
   return watch;
 }
 
-/** Everything that each watcher was told, up to a progress message that vouches for `revision`. */
+/** Collects the events of each watcher until a progress notification reports `revision`. */
 async function toldUpTo(watch: Watch, revision: bigint): Promise<string[][]> {
   const told: string[][] = Array.from({ length: WATCHERS }, () => []);
-  // A request is not kept while a watcher still catches up, so it is made again until it is answered.
+  // A progress request is dropped while a watcher is catching up, so repeat it until a response arrives.
   const asking = setInterval(() => watch.requestProgress(), 50);
   try {
     for (;;) {
@@ -127,7 +127,7 @@ async function play(seed: number, ours: RawClient, theirs: RawClient): Promise<v
   const watches = [await openWatchers(ours, seed), await openWatchers(theirs, seed)] as const;
   let revision = 1;
   let compacted = 1;
-  /** hash.test.ts has the known difference in the hash at these revisions. */
+  /** Revisions at which an empty store was compacted. The hash is known to differ there; see hash.test.ts. */
   const compactedEmpty = new Set<bigint | undefined>();
   const log: string[] = [];
   for (let count = 0; count < STEPS; count += 1) {
@@ -144,7 +144,7 @@ async function play(seed: number, ours: RawClient, theirs: RawClient): Promise<v
     const kept = await theirs.range({ key: FROM_KEY, rangeEnd: FROM_KEY, revision: compacted, countOnly: true });
     if (kept.count === 0n) compactedEmpty.add(at);
   }
-  // A revision that changed nothing does not exist, so the last one has an event.
+  // Every revision changes at least one key, so the last revision has an event.
   const [from, to] = [BigInt(Math.max(compacted, 2)), BigInt(revision)];
   expect(await everyEvent(ours, from, to)).toEqual(await everyEvent(theirs, from, to));
   const [mine, real] = await Promise.all([toldUpTo(watches[0], to), toldUpTo(watches[1], to)]);
@@ -152,9 +152,9 @@ async function play(seed: number, ours: RawClient, theirs: RawClient): Promise<v
   expect(real.flat().length).toBeGreaterThan(0);
 }
 
-describe("the same random requests to a real etcd and to ours", () => {
+describe("random requests to etcd and litecd", () => {
   for (const seed of seeds(isNightly ? 60 : 6)) {
-    it(`gives the same answers, seed ${seed}`, async () => {
+    it(`get the same responses, seed ${seed}`, async () => {
       await withClients([litecdTarget, etcdTarget], ([mine, real]) => play(seed, mine, real));
     });
   }

@@ -13,7 +13,7 @@ function campaign(t: Context, value: string, lease: bigint, timeoutMs = 10_000) 
 
 async function elected(t: Context, value: string): Promise<LeaderKey> {
   const { leader } = await campaign(t, value, await t.grant());
-  if (leader === undefined) throw new Error("a campaign that is won names the leader");
+  if (leader === undefined) throw new Error("the Campaign response has no leader");
   return leader;
 }
 
@@ -22,7 +22,7 @@ function unknown(message: string) {
 }
 
 conformance("Campaign", (test) => {
-  test("wins at once when nobody leads: name, key, create revision and lease", async (t) => {
+  test("wins immediately if there is no leader, and returns name, key, create revision and lease", async (t) => {
     const lease = await t.grant(600n, 0xbeefn);
     const { leader, header } = await campaign(t, "me", lease);
     expect({ ...leader, name: t.name(leader?.name ?? bytes("")), key: t.name(leader?.key ?? bytes("")) }).toEqual({
@@ -35,14 +35,14 @@ conformance("Campaign", (test) => {
     expect(t.facts((await t.get("e/beef")).kvs[0])).toMatchObject({ value: "me", lease });
   });
 
-  test("without a lease the server grants one of 60 s", async (t) => {
+  test("grants a 60 s lease if none is given", async (t) => {
     const { leader } = await campaign(t, "me", 0n);
     const ID = leader?.lease ?? 0n;
     expect((await t.client.leaseTimeToLive({ ID })).grantedTTL).toBe(60n);
     await t.client.leaseRevoke({ ID });
   });
 
-  test("again with the same lease and value changes nothing", async (t) => {
+  test("changes nothing when repeated with the same lease and value", async (t) => {
     const lease = await t.grant();
     const first = await campaign(t, "me", lease);
     const second = await campaign(t, "me", lease);
@@ -50,7 +50,7 @@ conformance("Campaign", (test) => {
     expect(await t.revision()).toBe(t.base + 1n);
   });
 
-  test("again with the same lease and another value puts the new value", async (t) => {
+  test("updates the value when repeated with the same lease and a new value", async (t) => {
     const lease = await t.grant();
     const first = await campaign(t, "one", lease);
     const second = await campaign(t, "two", lease);
@@ -58,7 +58,7 @@ conformance("Campaign", (test) => {
     expect(text((await t.client.leader({ name: t.key("e") })).kv?.value ?? bytes(""))).toBe("two");
   });
 
-  test("waits while another leads and wins when it resigns", async (t) => {
+  test("waits for the current leader and wins when that leader resigns", async (t) => {
     const leader = await elected(t, "first");
     let hasWon = false;
     const waiting = campaign(t, "second", await t.grant()).then((response) => {
@@ -74,7 +74,7 @@ conformance("Campaign", (test) => {
     expect(text((await t.client.leader({ name: t.key("e") })).kv?.value ?? bytes(""))).toBe("second");
   });
 
-  test("wins when the leader's lease ends", async (t) => {
+  test("wins when the leader's lease is revoked", async (t) => {
     const leader = await elected(t, "first");
     const waiting = campaign(t, "second", await t.grant());
     await t.eventually(async () => {
@@ -84,23 +84,23 @@ conformance("Campaign", (test) => {
     expect((await waiting).leader?.rev).toBe(t.base + 2n);
   });
 
-  test("whose deadline passes takes its key away", async (t) => {
+  test("deletes its key when its deadline expires", async (t) => {
     await elected(t, "first");
     const failure = await campaign(t, "second", await t.grant(), 300).catch((error: { code: number }) => error);
-    // Client and server watch the same deadline; if the server is first, the client sees its stream canceled.
+    // Client and server enforce the same deadline. If the server's timer fires first, the client sees its stream canceled.
     expect([Code.DEADLINE_EXCEEDED, Code.CANCELLED]).toContain("code" in failure ? failure.code : Code.OK);
     await t.eventually(async () => {
       expect((await t.list()).count).toBe(1n);
     });
   });
 
-  test("with an unknown lease is refused with code UNKNOWN", async (t) => {
+  test("rejects an unknown lease with code UNKNOWN", async (t) => {
     await t.rejects(campaign(t, "me", 4242n), unknown(status.LeaseNotFound.message));
   });
 });
 
 conformance("Leader", (test) => {
-  test("is the oldest key under the name", async (t) => {
+  test("returns the oldest key under the name", async (t) => {
     await elected(t, "first");
     void campaign(t, "second", await t.grant(), 2000).catch(() => undefined);
     await t.eventually(async () => {
@@ -111,11 +111,11 @@ conformance("Leader", (test) => {
     expect(headerOf({ header }).memberId).not.toBe(0n);
   });
 
-  test("nobody leads", async (t) => {
+  test("fails if there is no leader", async (t) => {
     await t.rejects(t.client.leader({ name: t.key("nobody") }), status.ElectionNoLeader);
   });
 
-  test("after a resignation nobody leads", async (t) => {
+  test("fails after the only candidate resigns", async (t) => {
     const leader = await elected(t, "me");
     await t.client.resign({ leader });
     await t.rejects(t.client.leader({ name: t.key("e") }), status.ElectionNoLeader);
@@ -135,19 +135,19 @@ conformance("Proclaim", (test) => {
     });
   });
 
-  test("by one who no longer leads is refused", async (t) => {
+  test("rejects a former leader", async (t) => {
     const leader = await elected(t, "one");
     await t.client.resign({ leader });
     await t.rejects(t.client.proclaim({ leader, value: bytes("two") }), status.ElectionNotLeader);
   });
 
-  test("under a wrong revision is refused", async (t) => {
+  test("rejects a wrong revision", async (t) => {
     const leader = await elected(t, "one");
     const call = t.client.proclaim({ leader: { ...leader, rev: leader.rev + 1n }, value: bytes("two") });
     await t.rejects(call, status.ElectionNotLeader);
   });
 
-  test("without a leader is refused", async (t) => {
+  test("rejects a request without a leader key", async (t) => {
     await t.rejects(t.client.proclaim({ value: bytes("two") }), status.ElectionLeaderMissing);
   });
 });
@@ -159,26 +159,26 @@ conformance("Resign", (test) => {
     expect((await t.list()).count).toBe(0n);
   });
 
-  test("under a wrong revision succeeds and does nothing", async (t) => {
+  test("is a no-op with a wrong revision", async (t) => {
     const leader = await elected(t, "me");
     await t.client.resign({ leader: { ...leader, rev: leader.rev + 1n } });
     expect((await t.list()).count).toBe(1n);
   });
 
-  test("twice is fine", async (t) => {
+  test("is idempotent", async (t) => {
     const leader = await elected(t, "me");
     await t.client.resign({ leader });
     await t.client.resign({ leader });
     expect(await t.revision()).toBe(t.base + 2n);
   });
 
-  test("without a leader is refused", async (t) => {
+  test("rejects a request without a leader key", async (t) => {
     await t.rejects(t.client.resign(), status.ElectionLeaderMissing);
   });
 });
 
 conformance("Observe", (test) => {
-  test("tells the present leader, each proclamation and each new leader", async (t) => {
+  test("streams the current leader, each proclaimed value and each new leader", async (t) => {
     const leader = await elected(t, "one");
     const stream = t.client.observe({ name: t.key("e") });
     t.cleanup(() => stream.cancel());
@@ -191,7 +191,7 @@ conformance("Observe", (test) => {
     expect(await next()).toBe("three");
   });
 
-  test("says nothing until somebody leads", async (t) => {
+  test("sends nothing until there is a leader", async (t) => {
     const stream = t.client.observe({ name: t.key("e") });
     t.cleanup(() => stream.cancel());
     await elected(t, "one");
@@ -200,7 +200,7 @@ conformance("Observe", (test) => {
     expect(headerOf(first).memberId).not.toBe(0n);
   });
 
-  test("a canceled observer harms nothing", async (t) => {
+  test("canceling an observer does not affect the election", async (t) => {
     const stream = t.client.observe({ name: t.key("e") });
     stream.cancel();
     expect((await stream.ended()).code).toBe(Code.CANCELLED);

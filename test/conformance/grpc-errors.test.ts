@@ -1,4 +1,4 @@
-/** Conformance: what the gRPC port answers to requests that no client library would send. */
+/** Conformance: responses of the gRPC port to malformed requests that no client library would send. */
 
 import { connect, constants } from "node:http2";
 import { createConnection } from "node:net";
@@ -16,13 +16,13 @@ function rangeOf(t: Context): Buffer {
   return Buffer.from(RangeRequest.encode(RangeRequest.fromPartial(t.everything)).finish());
 }
 
-/** The member still serves. */
+/** Asserts that the member still serves requests. */
 async function alive(t: Context): Promise<void> {
   await t.put("alive");
   expect((await t.get("alive")).count).toBe(1n);
 }
 
-conformance("gRPC door: names", (test) => {
+conformance("gRPC transport: service and method names", (test) => {
   for (const [path, message] of [
     ["/etcdserverpb.KV/Nope", "unknown method Nope for service etcdserverpb.KV"],
     ["/etcdserverpb.KV/range", "unknown method range for service etcdserverpb.KV"],
@@ -43,7 +43,7 @@ conformance("gRPC door: names", (test) => {
   }
 });
 
-conformance("gRPC door: a path without its slash", (test) => {
+conformance("gRPC transport: a path without a leading slash", (test) => {
   test("is not routed", async (t) => {
     const call = grpcCall(t.server.endpoint, "etcdserverpb.KV/Range", { message: rangeOf(t) });
     const refusal = { code: Code.UNIMPLEMENTED, message: 'malformed method name: "etcdserverpb.KV/Range"' };
@@ -52,7 +52,7 @@ conformance("gRPC door: a path without its slash", (test) => {
   });
 });
 
-conformance("gRPC door: content type and method", (test) => {
+conformance("gRPC transport: content type and method", (test) => {
   for (const [name, headers, text] of [
     ["none", {}, 'invalid gRPC request content-type ""'],
     ["JSON", { "content-type": "application/json" }, 'invalid gRPC request content-type "application/json"'],
@@ -67,26 +67,26 @@ conformance("gRPC door: content type and method", (test) => {
     });
   }
 
-  test("an HTTP/2 request in clear text for /version reaches gRPC and gets 415", async (t) => {
+  test("a plaintext HTTP/2 request for /version is routed to gRPC and gets 415", async (t) => {
     const headers = { ":method": "GET", ":path": "/version" };
     const reply = await http2Call(t.server.endpoint, headers, Buffer.alloc(0));
     expect([reply.httpStatus, reply.code]).toEqual([415, Code.INVALID_ARGUMENT]);
   });
 
-  test("application/grpc+proto is taken", async (t) => {
+  test("accepts application/grpc+proto", async (t) => {
     const headers = { "content-type": "application/grpc+proto" };
     const reply = await grpcCall(t.server.endpoint, RANGE, { message: rangeOf(t), headers });
     expect([reply.httpStatus, reply.code]).toEqual([200, Code.OK]);
   });
 
-  test("a method other than POST is refused", async (t) => {
+  test("rejects methods other than POST", async (t) => {
     const headers = { ":method": "GET" };
     const reply = await grpcCall(t.server.endpoint, RANGE, { message: rangeOf(t), headers });
     expect(reply.httpStatus).toBe(405);
     expect(reply.code).not.toBe(Code.OK);
   });
 
-  test("a gzip message is understood", async (t) => {
+  test("accepts a gzip-compressed message", async (t) => {
     await t.put("a", "v");
     const reply = await grpcCall(t.server.endpoint, RANGE, {
       body: frame(gzipSync(rangeOf(t)), 1),
@@ -103,21 +103,21 @@ conformance("gRPC door: content type and method", (test) => {
     expect(reply.code).toBe(Code.UNIMPLEMENTED);
   });
 
-  test("a message that says compressed without an encoding is INTERNAL", async (t) => {
+  test("a message flagged as compressed without grpc-encoding is INTERNAL", async (t) => {
     const reply = await grpcCall(t.server.endpoint, RANGE, { body: frame(rangeOf(t), 1) });
     expect(reply.code).toBe(Code.INTERNAL);
   });
 });
 
-conformance("gRPC door: messages", (test) => {
+conformance("gRPC transport: messages", (test) => {
   for (const [name, message] of [
-    ["a length beyond the end", [0x0a, 5, 0x61]],
-    ["a cut varint", [0xff, 0xff, 0xff]],
-    ["a cut field", [0x0a]],
+    ["a length past the end of the message", [0x0a, 5, 0x61]],
+    ["a truncated varint", [0xff, 0xff, 0xff]],
+    ["a truncated field", [0x0a]],
     ["an illegal field number", [0x00, 1]],
     ["a varint of eleven bytes", [0x18, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1]],
   ] as const) {
-    test(`${name} is INTERNAL and harms nothing`, async (t) => {
+    test(`${name} is INTERNAL and the member keeps serving`, async (t) => {
       const reply = await grpcCall(t.server.endpoint, RANGE, { message: Buffer.from(message) });
       expect(reply.code).toBe(Code.INTERNAL);
       expect(reply.message).toMatch(/^grpc: error unmarshalling request: /);
@@ -125,9 +125,9 @@ conformance("gRPC door: messages", (test) => {
     });
   }
 
-  test("a field of the wrong type", async (t) => {
+  test("rejects a field with the wrong wire type", async (t) => {
     const reply = await grpcCall(t.server.endpoint, RANGE, { message: Buffer.from([0x08, 1]) });
-    // protobuf calls it an unknown field (then the key is empty), etcd's decoder an error; neither is an answer.
+    // protobuf skips it as an unknown field, which leaves the key empty, while etcd's decoder fails. Both end in an error.
     expect([Code.INTERNAL, Code.INVALID_ARGUMENT]).toContain(reply.code);
     await alive(t);
   });
@@ -141,7 +141,7 @@ conformance("gRPC door: messages", (test) => {
     expect(t.names(kvs)).toEqual(["a"]);
   });
 
-  test("the last of a field given twice counts", async (t) => {
+  test("uses the last value of a field that occurs twice", async (t) => {
     await t.putAll("a", "b");
     const again = Buffer.from(RangeRequest.encode(RangeRequest.fromPartial({ key: t.key("b") })).finish());
     const first = Buffer.from(RangeRequest.encode(RangeRequest.fromPartial({ key: t.key("a") })).finish());
@@ -156,14 +156,14 @@ conformance("gRPC door: messages", (test) => {
     await alive(t);
   });
 
-  test("a frame that ends early fails", async (t) => {
+  test("a truncated frame fails", async (t) => {
     const reply = await grpcCall(t.server.endpoint, RANGE, { body: frame(rangeOf(t)).subarray(0, 7) });
     expect(reply.code).not.toBe(Code.OK);
     expect(reply.code).toBeDefined();
     await alive(t);
   });
 
-  test("garbage on a watch stream ends that stream alone", async (t) => {
+  test("an undecodable message on a watch stream ends only that stream", async (t) => {
     const watch = await t.watch();
     const reply = await grpcCall(t.server.endpoint, "/etcdserverpb.Watch/Watch", { message: Buffer.from([0x0a, 9]) });
     expect(reply.code).not.toBe(Code.OK);
@@ -172,15 +172,15 @@ conformance("gRPC door: messages", (test) => {
   });
 
   for (const [name, bytes] of [
-    ["bytes that are no protocol", Buffer.from("\x00\x01\x02 hello\r\n\r\n")],
+    ["bytes of no known protocol", Buffer.from("\x00\x01\x02 hello\r\n\r\n")],
     [
       "an HTTP/2 preface and then garbage",
       Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xffgarbage", "latin1"),
     ],
-    ["half an HTTP/1 request", Buffer.from("GET /heal")],
+    ["a truncated HTTP/1 request", Buffer.from("GET /heal")],
     ["nothing", Buffer.alloc(0)],
   ] as const) {
-    test(`a connection with ${name} harms nothing`, async (t) => {
+    test(`keeps serving after a connection that sends ${name}`, async (t) => {
       const [host, port] = t.server.endpoint.split(":");
       const socket = createConnection({ host: host ?? "", port: Number(port) });
       const closed = new Promise<void>((resolve) => socket.once("close", () => resolve()));
@@ -195,14 +195,14 @@ conformance("gRPC door: messages", (test) => {
   }
 });
 
-/** Pings an idle connection without a pause; resolves with what the server says when it closes it. */
+/** Pings an idle connection continuously and resolves with the server's GOAWAY code and debug data. */
 function pingUntilClosed(endpoint: string): Promise<{ code: number; text: string }> {
   return new Promise((resolve, reject) => {
     const session = connect(`http://${endpoint}`);
     let count = 0;
     const ping = (): void => {
       count += 1;
-      if (count > 20) reject(new Error("20 pings were answered"));
+      if (count > 20) reject(new Error("the server acknowledged 20 pings without sending GOAWAY"));
       else if (!session.destroyed) session.ping((error) => (error === null ? ping() : undefined));
     };
     session.once("goaway", (code, _, data) => {
@@ -214,7 +214,7 @@ function pingUntilClosed(endpoint: string): Promise<{ code: number; text: string
   });
 }
 
-conformance("gRPC door: keepalive", (test) => {
+conformance("gRPC transport: keepalive", (test) => {
   test("too many pings on an idle connection end it with ENHANCE_YOUR_CALM", async (t) => {
     const { NGHTTP2_ENHANCE_YOUR_CALM } = constants;
     expect(await pingUntilClosed(t.server.endpoint)).toEqual({
@@ -225,8 +225,8 @@ conformance("gRPC door: keepalive", (test) => {
   });
 });
 
-conformance("gRPC door: metadata", (test) => {
-  test("hasleader true is fine while there is a leader", async (t) => {
+conformance("gRPC transport: metadata", (test) => {
+  test("calls with hasleader=true succeed while there is a leader", async (t) => {
     const extras = { metadata: { hasleader: "true" } };
     await t.client.put({ key: t.key("a") }, extras);
     expect((await t.client.range({ key: t.key("a") }, extras)).count).toBe(1n);
@@ -237,17 +237,17 @@ conformance("gRPC door: metadata", (test) => {
     expect((await t.client.range({ key: t.key("a") }, { metadata: { hasleader: "1" } })).count).toBe(0n);
   });
 
-  test("client-api-version and unknown keys are taken", async (t) => {
+  test("accepts client-api-version and unknown keys", async (t) => {
     const metadata = { "client-api-version": "3.7", "x-anything": "goes" };
     expect((await t.client.range({ key: t.key("a") }, { metadata })).count).toBe(0n);
   });
 
-  test("a deadline that has passed ends the call", async (t) => {
+  test("an expired deadline fails the call", async (t) => {
     const call = t.client.lock({ name: t.key("l"), lease: await t.grant() }, { timeoutMs: -1 });
     await expect(call).rejects.toMatchObject({ code: Code.DEADLINE_EXCEEDED });
   });
 
-  test("100 calls at once over one connection are all answered", async (t) => {
+  test("100 concurrent calls on one connection all complete", async (t) => {
     const replies = await Promise.all(Array.from({ length: 100 }, (_, index) => t.put(`k${index}`)));
     expect(new Set(replies.map(({ header }) => header?.revision)).size).toBe(100);
   });

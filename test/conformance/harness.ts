@@ -1,6 +1,6 @@
 /**
- * Defines the cases of the conformance suite: each is written once and runs against every chosen target. Cases of one
- * file share a server per target and keep to their own key prefix; a case that needs a store of its own says `fresh`.
+ * Conformance test harness. Each test is written once and runs against every selected target. The tests of a file share one server per
+ * target and use separate key prefixes. A test that needs its own store sets `fresh`.
  */
 
 import { afterAll, beforeAll, describe, it } from "vitest";
@@ -9,9 +9,9 @@ import { type Flags, type Target, type TargetServer, targets } from "../support/
 import { Context, type Origin } from "./context.js";
 
 export interface CaseOptions {
-  /** A server for this case alone, with these flags; a function where they are only known then (free ports). */
+  /** Runs the test on its own server with these flags. Pass a function for flags that are only known at run time, such as free ports. */
   readonly fresh?: true | Flags | (() => Promise<Flags>);
-  /** Why the case does not run on a real etcd 3.5 (it would crash, or lacks the feature). */
+  /** Skips the test on etcd 3.5 for this reason, such as a crash or a missing feature. */
   readonly oursOnly?: string;
 }
 
@@ -19,7 +19,7 @@ type Body = (t: Context) => Promise<void>;
 
 export type DefineCase = (name: string, body: Body, options?: CaseOptions) => void;
 
-/** The servers that cases of this file share, by target and flags. */
+/** Servers shared by the tests of the current file, keyed by target and flags. */
 const sharedServers = new Map<string, Promise<TargetServer>>();
 let caseCount = 0;
 
@@ -36,15 +36,18 @@ function sharedServer(target: Target, flags: Flags): Promise<TargetServer> {
   return server;
 }
 
-/** Cases about one area; `flags` are those of the shared server. */
+/** Defines a group of tests for every target. `flags` configure the shared server. */
 export function conformance(area: string, define: (test: DefineCase) => void, flags: Flags = {}): void {
   afterAll(closeShared);
   for (const target of targets) describe(`${area} [${target.name}]`, () => defineOn(target, define, flags));
 }
 
-/** Cases about the pages of a member. A gRPC proxy, etcd's as ours, has none but its own health and metrics: see test/proxy. */
+/**
+ * Like `conformance`, for a member's HTTP endpoints. Skipped behind a gRPC proxy, which, like etcd's, serves only its own health and
+ * metrics (see test/proxy).
+ */
 export function memberConformance(area: string, define: (test: DefineCase) => void, flags: Flags = {}): void {
-  if (isProxied) it.skip(`${area} (not through a proxy, which has pages of its own)`, () => undefined);
+  if (isProxied) it.skip(`${area} (skipped behind a proxy, which has its own HTTP endpoints)`, () => undefined);
   else conformance(area, define, flags);
 }
 

@@ -1,4 +1,4 @@
-/** Conformance: HashKV against an independent calculation, and Hash. */
+/** Conformance: HashKV, checked against an independent implementation, and Hash. */
 
 import { expect } from "vitest";
 import { Code, status } from "../../proto/status.js";
@@ -9,7 +9,7 @@ import { bytes, deleteOp, headerOf, putOp } from "./words.js";
 
 const FRESH = { fresh: true } as const;
 
-/** The history that `writeHistory` leaves behind in a fresh store. */
+/** The history that `writeHistory` creates in a fresh store. */
 const history: readonly StoredRevision[] = [
   put({ main: 2n, sub: 0n }, { key: "a", value: "1", createRevision: 2n, version: 1n }),
   put({ main: 3n, sub: 0n }, { key: "b", value: "", createRevision: 3n, version: 1n }),
@@ -50,19 +50,19 @@ async function writeHistory({ client }: Context): Promise<void> {
   await client.put({ key: bytes("b"), value: bytes("5"), lease: 99 });
 }
 
-/** The revisions up to `main`, as "main.sub" leaves some out. */
+/** Returns the history up to revision `main`, except the entries listed in `excluded` as "main.sub". */
 function upTo(main: bigint, ...leftOut: string[]): StoredRevision[] {
   return history.filter((entry) => entry.main <= main && !leftOut.includes(`${entry.main}.${entry.sub}`));
 }
 
-/** `hash_revision` came with 3.6. */
+/** Returns the expected `hash_revision`, a field that was added in 3.6. */
 function hashRevision(t: Context, revision: bigint): bigint {
-  return t.differs({ etcd35: 0n, ours: revision, why: "the field came with 3.6" });
+  return t.differs({ etcd35: 0n, ours: revision, why: "the field was added in 3.6" });
 }
 
 conformance("HashKV", (test) => {
   test(
-    "of an empty store is the hash of the word alone",
+    "of an empty store is the hash of the bucket name",
     async (t) => {
       const response = await t.client.hashKv({});
       expect({ ...response, header: undefined }).toEqual({
@@ -76,7 +76,7 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "of every revision of a history equals the calculation",
+    "matches the reference hash at every revision",
     async (t) => {
       await writeHistory(t);
       for (let revision = 1n; revision <= 8n; revision += 1n) {
@@ -94,7 +94,7 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "of revision 0 is that of the current revision",
+    "treats revision 0 as the current revision",
     async (t) => {
       await writeHistory(t);
       const response = await t.client.hashKv({ revision: 0 });
@@ -105,12 +105,12 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "after a compaction leaves out what the compaction would not keep",
+    "after a compaction omits the revisions that a compaction would remove",
     async (t) => {
       await writeHistory(t);
       await t.client.compact({ revision: 5, physical: true });
       const current = await t.client.hashKv({});
-      // Compaction at 5 keeps a@4, b@3, c@5.0 and d@5.1; at 8, of those, a@4 alone.
+      // A compaction at 5 retains a@4, b@3, c@5.0 and d@5.1. Of those, a compaction at 8 would retain only a@4.
       expect([current.hash, current.compactRevision]).toEqual([historyHash(upTo(8n, "2.0", "3.0", "5.0", "5.1")), 5n]);
       const between = await t.client.hashKv({ revision: 6 });
       expect([between.hash, between.compactRevision]).toEqual([historyHash(upTo(6n, "2.0", "3.0")), 5n]);
@@ -119,7 +119,7 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "at the compact revision itself stays what it was before the compaction",
+    "at the compact revision is unchanged by the compaction",
     async (t) => {
       await writeHistory(t);
       const before = await t.client.hashKv({ revision: 5 });
@@ -132,7 +132,7 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "after two compactions",
+    "matches the reference hash after two compactions",
     async (t) => {
       await writeHistory(t);
       await t.client.compact({ revision: 3, physical: true });
@@ -151,7 +151,7 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "at a compaction of an empty store",
+    "at the compaction of an empty store is unchanged, except on etcd 3.5",
     async (t) => {
       await t.client.put({ key: bytes("a"), value: bytes("1") });
       await t.client.compact({ revision: 2, physical: true });
@@ -160,7 +160,7 @@ conformance("HashKV", (test) => {
       const before = historyHash([...upTo(2n), deletion]);
       expect((await t.client.hashKv({ revision: 3 })).hash).toBe(before);
       await t.client.compact({ revision: 3, physical: true });
-      const why = "members of released versions compare this hash with ours, and would raise a CORRUPT alarm";
+      const why = "members running released versions compare this hash with ours and would raise a CORRUPT alarm";
       const after = t.differs({ etcd35: historyHash([deletion]), ours: before, why });
       expect((await t.client.hashKv({ revision: 3 })).hash).toBe(after);
     },
@@ -168,7 +168,7 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "below the compact revision is refused",
+    "rejects a revision below the compact revision",
     async (t) => {
       await writeHistory(t);
       await t.client.compact({ revision: 5, physical: true });
@@ -177,20 +177,20 @@ conformance("HashKV", (test) => {
     FRESH,
   );
 
-  test("of a future revision is refused", async (t) => {
+  test("rejects a future revision", async (t) => {
     await t.rejects(t.client.hashKv({ revision: t.base + 1n }), status.FutureRev);
   });
 
-  test("of a negative revision", async (t) => {
+  test("rejects a negative revision, except on etcd 3.5", async (t) => {
     await t.put("a");
     const call = t.client.hashKv({ revision: -1 });
     if (t.target.isEtcd35)
-      expect(headerOf(await call).revision).toBe(t.base + 1n); // 3.5 hashes something useless
+      expect(headerOf(await call).revision).toBe(t.base + 1n); // 3.5 returns a meaningless hash
     else await expect(call).rejects.toMatchObject({ code: Code.OUT_OF_RANGE });
   });
 
   test(
-    "is the same for the same history on another member, and differs for another history",
+    "depends only on the history up to the requested revision",
     async (t) => {
       await writeHistory(t);
       const { hash } = await t.client.hashKv({});
@@ -203,7 +203,7 @@ conformance("HashKV", (test) => {
   );
 
   test(
-    "outlives a defragmentation",
+    "is unchanged by defragmentation",
     async (t) => {
       await writeHistory(t);
       const { hash } = await t.client.hashKv({});
@@ -215,7 +215,7 @@ conformance("HashKV", (test) => {
 });
 
 conformance("Hash", (test) => {
-  test("answers a number under the current revision", async (t) => {
+  test("returns a hash and the current revision", async (t) => {
     await t.put("a");
     const response = await t.client.hash();
     expect(response.hash).toBeGreaterThan(0);

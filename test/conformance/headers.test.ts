@@ -1,4 +1,4 @@
-/** Conformance: the header of every response, RPC by RPC. */
+/** Conformance: the response header of each RPC. */
 
 import { expect } from "vitest";
 import type { ResponseHeader } from "../../proto/gen/etcd/rpc.js";
@@ -12,7 +12,7 @@ interface Answer {
 
 type Call = (t: Context) => Promise<Answer>;
 
-/** Calls that take no revision: their header has the store's current one. */
+/** Calls that do not increment the revision. Their header has the store's current revision. */
 const current: readonly [string, Call][] = [
   ["Range", (t) => t.list()],
   ["Range at an older revision", (t) => t.list({ revision: t.base + 1n })],
@@ -35,11 +35,11 @@ const current: readonly [string, Call][] = [
   ["AuthDisable", (t) => t.client.authDisable()],
   ["UserList", (t) => t.client.userList()],
   ["RoleList", (t) => t.client.roleList()],
-  ["Unlock without a key there", (t) => t.client.unlock({ key: t.key("none") })],
+  ["Unlock of a missing key", (t) => t.client.unlock({ key: t.key("none") })],
   ["LeaseRevoke of a lease without keys", async (t) => t.client.leaseRevoke({ ID: await t.grant() })],
 ];
 
-/** Calls that write: their header has the revision they took. */
+/** Calls that write. Their header has the revision of the write. */
 const own: readonly [string, Call][] = [
   ["Put", (t) => t.put("a")],
   ["DeleteRange", (t) => t.del("a")],
@@ -50,7 +50,7 @@ const own: readonly [string, Call][] = [
 
 conformance("Headers", (test) => {
   for (const [name, call] of current) {
-    test(`${name}: all four fields, the current revision`, async (t) => {
+    test(`${name} sets all header fields, with the current revision`, async (t) => {
       await t.putAll("a", "b", "c");
       const { header } = await t.client.status();
       expect((await call(t)).header).toEqual({
@@ -64,7 +64,7 @@ conformance("Headers", (test) => {
   }
 
   for (const [name, call] of own) {
-    test(`${name}: all four fields, its own revision`, async (t) => {
+    test(`${name} sets all header fields, with the revision of its write`, async (t) => {
       await t.client.leaseGrant({ TTL: 60, ID: 9001 });
       t.cleanup(() => t.client.leaseRevoke({ ID: 9001 }).then(nothing, nothing));
       await t.put("a");
@@ -79,19 +79,19 @@ conformance("Headers", (test) => {
     });
   }
 
-  test("MemberList: no revision", async (t) => {
+  test("MemberList returns a header without a revision", async (t) => {
     await t.put("a");
     const { header } = await t.client.status();
     expect((await t.client.memberList()).header).toEqual({ ...header, revision: 0n });
   });
 
-  test("Defragment and MoveLeader: no header", async (t) => {
+  test("Defragment and MoveLeader return no header", async (t) => {
     expect((await t.client.defragment()).header).toBeUndefined();
     const { leader } = await t.client.status();
     expect((await t.client.moveLeader({ targetID: leader })).header).toBeUndefined();
   });
 
-  test("Watch: created, event, progress and canceled have all ids", async (t) => {
+  test("Watch sets all header fields on created, event, progress and canceled responses", async (t) => {
     const { header } = await t.client.status();
     const watch = t.watchStream();
     const created = await watch.create(t.everything);
@@ -108,7 +108,7 @@ conformance("Headers", (test) => {
     }
   });
 
-  test("Lock and Campaign: all ids", async (t) => {
+  test("Lock and Campaign set the cluster ID, member ID and term", async (t) => {
     const { header } = await t.client.status();
     const lock = await t.client.lock({ name: t.key("lock"), lease: await t.grant() });
     const campaign = await t.client.campaign({ name: t.key("e"), lease: await t.grant(), value: bytes("v") });
@@ -118,7 +118,7 @@ conformance("Headers", (test) => {
   });
 
   test(
-    "the revision of a fresh store is 1, the first write is 2, the term is 2",
+    "a fresh store has revision 1 and term 2, and its first write has revision 2",
     async (t) => {
       const { header } = await t.client.range({ key: bytes("a") });
       expect(header?.revision).toBe(1n);
@@ -130,5 +130,5 @@ conformance("Headers", (test) => {
 });
 
 function nothing(): void {
-  // The case may have revoked the lease itself.
+  // The test may already have revoked the lease.
 }

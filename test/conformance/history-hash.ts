@@ -1,10 +1,10 @@
 /**
- * etcd's hash of the key history, computed from its storage format without any of litecd's code:
- * CRC-32C over the word "key" and then, revision by revision, storage key and storage value.
+ * Reference implementation of etcd's HashKV, computed from etcd's storage format without any litecd code: CRC-32C over the bucket name
+ * "key", then the storage key and value of each revision.
  */
 import { type DeepPartial, KeyValue } from "../../proto/gen/etcd/kv.js";
 
-/** One stored revision: a put with its KeyValue, or a tombstone, whose KeyValue has a key alone. */
+/** One stored revision: a put with its KeyValue, or a tombstone, whose KeyValue has only a key. */
 export interface StoredRevision {
   readonly main: bigint;
   readonly sub: bigint;
@@ -34,7 +34,7 @@ function storageKey({ main, sub, tombstone }: StoredRevision): Buffer {
   return key;
 }
 
-/** The hash of exactly these revisions, in their order. */
+/** Returns the hash of `revisions`, in the given order. */
 export function historyHash(revisions: readonly StoredRevision[]): number {
   const parts = revisions.flatMap((revision) => [
     storageKey(revision),

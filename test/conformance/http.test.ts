@@ -50,18 +50,18 @@ function raise(t: Context, alarm: AlarmType) {
   return t.client.alarm({ action: Action.ACTIVATE, memberID: 7, alarm });
 }
 
-/** The value of a metric without labels. */
+/** Returns the value of a metric that has no labels. */
 function value(body: string, name: string): number {
   return Number(new RegExp(`^${name} (\\S+)$`, "m").exec(body)?.[1]);
 }
 
-/** Lines in any order: etcd runs its checks in a random one. */
+/** Returns the lines as a set, because etcd runs its checks in random order. */
 function lines(body: string): Set<string> {
   return new Set(body.split("\n").filter((line) => line !== ""));
 }
 
 memberConformance("HTTP /version", (test) => {
-  test("names server and cluster version as x.y.z, and since 3.6 the storage version", async (t) => {
+  test("reports the server and cluster versions as x.y.z, and since 3.6 the storage version", async (t) => {
     const { status, headers, body } = await get(t, "/version");
     expect(status).toBe(200);
     expect(headers["content-type"]).toBe("application/json");
@@ -80,14 +80,14 @@ memberConformance("HTTP /version", (test) => {
 });
 
 memberConformance("HTTP /health", (test) => {
-  test("is 200 with strings and no newline", async (t) => {
+  test("returns 200 with string values and no trailing newline", async (t) => {
     const { status, headers, body } = await get(t, "/health");
     expect([status, body]).toEqual([200, '{"health":"true","reason":""}']);
     expect(headers["content-type"]).toMatch(/^text\/plain/);
   });
 
   for (const query of ["serializable=true", "exclude=NOSPACE", "exclude=NOSPACE&exclude=CORRUPT"]) {
-    test(`takes ?${query}`, async (t) => {
+    test(`accepts ?${query}`, async (t) => {
       const { status, body } = await get(t, `/health?${query}`);
       expect([status, body]).toEqual([200, '{"health":"true","reason":""}']);
     });
@@ -98,7 +98,7 @@ memberConformance("HTTP /health", (test) => {
     ["CORRUPT", AlarmType.CORRUPT],
   ] as const) {
     test(
-      `is 503 while there is the alarm ${name}, unless it is excluded`,
+      `returns 503 while the ${name} alarm is active, unless it is excluded`,
       async (t) => {
         await raise(t, alarm);
         const { status, body } = await get(t, "/health");
@@ -113,7 +113,7 @@ memberConformance("HTTP /health", (test) => {
 
 memberConformance("HTTP /livez and /readyz", (test) => {
   for (const path of ["/livez", "/readyz", "/livez/serializable_read", "/readyz/linearizable_read"]) {
-    test(`${path} says ok`, async (t) => {
+    test(`${path} returns ok`, async (t) => {
       const { status, headers, body } = await get(t, path);
       expect([status, body]).toEqual([200, "ok\n"]);
       expect(headers["content-type"]).toBe("text/plain; charset=utf-8");
@@ -135,7 +135,7 @@ memberConformance("HTTP /livez and /readyz", (test) => {
     expect((await get(t, "/readyz/non_learner?verbose")).body).toBe("[+]non_learner ok\nok\n");
   });
 
-  test("exclude leaves a check out, an unknown name is ignored", async (t) => {
+  test("exclude omits a check and ignores an unknown name", async (t) => {
     const without = lines((await get(t, "/readyz?verbose&exclude=linearizable_read")).body);
     expect(without.size).toBe(4);
     expect(without.has("[+]linearizable_read ok")).toBe(false);
@@ -149,7 +149,7 @@ memberConformance("HTTP /livez and /readyz", (test) => {
   });
 
   test(
-    "the alarm NOSPACE leaves both ready and live",
+    "the NOSPACE alarm fails neither /readyz nor /livez",
     async (t) => {
       await raise(t, AlarmType.NOSPACE);
       expect((await get(t, "/readyz")).status).toBe(200);
@@ -159,7 +159,7 @@ memberConformance("HTTP /livez and /readyz", (test) => {
   );
 
   test(
-    "the alarm CORRUPT makes /readyz 503, listing every check, and leaves /livez",
+    "the CORRUPT alarm makes /readyz return 503 with every check listed, and does not affect /livez",
     async (t) => {
       await raise(t, AlarmType.CORRUPT);
       const { status, headers, body } = await get(t, "/readyz");
@@ -177,7 +177,7 @@ memberConformance("HTTP /livez and /readyz", (test) => {
 
 memberConformance("HTTP methods and paths", (test) => {
   for (const path of ["/version", "/health", "/livez", "/readyz", "/readyz/linearizable_read"]) {
-    test(`${path} takes GET alone`, async (t) => {
+    test(`${path} accepts only GET`, async (t) => {
       for (const method of ["POST", "PUT", "DELETE"]) {
         const { status, headers, body } = await http(t, method, path);
         expect([method, status, headers.allow, body]).toEqual([method, 405, "GET", "Method Not Allowed\n"]);
@@ -195,7 +195,7 @@ memberConformance("HTTP methods and paths", (test) => {
     });
   }
 
-  test("every answer allows every origin", async (t) => {
+  test("every response has CORS headers that allow any origin", async (t) => {
     for (const path of ["/version", "/health", "/nope", "/metrics"]) {
       const { headers } = await get(t, path);
       expect(headers["access-control-allow-origin"]).toBe("*");
@@ -211,7 +211,7 @@ memberConformance("HTTP methods and paths", (test) => {
     });
   }
 
-  test("one connection serves several requests, beside gRPC on the same port", async (t) => {
+  test("one connection serves several requests, alongside gRPC on the same port", async (t) => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
     t.cleanup(() => agent.destroy());
     for (let turn = 0; turn < 5; turn += 1) {
@@ -221,13 +221,13 @@ memberConformance("HTTP methods and paths", (test) => {
   });
 });
 
-/** Flags that open one more port of this kind. */
+/** Returns flags that set the listen flag `flag` to a free port. */
 async function extraPort(flag: string): Promise<Record<string, string>> {
   const [port] = await freePorts(1);
   return { [flag]: `http://127.0.0.1:${port}` };
 }
 
-/** Where such a flag listens. */
+/** Returns the host and port that `flag` is set to. */
 function listenerOf(t: Context, flag: string): string {
   return new URL(t.flags[flag] ?? "").host;
 }
@@ -236,7 +236,7 @@ memberConformance("HTTP ports", (test) => {
   const [httpUrls, metricsUrls] = ["listen-client-http-urls", "listen-metrics-urls"];
 
   test(
-    "with listen-client-http-urls HTTP moves there and the client port serves gRPC alone",
+    "listen-client-http-urls moves HTTP to its own port, and the client port serves only gRPC",
     async (t) => {
       const endpoint = listenerOf(t, httpUrls);
       for (const path of ["/version", "/health", "/livez", "/readyz", "/metrics"]) {
@@ -249,7 +249,7 @@ memberConformance("HTTP ports", (test) => {
   );
 
   test(
-    "listen-metrics-urls serves metrics and health, nothing else, and the client port goes on",
+    "listen-metrics-urls serves only metrics and health, and the client port still serves HTTP",
     async (t) => {
       const endpoint = listenerOf(t, metricsUrls);
       for (const path of ["/metrics", "/health", "/livez", "/readyz"]) {
@@ -265,7 +265,7 @@ memberConformance("HTTP ports", (test) => {
 });
 
 memberConformance("/debug/vars", (test) => {
-  test("has the variables of etcd, and is for GET alone", async (t) => {
+  test("has etcd's variables and accepts only GET", async (t) => {
     const { status, body, headers } = await http(t, "GET", "/debug/vars");
     expect([status, headers["content-type"]]).toEqual([200, "application/json; charset=utf-8"]);
     const variables = JSON.parse(body) as Record<string, Record<string, unknown>>;
@@ -290,7 +290,7 @@ memberConformance("/debug/vars", (test) => {
 
 memberConformance("HTTP access", (test) => {
   test(
-    "host-whitelist: other hosts get 421, the port does not matter, gRPC is not asked",
+    "host-whitelist rejects other hosts with 421, ignores the port and does not apply to gRPC",
     async (t) => {
       const as = (host: string) => http(t, "GET", "/health", { headers: { host } });
       expect((await as("good.example")).status).toBe(200);
@@ -313,7 +313,7 @@ memberConformance("HTTP access", (test) => {
 });
 
 memberConformance("HTTP /metrics", (test) => {
-  test("is Prometheus text, for any method", async (t) => {
+  test("returns the Prometheus text format for any HTTP method", async (t) => {
     const { status, headers, body } = await get(t, "/metrics");
     expect(status).toBe(200);
     expect(headers["content-type"]).toMatch(/^text\/plain; version=0\.0\.4/);
@@ -355,7 +355,7 @@ memberConformance("HTTP /metrics", (test) => {
     });
   }
 
-  test("the request counters are there for every method and code before the first call", async (t) => {
+  test("initializes the request counters for every method and code before the first call", async (t) => {
     const { body } = await get(t, "/metrics");
     const has = (text: string) => body.includes(text);
     for (const [code, method, service] of [
@@ -370,7 +370,7 @@ memberConformance("HTTP /metrics", (test) => {
     expect(has('grpc_method="Snapshot",grpc_service="etcdserverpb.Maintenance",grpc_type="server_stream"')).toBe(true);
   });
 
-  test("counters follow the work", async (t) => {
+  test("the put, revision and key counters increase with each put", async (t) => {
     const before = (await get(t, "/metrics")).body;
     await t.putAll("a", "b", "c");
     const after = (await get(t, "/metrics")).body;
@@ -383,7 +383,7 @@ memberConformance("HTTP /metrics", (test) => {
     }
   });
 
-  test("calls through the JSON gateway count as calls of gRPC", async (t) => {
+  test("counts JSON gateway calls as gRPC calls", async (t) => {
     const before = await scrape(t.server.endpoint);
     for (const path of ["/v3/maintenance/status", "/v3/kv/range"]) await http(t, "POST", path);
     const after = await scrape(t.server.endpoint);
@@ -397,7 +397,7 @@ memberConformance("HTTP /metrics", (test) => {
       more("grpc_server_msg_sent_total", { grpc_method }),
     ];
     expect(counts("Status", "OK")).toEqual([1, 1, 1, 1, 1]);
-    // A range without a key is refused.
+    // A range without a key is rejected.
     expect(counts("Range", "InvalidArgument")).toEqual([1, 1, 1, 1, 0]);
     expect(more("etcd_server_client_requests_total", { type: "unary", client_api_version: "unknown" })).toBe(2);
   });

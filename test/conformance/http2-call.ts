@@ -1,11 +1,11 @@
-/** Sends one HTTP/2 request as it is given, for what no gRPC library would send. */
+/** Sends raw HTTP/2 requests, including ones that no gRPC library would send. */
 
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http2";
 
 export interface RawReply {
   readonly httpStatus: number | undefined;
   readonly headers: IncomingHttpHeaders;
-  /** `grpc-status` of the trailers, or of the headers when the reply is trailers alone. */
+  /** `grpc-status` from the trailers, or from the headers of a trailers-only response. */
   readonly code: number | undefined;
   readonly message: string;
   readonly body: Buffer;
@@ -13,7 +13,7 @@ export interface RawReply {
 
 const REPLY_MS = 5000;
 
-/** The five bytes in front of a gRPC message, and the message. */
+/** Prepends the five-byte gRPC message prefix. */
 export function frame(message: Uint8Array, compressed = 0): Buffer {
   const head = Buffer.alloc(5);
   head.writeUInt8(compressed, 0);
@@ -21,7 +21,7 @@ export function frame(message: Uint8Array, compressed = 0): Buffer {
   return Buffer.concat([head, message]);
 }
 
-/** Sends headers and body as they are. Rejects if the stream breaks or no reply is complete within five seconds. */
+/** Sends headers and body unchanged. Rejects if the stream fails or the response is not complete within five seconds. */
 export async function http2Call(endpoint: string, headers: OutgoingHttpHeaders, body: Buffer): Promise<RawReply> {
   const session = connect(`http://${endpoint}`);
   try {
@@ -31,7 +31,7 @@ export async function http2Call(endpoint: string, headers: OutgoingHttpHeaders, 
   }
 }
 
-/** A gRPC call of `path` with `message` framed, or `body` as it is. */
+/** Makes a gRPC call to `path` that sends `message` in a frame, or else the raw `body`. */
 export function grpcCall(
   endpoint: string,
   path: string,
@@ -50,7 +50,7 @@ export function grpcCall(
 }
 
 function exchange(session: ClientHttp2Session, headers: OutgoingHttpHeaders, body: Buffer): Promise<RawReply> {
-  // A GET ends with its headers; a POST ends with a frame of data, even an empty one.
+  // A GET ends with its HEADERS frame. A POST ends with a DATA frame, even if the body is empty.
   const isBare = headers[":method"] === "GET";
   return new Promise((resolve, reject) => {
     const stream = session.request(headers, { endStream: isBare });

@@ -6,7 +6,7 @@ import { conformance } from "./harness.js";
 import { bytes, FROM_KEY, headerOf } from "./words.js";
 
 conformance("KV delete range", (test) => {
-  test("deletes one key, counts it and takes a revision", async (t) => {
+  test("deletes one key, reports the count and increments the revision", async (t) => {
     await t.putAll("a", "b");
     const response = await t.del("a");
     expect(response.deleted).toBe(1n);
@@ -29,7 +29,7 @@ conformance("KV delete range", (test) => {
   });
 
   test(
-    "range_end of one zero byte deletes every key from key on",
+    "range_end of one zero byte deletes every key at or after key",
     async (t) => {
       for (const key of ["a", "b", "c"]) await t.client.put({ key: bytes(key) });
       expect((await t.client.deleteRange({ key: bytes("b"), rangeEnd: FROM_KEY })).deleted).toBe(2n);
@@ -48,7 +48,7 @@ conformance("KV delete range", (test) => {
     { fresh: true },
   );
 
-  test("no match: deleted 0, the current revision, no new one", async (t) => {
+  test("without a match reports 0 deleted and does not increment the revision", async (t) => {
     await t.put("a");
     const response = await t.del("missing");
     expect(response.deleted).toBe(0n);
@@ -63,7 +63,7 @@ conformance("KV delete range", (test) => {
     expect(await t.revision()).toBe(t.base + 2n);
   });
 
-  test("range_end at or below key deletes nothing and is no error", async (t) => {
+  test("range_end at or below key succeeds and deletes nothing", async (t) => {
     await t.putAll("a", "b");
     expect((await t.del("b", { rangeEnd: t.key("b") })).deleted).toBe(0n);
     expect((await t.del("b", { rangeEnd: t.key("a") })).deleted).toBe(0n);
@@ -80,7 +80,7 @@ conformance("KV delete range", (test) => {
     expect((await t.del("a")).prevKvs).toEqual([]);
   });
 
-  test("prev_kv gives the deleted keys in key order, as they were", async (t) => {
+  test("prev_kv returns the previous state of the deleted keys in key order", async (t) => {
     const lease = await t.grant();
     await t.put("c", "3");
     await t.put("a", "1");
@@ -93,11 +93,11 @@ conformance("KV delete range", (test) => {
     ]);
   });
 
-  test("prev_kv without a match gives none", async (t) => {
+  test("prev_kv is empty without a match", async (t) => {
     expect((await t.del("a", { prevKv: true })).prevKvs).toEqual([]);
   });
 
-  test("an empty key is refused, with or without range_end", async (t) => {
+  test("rejects an empty key, with or without range_end", async (t) => {
     await t.rejects(t.client.deleteRange({}), status.EmptyKey);
     await t.rejects(t.client.deleteRange({ rangeEnd: FROM_KEY }), status.EmptyKey);
   });
@@ -118,7 +118,7 @@ conformance("KV delete range", (test) => {
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "w", lease: 0n });
   });
 
-  test("1000 keys go in one delete and one revision", async (t) => {
+  test("deletes 1000 keys in one revision", async (t) => {
     await t.putTogether(1000);
     const response = await t.delAll({ prevKv: true });
     expect(response.deleted).toBe(1000n);

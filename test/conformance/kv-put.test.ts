@@ -13,14 +13,14 @@ conformance("KV put", (test) => {
     expect(t.facts(kvs[0])).toEqual({ key: "a", value: "v", created: 1, modified: 1, version: 1, lease: 0n });
   });
 
-  test("a second put keeps the create revision and counts the version up", async (t) => {
+  test("a second put keeps the create revision and increments the version", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two");
     const { kvs } = await t.get("a");
     expect(t.facts(kvs[0])).toEqual({ key: "a", value: "two", created: 1, modified: 2, version: 2, lease: 0n });
   });
 
-  test("a put with the same value still takes a revision", async (t) => {
+  test("a put of the same value still increments the revision", async (t) => {
     await t.put("a", "same");
     await t.put("a", "same");
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ modified: 2, version: 2 });
@@ -35,12 +35,12 @@ conformance("KV put", (test) => {
     expect(t.facts(kvs[0])).toEqual({ key: "a", value: "three", created: 4, modified: 4, version: 1, lease: 0n });
   });
 
-  test("without prev_kv there is none in the response", async (t) => {
+  test("omits prev_kv unless it is requested", async (t) => {
     await t.put("a", "one");
     expect((await t.put("a", "two")).prevKv).toBeUndefined();
   });
 
-  test("prev_kv gives the key as it was", async (t) => {
+  test("prev_kv returns the previous state of the key", async (t) => {
     await t.put("a", "one");
     const { prevKv } = await t.put("a", "two", { prevKv: true });
     expect(t.facts(prevKv)).toEqual({ key: "a", value: "one", created: 1, modified: 1, version: 1, lease: 0n });
@@ -52,14 +52,14 @@ conformance("KV put", (test) => {
     expect((await t.put("a", "two", { prevKv: true })).prevKv).toBeUndefined();
   });
 
-  test("prev_kv carries the lease the key had", async (t) => {
+  test("prev_kv includes the key's previous lease", async (t) => {
     const lease = await t.grant();
     await t.put("a", "one", { lease });
     const { prevKv } = await t.put("a", "two", { prevKv: true });
     expect(prevKv?.lease).toBe(lease);
   });
 
-  test("concurrent puts get different, gapless revisions of their own", async (t) => {
+  test("concurrent puts get distinct, consecutive revisions", async (t) => {
     const names = Array.from({ length: 50 }, (_, index) => `k${index}`);
     const responses = await Promise.all(names.map((name) => t.put(name)));
     const revisions = responses.map((response) => t.since(headerOf(response).revision)).toSorted((a, b) => a - b);
@@ -74,16 +74,16 @@ conformance("KV put", (test) => {
     }
   });
 
-  test("an empty key is refused", async (t) => {
+  test("rejects an empty key", async (t) => {
     await t.rejects(t.client.put({ value: bytes("v") }), status.EmptyKey);
   });
 
-  test("an empty key is refused before anything else is looked at", async (t) => {
+  test("reports an empty key before any other error", async (t) => {
     await t.rejects(t.client.put({ value: bytes("v"), ignoreValue: true }), status.EmptyKey);
     await t.rejects(t.client.put({ lease: 77, ignoreLease: true }), status.EmptyKey);
   });
 
-  test("ignore_value keeps the value and takes a revision", async (t) => {
+  test("ignore_value keeps the value and increments the revision", async (t) => {
     await t.put("a", "kept");
     await t.put("a", "", { ignoreValue: true });
     expect(t.facts((await t.get("a")).kvs[0])).toEqual({
@@ -96,25 +96,25 @@ conformance("KV put", (test) => {
     });
   });
 
-  test("ignore_value can change the lease alone", async (t) => {
+  test("ignore_value can change only the lease", async (t) => {
     const lease = await t.grant();
     await t.put("a", "kept");
     await t.put("a", "", { ignoreValue: true, lease });
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "kept", lease });
   });
 
-  test("ignore_value with a value is refused", async (t) => {
+  test("rejects ignore_value with a value", async (t) => {
     await t.put("a", "v");
     await t.rejects(t.put("a", "w", { ignoreValue: true }), status.ValueProvided);
     expect(t.facts((await t.get("a")).kvs[0])?.value).toBe("v");
   });
 
-  test("ignore_value on a missing key is refused", async (t) => {
+  test("rejects ignore_value on a missing key", async (t) => {
     await t.rejects(t.put("a", "", { ignoreValue: true }), status.KeyNotFound);
     expect(await t.revision()).toBe(t.base);
   });
 
-  test("ignore_value on a deleted key is refused", async (t) => {
+  test("rejects ignore_value on a deleted key", async (t) => {
     await t.put("a", "v");
     await t.del("a");
     await t.rejects(t.put("a", "", { ignoreValue: true }), status.KeyNotFound);
@@ -127,44 +127,44 @@ conformance("KV put", (test) => {
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "two", lease });
   });
 
-  test("ignore_lease of a key without lease leaves it without", async (t) => {
+  test("ignore_lease does not attach a lease to a key that has none", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two", { ignoreLease: true });
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "two", lease: 0n });
   });
 
-  test("ignore_lease with a lease is refused", async (t) => {
+  test("rejects ignore_lease with a lease", async (t) => {
     const lease = await t.grant();
     await t.put("a", "v");
     await t.rejects(t.put("a", "w", { ignoreLease: true, lease }), status.LeaseProvided);
   });
 
-  test("ignore_lease on a missing key is refused", async (t) => {
+  test("rejects ignore_lease on a missing key", async (t) => {
     await t.rejects(t.put("a", "v", { ignoreLease: true }), status.KeyNotFound);
   });
 
-  test("ignore_value and ignore_lease together touch the key", async (t) => {
+  test("ignore_value and ignore_lease together create a new version with the same value and lease", async (t) => {
     const lease = await t.grant();
     await t.put("a", "v", { lease });
     await t.put("a", "", { ignoreLease: true, ignoreValue: true });
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "v", lease, version: 2 });
   });
 
-  test("both ignore flags wrong: the value is complained about first", async (t) => {
+  test("reports the value error first when both ignore flags are misused", async (t) => {
     await t.rejects(t.put("a", "v", { ignoreValue: true, ignoreLease: true, lease: 5 }), status.ValueProvided);
   });
 
-  test("an unknown lease is refused and nothing is written", async (t) => {
+  test("rejects an unknown lease and writes nothing", async (t) => {
     await t.rejects(t.put("a", "v", { lease: 4242 }), status.LeaseNotFound);
     expect((await t.get("a")).count).toBe(0n);
     expect(await t.revision()).toBe(t.base);
   });
 
-  test("an unknown negative lease is refused", async (t) => {
+  test("rejects an unknown negative lease", async (t) => {
     await t.rejects(t.put("a", "v", { lease: -4242 }), status.LeaseNotFound);
   });
 
-  test("an unknown lease is complained about before a missing key", async (t) => {
+  test("reports an unknown lease before a missing key", async (t) => {
     await t.rejects(t.put("a", "", { lease: 4242, ignoreValue: true }), status.LeaseNotFound);
   });
 
@@ -185,20 +185,20 @@ conformance("KV put", (test) => {
     expect(keys.map((key) => t.name(key))).toEqual(["a"]);
   });
 
-  test("value bytes come back as they were sent, all 256 of them", async (t) => {
+  test("round-trips all 256 byte values", async (t) => {
     const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
     await t.client.put({ key: t.key("a"), value });
     expect(Buffer.from((await t.get("a")).kvs[0]?.value ?? [])).toEqual(value);
   });
 
-  test("a put is visible to the next linearizable range of another client", async (t) => {
+  test("a put is visible to the next linearizable range", async (t) => {
     for (let round = 0; round < 20; round += 1) {
       await t.put("a", String(round));
       expect(t.facts((await t.get("a")).kvs[0])?.value).toBe(String(round));
     }
   });
 
-  test("an acknowledged put is seen by every read that begins after it, however many are under way", async (t) => {
+  test("an acknowledged put is visible to every later read under concurrent load", async (t) => {
     const crowd = Array.from({ length: 16 }, (_, at) => `k${at}`);
     await Promise.all(
       crowd.map(async (name) => {

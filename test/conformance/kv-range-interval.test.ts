@@ -1,4 +1,4 @@
-/** Conformance: which keys a range selects, and what its response says about them. */
+/** Conformance: the keys that a range selects, and the fields of its response. */
 
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
@@ -40,18 +40,18 @@ conformance("KV range: intervals", (test) => {
     expect(t.names((await t.between("b", "d")).kvs)).toEqual(["c"]);
   });
 
-  test("range_end equal to key is empty and no error", async (t) => {
+  test("range_end equal to key returns an empty result", async (t) => {
     await t.putAll("a", "b");
     const { kvs, count, more } = await t.between("a", "a");
     expect({ kvs, count, more }).toEqual({ kvs: [], count: 0n, more: false });
   });
 
-  test("range_end below key is empty and no error", async (t) => {
+  test("range_end below key returns an empty result", async (t) => {
     await t.putAll("a", "b");
     expect((await t.between("b", "a")).count).toBe(0n);
   });
 
-  test("range_end of one zero byte selects every key from key on", async (t) => {
+  test("range_end of one zero byte selects every key at or after key", async (t) => {
     await t.putAll("a", "b", "c");
     const { kvs } = await t.client.range({ key: t.key("b"), rangeEnd: FROM_KEY });
     expect(t.names(kvs).slice(0, 2)).toEqual(["b", "c"]);
@@ -84,19 +84,19 @@ conformance("KV range: intervals", (test) => {
     expect(count).toBe(0n);
   });
 
-  test("range_end of a zero byte and more is an ordinary bound", async (t) => {
+  test("range_end that only starts with a zero byte is an ordinary bound", async (t) => {
     await t.put("a");
     const { count } = await t.client.range({ key: t.key("a"), rangeEnd: Buffer.from([0, 1]) });
     expect(count).toBe(0n);
   });
 
-  test("a prefix query finds the prefix itself and everything below it", async (t) => {
+  test("a prefix query returns the prefix itself and every key that starts with it", async (t) => {
     await t.putAll("a", "ab", "abc", "ac", "b");
     const { kvs } = await t.between("ab", "ac");
     expect(t.names(kvs)).toEqual(["ab", "abc"]);
   });
 
-  test("keys are ordered by bytes, a shorter key first", async (t) => {
+  test("keys are ordered bytewise, with a prefix before its extensions", async (t) => {
     const parts = [[0x61], [0x61, 0x00], [0x61, 0x61], [0x7f], [0x80], [0xff], [0xff, 0xff], [0x00]];
     for (const part of parts) {
       await t.client.put({ key: Buffer.concat([bytes(t.prefix), Buffer.from(part)]), value: bytes("v") });
@@ -106,7 +106,7 @@ conformance("KV range: intervals", (test) => {
     expect(tails).toEqual(["00", "61", "6100", "6161", "7f", "80", "ff", "ffff"]);
   });
 
-  test("keys that are no UTF-8 come back as they were", async (t) => {
+  test("round-trips keys that are not valid UTF-8", async (t) => {
     const key = Buffer.concat([bytes(t.prefix), Buffer.from([0xc3, 0x28, 0xff, 0x00, 0xfe])]);
     await t.client.put({ key, value: Buffer.from([0xff, 0x00]) });
     const { kvs } = await t.client.range({ key });
@@ -114,7 +114,7 @@ conformance("KV range: intervals", (test) => {
     expect(Buffer.from(kvs[0]?.value ?? NO_BYTES)).toEqual(Buffer.from([0xff, 0x00]));
   });
 
-  test("a deleted key is not in the range nor in the count", async (t) => {
+  test("a deleted key is neither returned nor counted", async (t) => {
     await t.putAll("a", "b", "c");
     await t.del("b");
     const { kvs, count } = await t.list();
@@ -122,16 +122,16 @@ conformance("KV range: intervals", (test) => {
     expect(count).toBe(2n);
   });
 
-  test("an empty key is refused", async (t) => {
+  test("rejects an empty key", async (t) => {
     await t.rejects(t.client.range({}), status.EmptyKey);
   });
 
-  test("an empty key is refused even with a range_end", async (t) => {
+  test("rejects an empty key even with a range_end", async (t) => {
     await t.rejects(t.client.range({ rangeEnd: bytes("z") }), status.EmptyKey);
     await t.rejects(t.client.range({ rangeEnd: FROM_KEY }), status.EmptyKey);
   });
 
-  test("an empty key is refused before the revision is looked at", async (t) => {
+  test("reports an empty key before an invalid revision", async (t) => {
     await t.rejects(t.client.range({ revision: 1n << 40n }), status.EmptyKey);
   });
 
@@ -142,14 +142,14 @@ conformance("KV range: intervals", (test) => {
     expect(kvs[0]?.version).toBe(1n);
   });
 
-  test("a large range comes back whole, beyond the usual 4 MiB of a message", async (t) => {
+  test("returns a range larger than gRPC's default 4 MiB message limit", async (t) => {
     const value = "x".repeat(1_000_000);
     for (const name of ["a", "b", "c", "d", "e"]) await t.put(name, value);
     const { kvs } = await t.list();
     expect(kvs.map((kv) => kv.value.length)).toEqual([1_000_000, 1_000_000, 1_000_000, 1_000_000, 1_000_000]);
   });
 
-  test("3000 keys come back in order with the right count", async (t) => {
+  test("returns 3000 keys in order with the correct count", async (t) => {
     await t.putTogether(3000);
     const { kvs, count } = await t.list({ keysOnly: true });
     expect(count).toBe(3000n);

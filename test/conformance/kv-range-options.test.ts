@@ -6,13 +6,13 @@ import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
 import { headerOf } from "./words.js";
 
-/** Keys a to d put at +1 to +4, then b again at +5: created 1,2,3,4 and modified 1,5,3,4. */
+/** Puts keys a to d at +1 to +4, then b again at +5. The create revisions are 1,2,3,4 and the mod revisions 1,5,3,4. */
 async function fiveRevisions(t: Context): Promise<void> {
   await t.putAll("a", "b", "c", "d", "b");
 }
 
 conformance("KV range: limit, count and keys", (test) => {
-  test("limit cuts the kvs, more says so, count does not care", async (t) => {
+  test("limit truncates kvs and sets more, but does not affect count", async (t) => {
     await t.putAll("a", "b", "c");
     const { kvs, more, count } = await t.list({ limit: 2 });
     expect({ names: t.names(kvs), more, count }).toEqual({ names: ["a", "b"], more: true, count: 3n });
@@ -25,7 +25,7 @@ conformance("KV range: limit, count and keys", (test) => {
   });
 
   for (const limit of [0, -1, -5]) {
-    test(`limit ${limit} is no limit`, async (t) => {
+    test(`limit ${limit} means unlimited`, async (t) => {
       await t.putAll("a", "b", "c");
       const { kvs, more } = await t.list({ limit });
       expect({ names: t.names(kvs), more }).toEqual({ names: ["a", "b", "c"], more: false });
@@ -38,7 +38,7 @@ conformance("KV range: limit, count and keys", (test) => {
     expect({ names: t.names(kvs), more, count }).toEqual({ names: ["a", "b"], more: false, count: 2n });
   });
 
-  test("a read that begins after an acknowledged write sees it, however often the same was read before", async (t) => {
+  test("a read that begins after an acknowledged write sees it, even if the same read was made before", async (t) => {
     const stale: string[] = [];
     for (let n = 1; n <= 100; n += 1) {
       const { header } = n % 10 === 0 ? await t.del("a") : await t.put("a", `${n}`);
@@ -90,7 +90,7 @@ conformance("KV range: limit, count and keys", (test) => {
     expect(count).toBe(4n);
   });
 
-  test("count_only wins over keys_only and sorting", async (t) => {
+  test("count_only takes precedence over keys_only and sorting", async (t) => {
     await t.putAll("a", "b");
     const { kvs, count } = await t.list({ countOnly: true, keysOnly: true, sortOrder: 2, sortTarget: 3 });
     expect({ kvs, count }).toEqual({ kvs: [], count: 2n });
@@ -107,7 +107,7 @@ conformance("KV range: limit, count and keys", (test) => {
     expect((await t.get("b", { countOnly: true })).count).toBe(0n);
   });
 
-  test("keys_only leaves the values out and everything else in", async (t) => {
+  test("keys_only omits the values and keeps all other fields", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two");
     const { kvs, count } = await t.list({ keysOnly: true });
@@ -115,7 +115,7 @@ conformance("KV range: limit, count and keys", (test) => {
     expect(count).toBe(1n);
   });
 
-  test("keys_only tells the lease of a key, at an older revision too", async (t) => {
+  test("keys_only includes the lease, also at an older revision", async (t) => {
     const lease = await t.grant();
     await t.put("a", "v", { lease });
     const { kvs } = await t.list({ keysOnly: true });
@@ -126,14 +126,14 @@ conformance("KV range: limit, count and keys", (test) => {
     expect((await t.list({ keysOnly: true, revision: t.base + 1n })).kvs[0]?.lease).toBe(lease);
   });
 
-  test("keys_only with a limit", async (t) => {
+  test("keys_only respects the limit", async (t) => {
     await t.putAll("a", "b", "c");
     const { kvs, more, count } = await t.list({ keysOnly: true, limit: 1 });
     expect({ names: t.names(kvs), more, count }).toEqual({ names: ["a"], more: true, count: 3n });
     expect(kvs[0]?.value.length).toBe(0);
   });
 
-  test("serializable reads the same on one member", async (t) => {
+  test("a serializable range returns the same response on a single member", async (t) => {
     await t.putAll("a", "b");
     const plain = await t.list();
     const serializable = await t.list({ serializable: true });
@@ -150,7 +150,7 @@ conformance("KV range: limit, count and keys", (test) => {
 });
 
 conformance("KV range: revision", (test) => {
-  test("an older revision shows the store as it was, under today's header revision", async (t) => {
+  test("an older revision returns the historical state, with the current revision in the header", async (t) => {
     await fiveRevisions(t);
     const response = await t.list({ revision: t.base + 2n });
     expect(t.names(response.kvs)).toEqual(["a", "b"]);
@@ -165,7 +165,7 @@ conformance("KV range: revision", (test) => {
     expect(t.facts(kvs[0])).toEqual({ key: "a", value: "one", created: 1, modified: 1, version: 1, lease: 0n });
   });
 
-  test("a revision before a delete still shows the key, the revision of the delete does not", async (t) => {
+  test("a deleted key is visible before the revision of the delete, but not at it", async (t) => {
     await t.put("a", "one");
     await t.del("a");
     expect((await t.get("a", { revision: t.base + 1n })).count).toBe(1n);
@@ -192,7 +192,7 @@ conformance("KV range: revision", (test) => {
     });
   }
 
-  test("a future revision is refused", async (t) => {
+  test("rejects a future revision", async (t) => {
     const revision = (await t.revision()) + 1n;
     await t.rejects(t.get("a", { revision }), status.FutureRev);
     await t.rejects(t.get("a", { revision, serializable: true }), status.FutureRev);
@@ -204,7 +204,7 @@ conformance("KV range: revision", (test) => {
   });
 
   test(
-    "revision 1 of a store that was never compacted is empty and no error",
+    "revision 1 of a store that was never compacted returns an empty result",
     async (t) => {
       await t.put("a");
       const { kvs, count } = await t.list({ revision: 1n });
@@ -226,21 +226,29 @@ conformance("KV range: revision filters", (test) => {
     ["max_mod_revision is inclusive", (base) => ({ maxModRevision: base + 3n }), ["a", "c"]],
     ["min_create_revision is inclusive", (base) => ({ minCreateRevision: base + 2n }), ["b", "c", "d"]],
     ["max_create_revision is inclusive", (base) => ({ maxCreateRevision: base + 2n }), ["a", "b"]],
-    ["a mod window", (base) => ({ minModRevision: base + 3n, maxModRevision: base + 4n }), ["c", "d"]],
-    ["a create window", (base) => ({ minCreateRevision: base + 2n, maxCreateRevision: base + 3n }), ["b", "c"]],
-    ["mod and create together", (base) => ({ minModRevision: base + 4n, maxCreateRevision: base + 2n }), ["b"]],
-    ["a window that holds nothing", (base) => ({ minModRevision: base + 6n }), []],
-    ["an empty window", (base) => ({ minModRevision: base + 4n, maxModRevision: base + 3n }), []],
+    [
+      "a mod revision window selects the keys inside it",
+      (base) => ({ minModRevision: base + 3n, maxModRevision: base + 4n }),
+      ["c", "d"],
+    ],
+    [
+      "a create revision window selects the keys inside it",
+      (base) => ({ minCreateRevision: base + 2n, maxCreateRevision: base + 3n }),
+      ["b", "c"],
+    ],
+    ["mod and create filters combine", (base) => ({ minModRevision: base + 4n, maxCreateRevision: base + 2n }), ["b"]],
+    ["a filter that matches no key returns nothing", (base) => ({ minModRevision: base + 6n }), []],
+    ["an inverted window returns nothing", (base) => ({ minModRevision: base + 4n, maxModRevision: base + 3n }), []],
   ];
   for (const [name, filter, expected] of filters) {
-    test(`${name}; count ignores it`, async (t) => {
+    test(`${name}; count ignores the filter`, async (t) => {
       await fiveRevisions(t);
       const { kvs, more, count } = await t.list(filter(t.base));
       expect({ names: t.names(kvs), more, count }).toEqual({ names: expected, more: false, count: 4n });
     });
   }
 
-  test("filters apply before the limit, and more counts what passed them", async (t) => {
+  test("filters apply before the limit, and more considers only matching keys", async (t) => {
     await fiveRevisions(t);
     const first = await t.list({ minModRevision: t.base + 3n, limit: 1 });
     expect({ names: t.names(first.kvs), more: first.more }).toEqual({ names: ["b"], more: true });
@@ -248,13 +256,13 @@ conformance("KV range: revision filters", (test) => {
     expect({ names: t.names(all.kvs), more: all.more }).toEqual({ names: ["b", "c", "d"], more: false });
   });
 
-  test("a filter with a limit that the unfiltered keys exceed, but not the filtered", async (t) => {
+  test("more is false if only the unfiltered keys exceed the limit", async (t) => {
     await fiveRevisions(t);
     const { kvs, more, count } = await t.list({ minModRevision: t.base + 5n, limit: 1 });
     expect({ names: t.names(kvs), more, count }).toEqual({ names: ["b"], more: false, count: 4n });
   });
 
-  test("filters look at the state at the requested revision", async (t) => {
+  test("filters apply to the state at the requested revision", async (t) => {
     await fiveRevisions(t);
     const { kvs } = await t.list({ revision: t.base + 4n, minModRevision: t.base + 2n, maxModRevision: t.base + 2n });
     expect(t.names(kvs)).toEqual(["b"]);
@@ -267,14 +275,14 @@ conformance("KV range: revision filters", (test) => {
     expect({ kvs: outside.kvs, count: outside.count }).toEqual({ kvs: [], count: 1n });
   });
 
-  test("filters and keys_only", async (t) => {
+  test("filters combine with keys_only", async (t) => {
     await fiveRevisions(t);
     const { kvs } = await t.list({ keysOnly: true, minModRevision: t.base + 4n });
     expect(kvs.map((kv) => t.facts(kv)?.value)).toEqual(["", ""]);
     expect(t.names(kvs)).toEqual(["b", "d"]);
   });
 
-  test("filters and descending order", async (t) => {
+  test("filters combine with descending order", async (t) => {
     await fiveRevisions(t);
     const { kvs, more } = await t.list({ minModRevision: t.base + 3n, sortOrder: 2, sortTarget: 3, limit: 2 });
     expect({ names: t.names(kvs), more }).toEqual({ names: ["b", "d"], more: true });

@@ -1,4 +1,4 @@
-/** Conformance: the order of a range. */
+/** Conformance: the sort order of a range. */
 
 import { expect } from "vitest";
 import { RangeRequest_SortTarget as By, RangeRequest_SortOrder as Order } from "../../proto/gen/etcd/rpc.js";
@@ -7,8 +7,8 @@ import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
 
 /**
- * Four keys whose order differs by every target:
- * created a c b d; modified c d b a; version c=1 d=1 b=2 a=3 (no ties but c, d); values d<a<c<b.
+ * Puts four keys whose order is different for each sort target. By create revision: a c b d. By mod revision: c d b a. By version: c=1 d=1
+ * b=2 a=3 (the only tie). By value: d a c b.
  */
 async function fourKeys(t: Context): Promise<void> {
   await t.put("a", "-");
@@ -38,7 +38,7 @@ conformance("KV range: order", (test) => {
       const { kvs } = await t.list({ sortOrder: Order.DESCEND, sortTarget: By[target] });
       expect(t.names(kvs).join("")).toBe(descending);
     });
-    test(`${target} ascending takes the limit after sorting`, async (t) => {
+    test(`${target} ascending applies the limit after sorting`, async (t) => {
       await fourKeys(t);
       const { kvs, more, count } = await t.list({ sortOrder: Order.ASCEND, sortTarget: By[target], limit: 2 });
       expect({ names: t.names(kvs).join(""), more, count }).toEqual({
@@ -47,7 +47,7 @@ conformance("KV range: order", (test) => {
         count: 4n,
       });
     });
-    test(`${target} descending takes the limit after sorting`, async (t) => {
+    test(`${target} descending applies the limit after sorting`, async (t) => {
       await fourKeys(t);
       const { kvs, more } = await t.list({ sortOrder: Order.DESCEND, sortTarget: By[target], limit: 1 });
       expect({ names: t.names(kvs).join(""), more }).toEqual({ names: descending.slice(0, 1), more: true });
@@ -74,26 +74,26 @@ conformance("KV range: order", (test) => {
     expect(t.names(kvs).join("")).toBe("cdba");
   });
 
-  test("order NONE with another target and limit 1 takes the first of the first two keys", async (t) => {
+  test("order NONE with another target and limit 1 sorts only the first two keys, then truncates", async (t) => {
     await t.putAll("z", "a", "b");
     const { kvs, more } = await t.list({ sortOrder: Order.NONE, sortTarget: By.MOD, limit: 1 });
     expect({ names: t.names(kvs), more }).toEqual({ names: ["a"], more: true });
   });
 
-  test("order NONE with another target and limit 2 sorts the first three keys, then cuts", async (t) => {
+  test("order NONE with another target and limit 2 sorts only the first three keys, then truncates", async (t) => {
     await t.putAll("z", "a", "b");
     const { kvs, more } = await t.list({ sortOrder: Order.NONE, sortTarget: By.MOD, limit: 2 });
     expect({ names: t.names(kvs), more }).toEqual({ names: ["z", "a"], more: true });
   });
 
-  test("VALUE order with keys_only sorts by the values it then leaves out", async (t) => {
+  test("VALUE order with keys_only sorts by value before omitting the values", async (t) => {
     await fourKeys(t);
     const { kvs } = await t.list({ sortOrder: Order.ASCEND, sortTarget: By.VALUE, keysOnly: true });
     expect(t.names(kvs).join("")).toBe("dacb");
     expect(kvs.every((kv) => kv.value.length === 0)).toBe(true);
   });
 
-  test("VALUE order compares bytes, a shorter value first", async (t) => {
+  test("VALUE order is bytewise, with a prefix before its extensions", async (t) => {
     await t.put("a", "10");
     await t.put("b", "9");
     await t.put("c", "1");
@@ -102,7 +102,7 @@ conformance("KV range: order", (test) => {
     expect(t.names(kvs).join("")).toBe("dcab");
   });
 
-  test("sorting looks at the state at the requested revision", async (t) => {
+  test("sorting applies to the state at the requested revision", async (t) => {
     await t.putAll("a", "b", "a");
     const { kvs } = await t.list({ revision: t.base + 2n, sortOrder: Order.DESCEND, sortTarget: By.MOD });
     expect(t.names(kvs).join("")).toBe("ba");
@@ -114,7 +114,7 @@ conformance("KV range: order", (test) => {
     expect(t.names(kvs).join("")).toBe("abc");
   });
 
-  test("an unknown sort order", async (t) => {
+  test("rejects an unknown sort order, except on etcd 3.5", async (t) => {
     await t.putAll("b", "a");
     const call = t.list({ sortOrder: 7 as never });
     if (t.target.isEtcd35)
@@ -123,13 +123,13 @@ conformance("KV range: order", (test) => {
   });
 
   test(
-    "an unknown sort target is refused",
+    "rejects an unknown sort target",
     async (t) => {
       await t.put("a");
       await t.rejects(t.list({ sortTarget: 9 as never }), status.InvalidSortOption);
       await t.rejects(t.list({ sortOrder: Order.ASCEND, sortTarget: 9 as never }), status.InvalidSortOption);
       expect((await t.list()).count).toBe(1n);
     },
-    { oursOnly: "3.5.30 ends the process" },
+    { oursOnly: "crashes etcd 3.5.30" },
   );
 });

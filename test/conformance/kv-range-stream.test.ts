@@ -1,4 +1,4 @@
-/** Conformance: RangeStream, which etcd has since 3.7. */
+/** Conformance: RangeStream, which was added in etcd 3.7. */
 
 import { expect } from "vitest";
 import type { DeepPartial, RangeRequest, RangeResponse, RangeStreamResponse } from "../../proto/gen/etcd/rpc.js";
@@ -6,14 +6,14 @@ import { Code, status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
 
-const SINCE_37 = { oursOnly: "RangeStream came with 3.7" };
+const SINCE_37 = { oursOnly: "RangeStream was added in 3.7" };
 
 async function parts(t: Context, request: DeepPartial<RangeRequest> = {}): Promise<RangeResponse[]> {
   const stream = t.client.rangeStream({ ...t.everything, ...request });
   const { messages, end } = await stream.drain();
   expect(end).toEqual({ code: Code.OK, details: expect.any(String) });
   return messages.map(({ rangeResponse }: RangeStreamResponse) => {
-    if (rangeResponse === undefined) throw new Error("a part without a range response");
+    if (rangeResponse === undefined) throw new Error("stream message has no range response");
     return rangeResponse;
   });
 }
@@ -25,7 +25,7 @@ async function putNumbered(t: Context, count: number): Promise<string[]> {
 }
 
 conformance("KV range stream", (test) => {
-  test("answers on our level, is UNIMPLEMENTED on 3.5 so that clients fall back", async (t) => {
+  test("is served by litecd, and is UNIMPLEMENTED on 3.5 so that clients fall back", async (t) => {
     if (!t.target.isEtcd35) {
       expect(await parts(t)).toHaveLength(1);
       return;
@@ -38,7 +38,7 @@ conformance("KV range stream", (test) => {
   });
 
   test(
-    "the parts joined are the unary answer",
+    "the concatenated chunks equal the unary response",
     async (t) => {
       const names = await putNumbered(t, 300);
       const messages = await parts(t);
@@ -52,7 +52,7 @@ conformance("KV range stream", (test) => {
   );
 
   test(
-    "header, more and count are on the last part alone",
+    "only the last chunk has header, more and count",
     async (t) => {
       await putNumbered(t, 100);
       const messages = await parts(t, { limit: 50 });
@@ -67,7 +67,7 @@ conformance("KV range stream", (test) => {
   );
 
   test(
-    "the first part holds at most ten keys",
+    "the first chunk has at most ten keys",
     async (t) => {
       await putNumbered(t, 30);
       const messages = await parts(t);
@@ -100,7 +100,7 @@ conformance("KV range stream", (test) => {
   );
 
   test(
-    "keys_only leaves the values out",
+    "keys_only omits the values",
     async (t) => {
       await putNumbered(t, 25);
       const kvs = (await parts(t, { keysOnly: true })).flatMap((message) => message.kvs);
@@ -111,7 +111,7 @@ conformance("KV range stream", (test) => {
   );
 
   test(
-    "an older revision is pinned, the header is today's",
+    "reads at an older revision, with the current revision in the header",
     async (t) => {
       await t.putAll("a", "b", "c");
       const messages = await parts(t, { revision: t.base + 2n });
@@ -122,7 +122,7 @@ conformance("KV range stream", (test) => {
   );
 
   test(
-    "large values come in several parts",
+    "splits large values across several chunks",
     async (t) => {
       const value = "x".repeat(500_000);
       for (let index = 0; index < 12; index += 1) await t.put(`k${String(index).padStart(2, "0")}`, value);
@@ -161,7 +161,7 @@ conformance("KV range stream", (test) => {
       const messages = await parts(t, { sortTarget: 4 });
       expect(messages.flatMap(({ kvs }) => t.names(kvs))).toEqual(names.toReversed());
     },
-    { oursOnly: "etcd 3.7 sorts each part by itself, so that keys repeat and others are missing" },
+    { oursOnly: "etcd 3.7 sorts each chunk separately, which duplicates some keys and omits others" },
   );
 
   test(
@@ -177,7 +177,7 @@ conformance("KV range stream", (test) => {
   );
 
   test(
-    "an empty key and a future revision are refused",
+    "rejects an empty key and a future revision",
     async (t) => {
       const empty = await t.client.rangeStream({}).drain();
       expect([empty.end.code, empty.end.details]).toEqual([status.EmptyKey.code, status.EmptyKey.message]);

@@ -1,4 +1,4 @@
-/** Conformance: keeping leases alive, and letting them expire. */
+/** Conformance: lease keep-alive and expiry. */
 
 import { expect } from "vitest";
 import { Code, status } from "../../proto/status.js";
@@ -7,10 +7,10 @@ import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
 import { headerOf } from "./words.js";
 
-/** Ticks so short that the smallest TTL is 1 s. */
+/** Raft timing short enough that the minimum TTL is 1 s. */
 const QUICK = { "heartbeat-interval": "20", "election-timeout": "200" };
 
-/** Asks again until the remaining time of the lease is `ttl` (-1: the lease is gone). */
+/** Polls until the lease's remaining TTL is `ttl` (-1 once the lease is gone). */
 async function untilTtl(t: Context, ID: bigint, ttl: bigint): Promise<void> {
   await t.eventually(async () => {
     expect((await t.client.leaseTimeToLive({ ID })).TTL).toBe(ttl);
@@ -18,7 +18,7 @@ async function untilTtl(t: Context, ID: bigint, ttl: bigint): Promise<void> {
 }
 
 conformance("Lease keep alive", (test) => {
-  test("answers each request with the id and the full TTL", async (t) => {
+  test("responds to each request with the ID and the full TTL", async (t) => {
     const [first, second] = [await t.grant(60n), await t.grant(90n)];
     const stream = t.client.leaseKeepAlive();
     for (const ID of [first, second, first]) stream.send({ ID });
@@ -44,7 +44,7 @@ conformance("Lease keep alive", (test) => {
     });
   }
 
-  test("a half-close ends the stream cleanly after the answers", async (t) => {
+  test("a half-close ends the stream cleanly after the pending responses", async (t) => {
     const ID = await t.grant();
     const stream = t.client.leaseKeepAlive();
     stream.send({ ID });
@@ -60,7 +60,7 @@ conformance("Lease keep alive", (test) => {
     expect((await stream.ended()).code).toBe(Code.OK);
   });
 
-  test("the header holds the current revision and all ids", async (t) => {
+  test("the header has the current revision, the cluster ID and the member ID", async (t) => {
     const ID = await t.grant();
     await t.put("a", "v");
     const stream = t.client.leaseKeepAlive();
@@ -72,7 +72,7 @@ conformance("Lease keep alive", (test) => {
     stream.cancel();
   });
 
-  test("takes no revision", async (t) => {
+  test("does not increment the revision", async (t) => {
     const ID = await t.grant();
     const stream = t.client.leaseKeepAlive();
     stream.send({ ID });
@@ -90,7 +90,7 @@ conformance("Lease keep alive", (test) => {
     stream.cancel();
   });
 
-  test("a grant is known to the very next keep alive", async (t) => {
+  test("a lease can be kept alive immediately after it is granted", async (t) => {
     const stream = t.client.leaseKeepAlive();
     for (let turn = 0; turn < 20; turn += 1) {
       const ID = await t.grant();
@@ -102,9 +102,9 @@ conformance("Lease keep alive", (test) => {
 });
 
 conformance(
-  "Lease time",
+  "Lease expiry",
   (test) => {
-    test("a TTL of 1 s is granted when the ticks allow it", async (t) => {
+    test("grants a TTL of 1 s if the election timeout is short enough", async (t) => {
       const { ID, TTL } = await t.client.leaseGrant({ TTL: 1 });
       expect(TTL).toBe(1n);
       await t.client.leaseRevoke({ ID });
@@ -120,7 +120,7 @@ conformance(
       expect((await t.list()).count).toBe(0n);
     });
 
-    test("an expired lease is gone for every call", async (t) => {
+    test("every call treats an expired lease as not found", async (t) => {
       const { ID } = await t.client.leaseGrant({ TTL: 1 });
       await untilTtl(t, ID, -1n);
       const stream = t.client.leaseKeepAlive();
@@ -133,7 +133,7 @@ conformance(
       expect(leases.some((lease) => lease.ID === ID)).toBe(false);
     });
 
-    test("an expired lease without keys takes no revision, and is counted", async (t) => {
+    test("the expiry of a lease without keys is counted in the metrics and does not increment the revision", async (t) => {
       const expired = async (): Promise<number> =>
         (await scrape(t.server.endpoint)).sum("etcd_debugging_server_lease_expired_total");
       const before = await expired();
@@ -150,7 +150,7 @@ conformance(
       await t.client.leaseRevoke({ ID: 555 });
     });
 
-    test("the remaining time falls, and a keep alive brings it back to full", async (t) => {
+    test("the remaining TTL decreases, and a keep-alive resets it", async (t) => {
       const ID = await t.grant(4n);
       await untilTtl(t, ID, 2n);
       const stream = t.client.leaseKeepAlive();

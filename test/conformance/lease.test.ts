@@ -1,4 +1,4 @@
-/** Conformance: granting, revoking, asking about and listing leases. */
+/** Conformance: LeaseGrant, LeaseRevoke, LeaseTimeToLive and LeaseLeases. */
 
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
@@ -6,7 +6,7 @@ import { conformance } from "./harness.js";
 import { headerOf } from "./words.js";
 
 const TTL_MAX = 9_000_000_000n;
-/** etcd's own ticks, on which the smallest TTL is 2 s. */
+/** etcd's default Raft timing, with which the minimum TTL is 2 s. */
 const DEFAULT_TICKS = { "heartbeat-interval": "100", "election-timeout": "1000" };
 const ID_MAX = 2n ** 63n - 1n;
 
@@ -20,7 +20,7 @@ conformance(
       await t.client.leaseRevoke({ ID });
     });
 
-    test("ids the server picks are all different", async (t) => {
+    test("server-generated IDs are unique", async (t) => {
       const ids = await Promise.all(Array.from({ length: 50 }, () => t.grant()));
       expect(new Set(ids).size).toBe(50);
     });
@@ -44,7 +44,7 @@ conformance(
       });
     }
 
-    test("the largest TTL is granted, one more is refused", async (t) => {
+    test("grants the maximum TTL and rejects a larger one", async (t) => {
       const { ID, TTL } = await t.client.leaseGrant({ TTL: TTL_MAX });
       expect(TTL).toBe(TTL_MAX);
       await t.client.leaseRevoke({ ID });
@@ -52,13 +52,13 @@ conformance(
       await t.rejects(t.client.leaseGrant({ TTL: ID_MAX }), status.LeaseTTLTooLarge);
     });
 
-    test("an id in use is refused", async (t) => {
+    test("rejects an ID that is in use", async (t) => {
       const ID = await t.grant();
       await t.rejects(t.client.leaseGrant({ TTL: 60, ID }), status.LeaseExist);
       expect((await t.client.leaseTimeToLive({ ID })).grantedTTL).toBe(600n);
     });
 
-    test("a TTL that is too large is complained about before the id", async (t) => {
+    test("reports a TTL that is too large before an ID that is in use", async (t) => {
       const ID = await t.grant();
       await t.rejects(t.client.leaseGrant({ TTL: TTL_MAX + 1n, ID }), status.LeaseTTLTooLarge);
     });
@@ -69,14 +69,14 @@ conformance(
       expect((await t.client.leaseGrant({ TTL: 60, ID })).TTL).toBe(60n);
     });
 
-    test("granting takes no revision", async (t) => {
+    test("does not increment the revision", async (t) => {
       const response = await t.client.leaseGrant({ TTL: 60 });
       expect(headerOf(response).revision).toBe(t.base);
       await t.client.leaseRevoke({ ID: response.ID });
     });
 
     test(
-      "the minimum follows the election timeout: 3000 ms over 200 ms ticks make 5 s",
+      "the minimum TTL depends on the election timeout: 5 s for 3000 ms with 200 ms ticks",
       async (t) => {
         expect((await t.client.leaseGrant({ TTL: 1 })).TTL).toBe(5n);
         expect((await t.client.leaseGrant({ TTL: 6 })).TTL).toBe(6n);
@@ -98,12 +98,12 @@ conformance("Lease revoke", (test) => {
     expect(await t.revision()).toBe(t.base + 5n);
   });
 
-  test("of a lease without keys takes no revision", async (t) => {
+  test("does not increment the revision for a lease without keys", async (t) => {
     const ID = await t.grant();
     expect(headerOf(await t.client.leaseRevoke({ ID })).revision).toBe(t.base);
   });
 
-  test("leaves a key alone that moved to another lease", async (t) => {
+  test("does not delete a key that moved to another lease", async (t) => {
     const [first, second] = [await t.grant(), await t.grant()];
     await t.put("a", "v", { lease: first });
     await t.put("a", "v", { lease: second });
@@ -111,7 +111,7 @@ conformance("Lease revoke", (test) => {
     expect((await t.get("a")).count).toBe(1n);
   });
 
-  test("leaves a key alone that was detached", async (t) => {
+  test("does not delete a key that was detached", async (t) => {
     const ID = await t.grant();
     await t.put("a", "v", { lease: ID });
     await t.put("a", "w");
@@ -120,24 +120,24 @@ conformance("Lease revoke", (test) => {
   });
 
   for (const id of [0n, 4242n, -4242n]) {
-    test(`an unknown id (${id}) is refused`, async (t) => {
+    test(`rejects an unknown ID (${id})`, async (t) => {
       await t.rejects(t.client.leaseRevoke({ ID: id }), status.LeaseNotFound);
     });
   }
 
-  test("a second revoke is refused", async (t) => {
+  test("rejects a second revoke", async (t) => {
     const ID = await t.grant();
     await t.client.leaseRevoke({ ID });
     await t.rejects(t.client.leaseRevoke({ ID }), status.LeaseNotFound);
   });
 
-  test("a put under a revoked lease is refused", async (t) => {
+  test("a put with a revoked lease is rejected", async (t) => {
     const ID = await t.grant();
     await t.client.leaseRevoke({ ID });
     await t.rejects(t.put("a", "v", { lease: ID }), status.LeaseNotFound);
   });
 
-  test("a lease with 1000 keys goes at once", async (t) => {
+  test("deletes 1000 keys in one revision", async (t) => {
     const ID = await t.grant();
     await t.putTogether(1000, { lease: ID });
     expect(t.since(headerOf(await t.client.leaseRevoke({ ID })).revision)).toBe(11);
@@ -146,7 +146,7 @@ conformance("Lease revoke", (test) => {
 });
 
 conformance("Lease time to live", (test) => {
-  test("gives the remaining whole seconds, truncated, and the granted TTL", async (t) => {
+  test("returns the remaining TTL rounded down to whole seconds, and the granted TTL", async (t) => {
     const ID = await t.grant(600n);
     const { TTL, grantedTTL, ID: id } = await t.client.leaseTimeToLive({ ID });
     expect(id).toBe(ID);
@@ -154,7 +154,7 @@ conformance("Lease time to live", (test) => {
     expect(TTL).toBe(599n);
   });
 
-  test("gives the keys only when asked", async (t) => {
+  test("returns the keys only on request", async (t) => {
     const ID = await t.grant();
     for (const name of ["b", "a"]) await t.put(name, "v", { lease: ID });
     expect((await t.client.leaseTimeToLive({ ID })).keys).toEqual([]);
@@ -162,13 +162,13 @@ conformance("Lease time to live", (test) => {
     expect(keys.map((key) => t.name(key)).toSorted()).toEqual(["a", "b"]);
   });
 
-  test("a lease without keys has none", async (t) => {
+  test("returns no keys for a lease that has none", async (t) => {
     const ID = await t.grant();
     expect((await t.client.leaseTimeToLive({ ID, keys: true })).keys).toEqual([]);
   });
 
   for (const id of [0n, 4242n, -4242n]) {
-    test(`an unknown id (${id}) has TTL -1 and is no error`, async (t) => {
+    test(`returns TTL -1 for an unknown ID (${id})`, async (t) => {
       const { TTL, grantedTTL, keys, ID } = await t.client.leaseTimeToLive({ ID: id, keys: true });
       expect({ TTL, grantedTTL, keys, ID }).toEqual({ TTL: -1n, grantedTTL: 0n, keys: [], ID: id });
     });
@@ -198,7 +198,7 @@ conformance("Lease list", (test) => {
   );
 
   test(
-    "is ordered by the time that remains",
+    "is ordered by remaining TTL",
     async (t) => {
       const grants: readonly [bigint, bigint][] = [
         [600n, 11n],
@@ -213,7 +213,7 @@ conformance("Lease list", (test) => {
   );
 
   test(
-    "loses a lease that was revoked",
+    "omits a revoked lease",
     async (t) => {
       await t.client.leaseGrant({ TTL: 60, ID: 1 });
       await t.client.leaseGrant({ TTL: 61, ID: 2 });

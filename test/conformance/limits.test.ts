@@ -1,4 +1,4 @@
-/** Conformance: requests at, just below and just above the limits of their size. */
+/** Conformance: requests at, just below and just above the size limits. */
 
 import { expect } from "vitest";
 import { PutRequest } from "../../proto/gen/etcd/rpc.js";
@@ -11,14 +11,14 @@ const putPath = "/etcdserverpb.KV/Put";
 const REQUEST_BYTES_MAX = 1_572_864;
 const MESSAGE_BYTES_MAX = REQUEST_BYTES_MAX + 524_288;
 
-/** A put whose message has exactly this many bytes. */
+/** Returns an encoded PutRequest of exactly `size` bytes. */
 function putOfBytes(t: Context, size: number): Uint8Array {
   const make = (valueBytes: number) =>
     PutRequest.encode(PutRequest.fromPartial({ key: t.key("k"), value: Buffer.alloc(valueBytes, 0x78) })).finish();
-  // The length of the value is itself written in one to four bytes, so the second attempt may miss by one.
+  // The value's length prefix is a varint of one to four bytes, so this estimate can be off by one.
   const around = 2 * size - make(size).length;
   const message = [around, around + 1].map(make).find(({ length }) => length === size);
-  if (message === undefined) throw new Error(`no value makes a put of ${size} bytes`);
+  if (message === undefined) throw new Error(`cannot encode a put of exactly ${size} bytes`);
   return message;
 }
 
@@ -36,23 +36,23 @@ conformance("Request size", (test) => {
     await t.client.deleteRange({ key: bytes("abc") });
   });
 
-  test("a value of 1572864 bytes is refused as too large", async (t) => {
+  test("a value of 1572864 bytes is rejected as too large", async (t) => {
     await t.rejects(t.client.put({ key: bytes("abc"), value: Buffer.alloc(1_572_864, 1) }), status.RequestTooLarge);
     expect((await t.client.range({ key: bytes("abc") })).count).toBe(0n);
   });
 
-  test("a message of exactly 2 MiB reaches the server, which refuses it as too large", async (t) => {
+  test("a message of exactly 2 MiB passes the gRPC limit and is rejected as too large", async (t) => {
     const call = t.client.channel.callRaw(putPath, putOfBytes(t, MESSAGE_BYTES_MAX));
     await t.rejects(call, status.RequestTooLarge);
   });
 
-  test("a message of 2 MiB and a byte is refused by gRPC, with both numbers", async (t) => {
+  test("a message of 2 MiB plus one byte is rejected by gRPC with its size and the limit", async (t) => {
     const size = MESSAGE_BYTES_MAX + 1;
     const call = t.client.channel.callRaw(putPath, putOfBytes(t, size));
     await t.rejects(call, tooLarge(size, MESSAGE_BYTES_MAX));
   });
 
-  test("a message of 20 MB is refused and the connection lives", async (t) => {
+  test("a message of 20 MB is rejected and the connection stays open", async (t) => {
     const watch = await t.watch();
     const size = 20_000_000;
     const call = t.client.channel.callRaw(putPath, putOfBytes(t, size));
@@ -61,7 +61,7 @@ conformance("Request size", (test) => {
     expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
   });
 
-  test("the limit is of the whole request: a long key counts like a value", async (t) => {
+  test("the limit applies to the whole request, including the key", async (t) => {
     const key = Buffer.concat([bytes(t.prefix), Buffer.alloc(REQUEST_BYTES_MAX, 0x6b)]);
     await t.rejects(t.client.put({ key }), status.RequestTooLarge);
     await t.rejects(t.client.deleteRange({ key }), status.RequestTooLarge);
@@ -74,7 +74,7 @@ conformance("Request size", (test) => {
     expect((await t.client.deleteRange({ key })).deleted).toBe(1n);
   });
 
-  test("a txn is measured as a whole", async (t) => {
+  test("the limit applies to a txn as a whole", async (t) => {
     const half = "x".repeat(REQUEST_BYTES_MAX / 2);
     const success = [putOp(t.key("a"), half), putOp(t.key("b"), half)];
     await t.rejects(t.client.txn({ success }), status.RequestTooLarge);
@@ -85,23 +85,23 @@ conformance("Request size", (test) => {
     expect((await t.list()).count).toBe(0n);
   });
 
-  test("reads are not measured: a range and a read-only txn with long keys", async (t) => {
+  test("the limit does not apply to a range or a read-only txn", async (t) => {
     const key = Buffer.alloc(REQUEST_BYTES_MAX + 1000, 0x6b);
     expect((await t.client.range({ key })).count).toBe(0n);
     expect((await t.client.txn({ success: [rangeOp(key)] })).responses).toHaveLength(1);
   });
 
-  test("an error of the request itself comes before its size", async (t) => {
+  test("validation errors take precedence over the size limit", async (t) => {
     await t.rejects(t.client.put({ value: Buffer.alloc(REQUEST_BYTES_MAX + 100) }), status.EmptyKey);
   });
 
-  test("a large response is no problem: prev_kv of a large value", async (t) => {
+  test("returns a large prev_kv", async (t) => {
     const value = "x".repeat(1_500_000);
     await t.put("a", value);
     expect((await t.put("a", "", { prevKv: true })).prevKv?.value).toHaveLength(1_500_000);
   });
 
-  test("128 ops at nearly the request limit pass", async (t) => {
+  test("accepts 128 ops that nearly reach the request limit", async (t) => {
     const value = "x".repeat(12_000);
     const success = Array.from({ length: 128 }, (_, index) => putOp(t.key(`k${index}`), value));
     expect((await t.client.txn({ success })).responses).toHaveLength(128);
@@ -109,11 +109,11 @@ conformance("Request size", (test) => {
   });
 });
 
-conformance("Request size by flag", (test) => {
+conformance("Request size with max-request-bytes", (test) => {
   const flags = { fresh: { "max-request-bytes": "10000" } };
 
   test(
-    "max-request-bytes moves the limit of the request",
+    "the flag sets the request limit",
     async (t) => {
       await t.put("a", "x".repeat(9_900));
       await t.rejects(t.put("a", "x".repeat(10_000)), status.RequestTooLarge);
@@ -122,7 +122,7 @@ conformance("Request size by flag", (test) => {
   );
 
   test(
-    "and the limit of the message stays 512 KiB above it",
+    "the gRPC message limit stays 512 KiB above the request limit",
     async (t) => {
       const max = 10_000 + 524_288;
       const at = t.client.channel.callRaw(putPath, putOfBytes(t, max));
@@ -134,7 +134,7 @@ conformance("Request size by flag", (test) => {
   );
 
   test(
-    "a larger limit lets a value of 3 MB in, and watch and range give it back",
+    "a larger limit admits a 3 MB value, which watch and range return",
     async (t) => {
       const watch = await t.watch();
       await t.put("a", "x".repeat(3_000_000));

@@ -8,7 +8,7 @@ import { bytes, headerOf, text } from "./words.js";
 
 const LOCK_TTL = 60n;
 
-/** Every error of the helper services travels with code UNKNOWN and the inner text. */
+/** The Lock and Election services return every error with code UNKNOWN and the underlying message. */
 function unknown(message: string) {
   return { code: Code.UNKNOWN, message };
 }
@@ -25,7 +25,7 @@ conformance("Lock", (test) => {
     expect(header?.memberId).not.toBe(0n);
   });
 
-  test("the key is an empty value under the lease", async (t) => {
+  test("the key has an empty value and is attached to the lease", async (t) => {
     const lease = await t.grant();
     const { key } = await lock(t, lease);
     const { kvs } = await t.client.range({ key });
@@ -37,7 +37,7 @@ conformance("Lock", (test) => {
     expect(t.name((await lock(t, lease)).key)).toBe("l/-77");
   });
 
-  test("without a lease the server grants one of 60 s", async (t) => {
+  test("grants a 60 s lease if none is given", async (t) => {
     const { key } = await lock(t, 0n);
     const id = BigInt(`0x${t.name(key).slice("l/".length)}`);
     expect((await t.client.leaseTimeToLive({ ID: id })).grantedTTL).toBe(LOCK_TTL);
@@ -51,7 +51,7 @@ conformance("Lock", (test) => {
     await t.client.unlock({ key });
   });
 
-  test("the same lease locking again has it at once, under the same key", async (t) => {
+  test("locking again with the same lease succeeds immediately with the same key", async (t) => {
     const lease = await t.grant();
     const first = await lock(t, lease);
     const second = await lock(t, lease);
@@ -75,7 +75,7 @@ conformance("Lock", (test) => {
     expect(text((await waiting).key)).not.toBe(text(held.key));
   });
 
-  test("the end of the holder's lease passes the lock on", async (t) => {
+  test("revoking the holder's lease passes the lock to the next waiter", async (t) => {
     const [first, second] = [await t.grant(), await t.grant()];
     await lock(t, first);
     const waiting = lock(t, second);
@@ -86,7 +86,7 @@ conformance("Lock", (test) => {
     expect(t.names((await t.list()).kvs)).toEqual([t.name((await waiting).key)]);
   });
 
-  test("waiters get it in the order they came", async (t) => {
+  test("waiters acquire the lock in FIFO order", async (t) => {
     const leases = [await t.grant(), await t.grant(), await t.grant()];
     const order: number[] = [];
     const holding = await lock(t, leases[0] ?? 0n);
@@ -107,11 +107,11 @@ conformance("Lock", (test) => {
     expect(order).toEqual([1, 2]);
   });
 
-  test("a waiter whose deadline passes takes its key away", async (t) => {
+  test("a waiter's key is deleted when its deadline expires", async (t) => {
     const [first, second] = [await t.grant(), await t.grant()];
     const held = await lock(t, first);
     const failure = await lock(t, second, 300).catch((error: { code: number }) => error);
-    // Client and server watch the same deadline; if the server is first, the client sees its stream canceled.
+    // Client and server enforce the same deadline. If the server's timer fires first, the client sees its stream canceled.
     expect([Code.DEADLINE_EXCEEDED, Code.CANCELLED]).toContain("code" in failure ? failure.code : Code.OK);
     await t.eventually(async () => {
       expect(t.names((await t.list()).kvs)).toEqual([t.name(held.key)]);
@@ -119,7 +119,7 @@ conformance("Lock", (test) => {
     expect(await t.revision()).toBe(t.base + 3n);
   });
 
-  test("a waiter whose lease ends is told that its session is over", async (t) => {
+  test("a waiter whose lease is revoked fails with a session-expired error", async (t) => {
     const [first, second] = [await t.grant(), await t.grant()];
     const held = await lock(t, first);
     const waiting = lock(t, second);
@@ -132,18 +132,18 @@ conformance("Lock", (test) => {
     await failing;
   });
 
-  test("an unknown lease is refused with code UNKNOWN", async (t) => {
+  test("rejects an unknown lease with code UNKNOWN", async (t) => {
     await t.rejects(lock(t, 4242n), unknown(status.LeaseNotFound.message));
   });
 
-  test("locks of different names do not meet", async (t) => {
+  test("locks with different names are independent", async (t) => {
     const [first, second] = [await t.grant(), await t.grant()];
     await t.client.lock({ name: t.key("x"), lease: first });
     await t.client.lock({ name: t.key("y"), lease: second });
     expect((await t.list()).count).toBe(2n);
   });
 
-  test("the holder of a name does not stand in the way of a longer one", async (t) => {
+  test("a lock does not block another lock whose name starts with its name", async (t) => {
     const [first, second] = [await t.grant(), await t.grant()];
     await t.client.lock({ name: t.key("x"), lease: first });
     await t.client.lock({ name: t.key("xx"), lease: second });
@@ -156,18 +156,18 @@ function unknownError(details: string) {
 }
 
 conformance("Unlock", (test) => {
-  test("deletes the key, under its own revision", async (t) => {
+  test("deletes the key in a new revision", async (t) => {
     const { key } = await lock(t, await t.grant());
     const response = await t.client.unlock({ key });
     expect(t.since(headerOf(response).revision)).toBe(2);
     expect((await t.list()).count).toBe(0n);
   });
 
-  test("of an unknown key is fine", async (t) => {
+  test("succeeds for an unknown key", async (t) => {
     expect(headerOf(await t.client.unlock({ key: t.key("none") })).revision).toBe(t.base);
   });
 
-  test("of an empty key is refused with code UNKNOWN", async (t) => {
+  test("rejects an empty key with code UNKNOWN", async (t) => {
     await t.rejects(t.client.unlock({ key: bytes("") }), unknown(status.EmptyKey.message));
   });
 });

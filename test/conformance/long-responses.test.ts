@@ -1,4 +1,4 @@
-/** Conformance: responses that are long enough for litecd to encode them on another thread. */
+/** Conformance: responses that are large enough for litecd to encode them on a worker thread. */
 
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
@@ -8,7 +8,7 @@ import { deleteOp, headerOf, putOp, rangeOp, responseOf, text, txnOp } from "./w
 const names = Array.from({ length: 1200 }, (_, n) => `k${String(n).padStart(4, "0")}`);
 
 conformance("Long responses", (test) => {
-  test("have every pair, their counts and a complete header", async (t) => {
+  test("contain every key-value pair, the counts and a complete header", async (t) => {
     const lease = await t.grant();
     const fill = async (): Promise<void> => {
       for (let at = 0; at < names.length; at += 120) {

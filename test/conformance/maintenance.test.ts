@@ -17,7 +17,7 @@ conformance("Status", (test) => {
     expect(version).toMatch(t.target.isEtcd35 ? /^3\.5\.\d+$/ : /^3\.7\.\d+$/);
   });
 
-  test("the only member leads, and the raft numbers fit together", async (t) => {
+  test("reports the only member as leader, with a consistent Raft term and indexes", async (t) => {
     await t.put("a");
     const response = await t.client.status();
     const header = headerOf(response);
@@ -35,13 +35,13 @@ conformance("Status", (test) => {
     const before = (await t.client.status()).raftAppliedIndex;
     await t.putAll("a", "b");
     const after = (await t.client.status()).raftAppliedIndex;
-    const why = "the first write of each second follows an entry with the time";
+    const why = "litecd precedes the first write of each second with a timestamp entry";
     expect(t.differs({ etcd35: [2n], ours: [2n, 3n, 4n], why })).toContain(after - before);
     await t.list();
     expect((await t.client.status()).raftAppliedIndex).toBe(after);
   });
 
-  test("sizes: what is in use is part of what is allocated", async (t) => {
+  test("the size in use is positive and at most the allocated size", async (t) => {
     await t.put("a", "x".repeat(100_000));
     const { dbSize, dbSizeInUse } = await t.client.status();
     expect(dbSizeInUse).toBeGreaterThan(0n);
@@ -56,7 +56,7 @@ conformance("Status", (test) => {
     });
   });
 
-  test("the fields that came with 3.6", async (t) => {
+  test("reports the fields that were added in 3.6", async (t) => {
     const { storageVersion, dbSizeQuota, downgradeInfo } = await t.client.status();
     expect({ storageVersion, dbSizeQuota, downgradeInfo }).toEqual(
       t.differs({
@@ -72,16 +72,16 @@ conformance("Status", (test) => {
   });
 
   test(
-    "the quota is the one that was asked for",
+    "reports the configured quota",
     async (t) => {
       expect((await t.client.status()).dbSizeQuota).toBe(123_456_789n);
     },
-    { fresh: { "quota-backend-bytes": "123456789" }, oursOnly: "the field came with 3.6" },
+    { fresh: { "quota-backend-bytes": "123456789" }, oursOnly: "the field was added in 3.6" },
   );
 });
 
 conformance("Defragment", (test) => {
-  test("answers without a header and keeps the data", async (t) => {
+  test("responds without a header and preserves the data", async (t) => {
     await t.putAll("a", "b", "c");
     await t.del("b");
     const response = await t.client.defragment();
@@ -92,7 +92,7 @@ conformance("Defragment", (test) => {
   });
 
   test(
-    "gives space back after a compaction",
+    "reclaims space after a compaction",
     async (t) => {
       for (let index = 0; index < 8; index += 1) await t.put("a", "x".repeat(1_000_000));
       await t.client.compact({ revision: await t.revision(), physical: true });
@@ -104,7 +104,7 @@ conformance("Defragment", (test) => {
     { fresh: true },
   );
 
-  test("leases and watchers live through it", async (t) => {
+  test("preserves leases and watchers", async (t) => {
     const lease = await t.grant();
     await t.put("a", "v", { lease });
     const watch = await t.watch();
@@ -113,7 +113,7 @@ conformance("Defragment", (test) => {
     expect(t.eventWords(await watch.events(1))).toEqual(["delete a @2"]);
   });
 
-  test("concurrent writes all arrive", async (t) => {
+  test("loses no concurrent writes", async (t) => {
     const puts = Array.from({ length: 50 }, (_, index) => t.put(`k${index}`));
     await Promise.all([t.client.defragment(), ...puts]);
     expect((await t.list()).count).toBe(50n);
@@ -137,7 +137,7 @@ conformance("Snapshot", (test) => {
     expect(last?.remainingBytes).toBe(0n);
   });
 
-  test("blobs are of 32768 bytes, only the last may be shorter", async (t) => {
+  test("every blob has 32768 bytes, except that the last may be shorter", async (t) => {
     const blobs = (await takeSnapshot(t)).slice(0, -1).map(({ blob }) => blob.length);
     expect(blobs.length).toBeGreaterThan(0);
     expect(blobs.slice(0, -1).every((size) => size === BLOB_BYTES)).toBe(true);
@@ -155,18 +155,18 @@ conformance("Snapshot", (test) => {
     expect(left).toBe(0n);
   });
 
-  test("there is no header", async (t) => {
+  test("messages have no header", async (t) => {
     const messages = await takeSnapshot(t);
     expect(messages.every(({ header }) => header === undefined)).toBe(true);
   });
 
-  test("version names the storage version", async (t) => {
+  test("reports the storage version", async (t) => {
     const versions = new Set((await takeSnapshot(t)).map(({ version }) => version));
-    const why = "the field came with 3.6";
+    const why = "the field was added in 3.6";
     expect(versions).toEqual(new Set([t.differs({ etcd35: "", ours: "3.7.0", why })]));
   });
 
-  test("writes go on while it is read", async (t) => {
+  test("writes continue while a snapshot is streamed", async (t) => {
     await t.put("a", "x".repeat(1_000_000));
     const stream = t.client.snapshot();
     await stream.next();
@@ -175,7 +175,7 @@ conformance("Snapshot", (test) => {
     expect((await t.list()).count).toBe(2n);
   });
 
-  test("a reader that goes away harms nothing", async (t) => {
+  test("canceling the stream does not affect later writes or snapshots", async (t) => {
     await t.put("a", "x".repeat(1_000_000));
     const stream = t.client.snapshot();
     await stream.next();
@@ -187,7 +187,7 @@ conformance("Snapshot", (test) => {
 });
 
 conformance("Move leader", (test) => {
-  test("to the leader itself is fine, without a header", async (t) => {
+  test("to the current leader is a no-op and returns no header", async (t) => {
     const { leader, raftTerm } = await t.client.status();
     const response = await t.client.moveLeader({ targetID: leader });
     expect(response.header).toBeUndefined();
@@ -195,23 +195,27 @@ conformance("Move leader", (test) => {
   });
 
   for (const targetID of [0n, 12345n]) {
-    test(`to ${targetID}, who is no member, is refused`, async (t) => {
+    test(`rejects the unknown member ${targetID}`, async (t) => {
       await t.rejects(t.client.moveLeader({ targetID }), status.BadLeaderTransferee);
     });
   }
 });
 
-/** The version one minor below the cluster's own. */
+/** Returns the version one minor release below the cluster version. */
 function oneBelow(t: Context): string {
-  return t.differs({ etcd35: "3.4", ours: "3.6", why: "each may go one minor version back" });
+  return t.differs({ etcd35: "3.4", ours: "3.6", why: "each server can downgrade by one minor version" });
 }
 
 function clusterVersion(t: Context): string {
-  return t.differs({ etcd35: "3.5.0", ours: "3.7", why: "3.5 answers with the full version, 3.6 and later with M.m" });
+  return t.differs({
+    etcd35: "3.5.0",
+    ours: "3.7",
+    why: "3.5 returns the full version; 3.6 and later return major.minor",
+  });
 }
 
 conformance("Downgrade", (test) => {
-  test("to one minor below is valid", async (t) => {
+  test("accepts the previous minor version", async (t) => {
     await t.eventually(async () => {
       const response = await t.client.downgrade({ action: Action.VALIDATE, version: oneBelow(t) });
       expect(response.version).toBe(clusterVersion(t));
@@ -219,41 +223,41 @@ conformance("Downgrade", (test) => {
     });
   });
 
-  test("a full version is taken as well", async (t) => {
+  test("accepts a full x.y.z version", async (t) => {
     const { version } = await t.client.downgrade({ action: Action.VALIDATE, version: `${oneBelow(t)}.0` });
     expect(version).toBe(clusterVersion(t));
   });
 
   for (const version of ["xyz", "3.x", "3.4.5.6"]) {
-    test(`the version "${version}" has the wrong format`, async (t) => {
+    test(`rejects the malformed version "${version}"`, async (t) => {
       await t.rejects(t.client.downgrade({ action: Action.VALIDATE, version }), status.WrongDowngradeVersionFormat);
     });
   }
 
   for (const version of ["3.1", "3.9", "2.4", "4.6"]) {
-    test(`to ${version} is refused`, async (t) => {
+    test(`rejects the target version ${version}`, async (t) => {
       await t.rejects(t.client.downgrade({ action: Action.VALIDATE, version }), status.InvalidDowngradeTargetVersion);
     });
   }
 
-  test("to the version it has is refused", async (t) => {
-    const version = t.differs({ etcd35: "3.5", ours: "3.7", why: "the level of each" });
+  test("rejects the current version", async (t) => {
+    const version = t.differs({ etcd35: "3.5", ours: "3.7", why: "each server's own version" });
     await t.rejects(t.client.downgrade({ action: Action.VALIDATE, version }), status.InvalidDowngradeTargetVersion);
   });
 
-  test("a cancel with no job", async (t) => {
+  test("cancel succeeds if no downgrade is in progress, except on etcd 3.5", async (t) => {
     const call = t.client.downgrade({ action: Action.CANCEL });
     if (t.target.isEtcd35)
-      await t.rejects(call, status.NoInflightDowngrade); // 3.6 and later answer OK
+      await t.rejects(call, status.NoInflightDowngrade); // 3.6 and later return OK
     else expect((await call).version).toBe(clusterVersion(t));
   });
 
-  test("an unknown action is refused with code UNKNOWN", async (t) => {
+  test("rejects an unknown action with code UNKNOWN", async (t) => {
     await t.rejects(t.client.downgrade({ action: 9 as never, version: "3.4" }), status.UnknownMethod);
   });
 
   test(
-    "enable starts a job that status shows, a second is refused, cancel ends it",
+    "enable starts a downgrade that Status reports, a second enable is rejected, and cancel ends it",
     async (t) => {
       const version = oneBelow(t);
       expect((await t.client.downgrade({ action: Action.ENABLE, version })).version).toBe(clusterVersion(t));
@@ -263,6 +267,6 @@ conformance("Downgrade", (test) => {
       await t.client.downgrade({ action: Action.CANCEL });
       expect((await t.client.status()).downgradeInfo).toEqual({ enabled: false, targetVersion: "" });
     },
-    { fresh: true, oursOnly: "3.5.30 does it, yet answers that the request timed out after 7 s" },
+    { fresh: true, oursOnly: "3.5.30 enables the downgrade but returns a timeout after 7 s" },
   );
 });

@@ -1,4 +1,4 @@
-/** Random but repeatable requests over a handful of keys, so few that all rules of the store interact. */
+/** Generates seeded random requests. The key space is tiny so that the requests interact. */
 
 import type {
   Compare,
@@ -15,7 +15,7 @@ const KEYS = ["a", "ab", "b", "c", "ca", "d", "e"];
 const VALUES = ["", "1", "2", "22", "3"];
 const LEASES = [0n, 0n, 0n, 11n, 12n, 13n];
 
-/** A small generator of numbers from a seed (a multiplicative congruence with shifts); good enough to pick with. */
+/** A small seeded PRNG (linear congruential with xorshift mixing), good enough for generating test cases. */
 export class Dice {
   #state: number;
 
@@ -23,7 +23,7 @@ export class Dice {
     this.#state = seed >>> 0;
   }
 
-  /** A whole number in [0, count). */
+  /** Returns an integer in [0, count). */
   below(count: number): number {
     this.#state = (Math.imul(this.#state ^ (this.#state >>> 15), 0x2c1b3c6d) + 0x297a2d39) >>> 0;
     const mixed = Math.imul(this.#state ^ (this.#state >>> 12), 0x2545f491) >>> 0;
@@ -36,7 +36,7 @@ export class Dice {
     return choice;
   }
 
-  /** True once in `count` times. */
+  /** Returns true with probability 1/`count`. */
   once(count: number): boolean {
     return this.below(count) === 0;
   }
@@ -100,7 +100,7 @@ function randomCompare(dice: Dice, revision: number): DeepPartial<Compare> {
     case 4:
       return make.value(sign, dice.pick(VALUES));
   }
-  throw new Error("a die has five sides here");
+  throw new Error("unreachable: there are only five compare targets");
 }
 
 function randomOp(dice: Dice, revision: number, depth: number): Op {
@@ -117,7 +117,7 @@ function randomOp(dice: Dice, revision: number, depth: number): Op {
   return txnOp(randomTxn(dice, revision, depth - 1));
 }
 
-/** A txn of a few compares and ops, nested up to `depth` more levels. */
+/** Returns a txn with a few compares and ops, nested up to `depth` more levels. */
 export function randomTxn(dice: Dice, revision: number, depth = 2): DeepPartial<TxnRequest> {
   const several = <T>(count: number, make: () => T): T[] => Array.from({ length: dice.below(count) }, make);
   return {
@@ -127,7 +127,7 @@ export function randomTxn(dice: Dice, revision: number, depth = 2): DeepPartial<
   };
 }
 
-/** A watcher of some keys from now on. An interval without keys would be refused. */
+/** Returns a watch request. Its range is never empty, since the server would reject that. */
 export function randomWatch(dice: Dice): DeepPartial<WatchCreateRequest> {
   const { key, rangeEnd } = interval(dice);
   const isEmpty = rangeEnd.length > 0 && Buffer.compare(key, rangeEnd) >= 0;

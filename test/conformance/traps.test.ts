@@ -1,4 +1,4 @@
-/** Conformance: ordinary requests that end a real etcd, or would end a careless server. */
+/** Conformance: requests that crash etcd, and edge cases that could crash a naive server. */
 
 import { expect } from "vitest";
 import { Code, status } from "../../proto/status.js";
@@ -12,20 +12,20 @@ async function alive(t: Context): Promise<void> {
   expect((await t.get("alive")).count).toBe(1n);
 }
 
-conformance("Traps that end a real etcd", (test) => {
+conformance("Requests that crash etcd", (test) => {
   test(
-    "a delete with an open end and a put with ignore_value of a key it covers",
+    "rejects a txn with an open-ended delete and an ignore_value put of a key in its range",
     async (t) => {
       await t.client.put({ key: bytes("zz"), value: bytes("v") });
       const success = [deleteOp(bytes("z"), { rangeEnd: FROM_KEY }), putOp(bytes("zz"), "", { ignoreValue: true })];
       await t.rejects(t.client.txn({ success }), status.DuplicateKey);
       await alive(t);
     },
-    { fresh: true, oursOnly: "3.5.30 ends, and again at each restart" },
+    { fresh: true, oursOnly: "crashes etcd 3.5.30, again on every restart" },
   );
 
   test(
-    "the same one level down",
+    "rejects a txn with a nested open-ended delete and an ignore_lease put of a key in its range",
     async (t) => {
       await t.client.put({ key: bytes("zz"), value: bytes("v") });
       const nested = txnOp({ success: [deleteOp(bytes("z"), { rangeEnd: FROM_KEY })] });
@@ -33,10 +33,10 @@ conformance("Traps that end a real etcd", (test) => {
       await t.rejects(call, status.DuplicateKey);
       await alive(t);
     },
-    { fresh: true, oursOnly: "3.5.30 ends, and again at each restart" },
+    { fresh: true, oursOnly: "crashes etcd 3.5.30, again on every restart" },
   );
 
-  test("a nested put, a nested delete of it and a touch of the key that is gone by then", async (t) => {
+  test("rejects a txn with a nested delete and a nested ignore_value put of the deleted key", async (t) => {
     await t.put("a", "v");
     const key = t.key("a");
     const success = [
@@ -49,7 +49,7 @@ conformance("Traps that end a real etcd", (test) => {
 
   for (const sortTarget of [5, 9, 2 ** 31 - 1, -1]) {
     test(
-      `a range with sort target ${sortTarget}`,
+      `rejects a range with sort target ${sortTarget}`,
       async (t) => {
         await t.put("a");
         const odd = { ...t.everything, sortOrder: 1, sortTarget: sortTarget as never } as const;
@@ -60,12 +60,12 @@ conformance("Traps that end a real etcd", (test) => {
         await t.rejects(t.client.txn({ success: [nested] }), status.InvalidSortOption);
         await alive(t);
       },
-      { oursOnly: "3.5.30 ends" },
+      { oursOnly: "crashes etcd 3.5.30" },
     );
   }
 
   test(
-    "an alarm with an action nobody knows",
+    "rejects an alarm request with an unknown action",
     async (t) => {
       for (const action of [3, 9, -1]) {
         const call = t.client.alarm({ action: action as never, alarm: 1 });
@@ -73,11 +73,11 @@ conformance("Traps that end a real etcd", (test) => {
       }
       await alive(t);
     },
-    { oursOnly: "3.5.30 ends" },
+    { oursOnly: "crashes etcd 3.5.30" },
   );
 
   test(
-    "a member update with a URL that is none",
+    "rejects a member update with an invalid URL",
     async (t) => {
       const [member] = (await t.client.memberList()).members;
       for (const url of ["garbage", "http://[::1", "http://%zz:1", "http://a:b", "\u0000"]) {
@@ -85,13 +85,13 @@ conformance("Traps that end a real etcd", (test) => {
       }
       await alive(t);
     },
-    { oursOnly: "etcd ends, and again at each restart" },
+    { oursOnly: "crashes etcd, again on every restart" },
   );
 });
 
-conformance("Traps in the metadata", (test) => {
+conformance("Edge cases in metadata", (test) => {
   test(
-    "a client-api-version that is no UTF-8 is refused",
+    "rejects a client-api-version that is not valid UTF-8",
     async (t) => {
       const headers = { "client-api-version": "\u00ff\u00fe" };
       const reply = await grpcCall(t.server.endpoint, "/etcdserverpb.KV/Range", { headers });
@@ -99,25 +99,25 @@ conformance("Traps in the metadata", (test) => {
       expect([reply.code, reply.message]).toEqual([code, message]);
       await alive(t);
     },
-    { oursOnly: "3.5.30 ends: its metrics take no label that is no UTF-8" },
+    { oursOnly: "crashes etcd 3.5.30, whose metric labels must be valid UTF-8" },
   );
 
-  test("an empty client-api-version is taken", async (t) => {
+  test("accepts an empty client-api-version", async (t) => {
     const metadata = { "client-api-version": "" };
     expect((await t.client.range({ key: t.key("a") }, { metadata })).count).toBe(0n);
   });
 });
 
-conformance("Traps for the careless", (test) => {
+conformance("Edge cases in requests", (test) => {
   test(
-    "HashKV of revision 0 after a compaction at 0 was asked for",
+    "HashKV at revision 0 hashes the current revision after a compaction request at 0, except on etcd 3.5",
     async (t) => {
       await t.put("a", "1");
       await t.client.compact({ revision: 0 }).catch(() => undefined);
       await t.put("b", "2");
       const now = await t.client.hashKv({ revision: 0 });
       const named = await t.client.hashKv({ revision: await t.revision() });
-      // 3.5 answers revision 0 from the hash that the "compaction at 0" stored.
+      // For revision 0, 3.5 returns the hash that the compaction at 0 stored.
       if (t.target.isEtcd35) expect(now.hash).not.toBe(named.hash);
       else expect(now.hash).toBe(named.hash);
     },
@@ -131,7 +131,7 @@ conformance("Traps for the careless", (test) => {
     expect((await t.get("deep")).count).toBe(1n);
   });
 
-  test("txns nested a thousand deep are refused and harm nothing", async (t) => {
+  test("txns nested a thousand deep are rejected and the member keeps serving", async (t) => {
     let op: Op = putOp(t.key("deep"), "v");
     for (let depth = 0; depth < 1000; depth += 1) op = txnOp({ success: [op] });
     const failure = await t.client.txn({ success: [op] }).catch((error: { code: number }) => error);
@@ -140,7 +140,7 @@ conformance("Traps for the careless", (test) => {
     await alive(t);
   });
 
-  test("numbers at the ends of 64 bits", async (t) => {
+  test("handles the minimum and maximum int64 as limits and revisions", async (t) => {
     const [low, high] = [-(2n ** 63n), 2n ** 63n - 1n];
     await t.put("a", "v");
     expect((await t.list({ limit: high })).count).toBe(1n);
@@ -164,12 +164,12 @@ conformance("Traps for the careless", (test) => {
     await alive(t);
   });
 
-  test("a watch from the smallest revision is refused as compacted", async (t) => {
+  test("a watch from the smallest revision is rejected as compacted", async (t) => {
     const refusal = await t.watchStream().create({ ...t.everything, startRevision: -(2n ** 63n) });
     expect(refusal).toMatchObject({ watchId: -1n, canceled: true, cancelReason: status.Compacted.message });
   });
 
-  test("watch ids at the ends of 64 bits", async (t) => {
+  test("accepts the minimum and maximum int64 as watch IDs", async (t) => {
     const watch = t.watchStream();
     for (const watchId of [2n ** 63n - 1n, -(2n ** 63n)]) {
       expect(await watch.create({ ...t.everything, watchId })).toMatchObject({ watchId, canceled: false });
@@ -180,7 +180,7 @@ conformance("Traps for the careless", (test) => {
     );
   });
 
-  test("a stream that opens and goes away a hundred times leaves the server as it was", async (t) => {
+  test("watches still work after a hundred streams were opened and canceled", async (t) => {
     for (let turn = 0; turn < 100; turn += 1) {
       const watch = await t.watch();
       watch.cancelStream();
@@ -190,7 +190,7 @@ conformance("Traps for the careless", (test) => {
     expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
   });
 
-  test("a watcher that never reads does not hold up writers or other watchers", async (t) => {
+  test("a watcher that never reads does not block writers or other watchers", async (t) => {
     const idle = t.client.watch();
     t.cleanup(() => idle.cancel());
     idle.send({ requestUnion: { $case: "createRequest", value: t.everything } });

@@ -10,7 +10,7 @@ async function holds(t: Context, ...compares: Cmp[]): Promise<boolean> {
   return (await t.client.txn({ compare: compares })).succeeded;
 }
 
-/** Key "k": created +1, modified +3, version 3, value "mm", lease 1000. */
+/** Creates key "k" with create revision +1, mod revision +3, version 3, value "mm" and lease 1000. */
 async function subject(t: Context): Promise<Uint8Array> {
   const ID = await t.grant(600n, 1000n);
   await t.put("k", "one");
@@ -38,7 +38,7 @@ conformance("Txn compare: an existing key", (test) => {
         for (const shift of [-1n, 0n, 1n]) row.push(await holds(t, make(sign, shift, t.base, key)));
         table[sign] = row;
       }
-      // Columns: the operand is below, at, above the stored value; ">" means stored above operand.
+      // In the three columns, the operand is below, equal to and above the stored value. ">" means stored > operand.
       expect(table).toEqual({
         "=": [false, true, false],
         ">": [true, false, false],
@@ -48,7 +48,7 @@ conformance("Txn compare: an existing key", (test) => {
     });
   }
 
-  test("VALUE compares bytes: a longer value with the same start is greater", async (t) => {
+  test("VALUE compares bytewise, so a value is greater than its prefix", async (t) => {
     const key = await subject(t);
     expect(await holds(t, compare(key).value(">", "m"))).toBe(true);
     expect(await holds(t, compare(key).value("<", "mma"))).toBe(true);
@@ -75,11 +75,11 @@ conformance("Txn compare: an existing key", (test) => {
     expect(await holds(t, no, yes)).toBe(false);
   });
 
-  test("no compare at all holds", async (t) => {
+  test("an empty compare list succeeds", async (t) => {
     expect(await holds(t)).toBe(true);
   });
 
-  test("negative operands", async (t) => {
+  test("accepts negative operands", async (t) => {
     const key = await subject(t);
     expect(await holds(t, compare(key).version(">", -1n))).toBe(true);
     expect(await holds(t, compare(key).mod("=", -5n))).toBe(false);
@@ -113,7 +113,7 @@ conformance("Txn compare: a missing key", (test) => {
     }
   });
 
-  test("a deleted key is a missing key", async (t) => {
+  test("a deleted key is treated as missing", async (t) => {
     await t.put("k", "v");
     await t.del("k");
     expect(await holds(t, compare(t.key("k")).create("=", 0n))).toBe(true);
@@ -141,7 +141,7 @@ conformance("Txn compare: intervals", (test) => {
     expect(await holds(t, compare(t.key("c"), rangeEnd).version("=", 1n))).toBe(true);
   });
 
-  test("VALUE over an interval", async (t) => {
+  test("a VALUE compare applies to every key in the interval", async (t) => {
     await t.put("a", "x");
     await t.put("b", "x");
     const { key, rangeEnd } = t.everything;
@@ -165,7 +165,7 @@ conformance("Txn compare: intervals", (test) => {
   });
 
   test(
-    "range_end of one zero byte reaches to the end",
+    "range_end of one zero byte covers every key at or after key",
     async (t) => {
       await t.client.put({ key: bytes("a") });
       await t.client.put({ key: bytes("z") });
@@ -178,7 +178,7 @@ conformance("Txn compare: intervals", (test) => {
   );
 });
 
-conformance("Txn compare: odd messages", (test) => {
+conformance("Txn compare: unusual messages", (test) => {
   test("a missing operand is 0", async (t) => {
     await t.put("k", "v");
     const key = t.key("k");
@@ -201,19 +201,19 @@ conformance("Txn compare: odd messages", (test) => {
     expect(await holds(t, { key: t.key("k"), target: Target.VERSION, result: Result.GREATER, targetUnion })).toBe(true);
   });
 
-  test("an unknown result", async (t) => {
+  test("rejects an unknown result, except on etcd 3.5", async (t) => {
     await t.put("k", "v");
     const call = t.client.txn({ compare: [{ ...compare(t.key("k")).version("=", 9n), result: 9 as never }] });
     if (t.target.isEtcd35)
-      expect((await call).succeeded).toBe(true); // 3.5 takes it for "holds"
+      expect((await call).succeeded).toBe(true); // 3.5 treats the compare as true
     else await expect(call).rejects.toMatchObject({ code: Code.INVALID_ARGUMENT });
   });
 
-  test("an unknown target", async (t) => {
+  test("rejects an unknown target, except on etcd 3.5", async (t) => {
     await t.put("k", "v");
     const call = t.client.txn({ compare: [{ ...compare(t.key("k")).version("=", 9n), target: 9 as never }] });
     if (t.target.isEtcd35)
-      expect((await call).succeeded).toBe(true); // 3.5 finds no difference
+      expect((await call).succeeded).toBe(true); // 3.5 treats the operands as equal
     else await expect(call).rejects.toMatchObject({ code: Code.INVALID_ARGUMENT });
   });
 });

@@ -1,4 +1,4 @@
-/** Conformance: how a transaction runs, what it answers, and that it is all or nothing. */
+/** Conformance: transaction execution, responses, atomicity and nesting. */
 
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
@@ -6,7 +6,7 @@ import { conformance } from "./harness.js";
 import { bytes, compare, deleteOp, headerOf, putOp, rangeOp, responseOf, txnOp } from "./words.js";
 
 conformance("Txn execution", (test) => {
-  test("the empty txn succeeds with no responses and no revision", async (t) => {
+  test("an empty txn succeeds with no responses and does not increment the revision", async (t) => {
     const response = await t.client.txn();
     expect({ succeeded: response.succeeded, responses: response.responses }).toEqual({
       succeeded: true,
@@ -27,7 +27,7 @@ conformance("Txn execution", (test) => {
     expect(t.facts((await t.get("k")).kvs[0])?.value).toBe("no");
   });
 
-  test("a failed compare without failure ops writes nothing and answers nothing", async (t) => {
+  test("a failed compare without failure ops writes nothing and returns no responses", async (t) => {
     const response = await t.client.txn({
       compare: [compare(t.key("k")).version("=", 7n)],
       success: [putOp(t.key("k"))],
@@ -46,7 +46,7 @@ conformance("Txn execution", (test) => {
     expect(await t.revision()).toBe(t.base + 1n);
   });
 
-  test("a read-only txn takes no revision", async (t) => {
+  test("a read-only txn does not increment the revision", async (t) => {
     await t.put("a", "v");
     const response = await t.client.txn({ success: [rangeOp(t.key("a")), rangeOp(t.key("b"))] });
     expect(t.since(headerOf(response).revision)).toBe(1);
@@ -55,13 +55,13 @@ conformance("Txn execution", (test) => {
     expect(await t.revision()).toBe(t.base + 1n);
   });
 
-  test("a txn whose deletes match nothing takes no revision", async (t) => {
+  test("a txn whose deletes match nothing does not increment the revision", async (t) => {
     const response = await t.client.txn({ success: [deleteOp(t.key("a")), deleteOp(t.key("b"))] });
     expect(headerOf(response).revision).toBe(t.base);
     expect(responseOf(response.responses[0], "responseDeleteRange").deleted).toBe(0n);
   });
 
-  test("the responses stand in the order of the ops, one kind for each", async (t) => {
+  test("returns one response of the matching kind per op, in order", async (t) => {
     await t.put("old", "v");
     const { responses } = await t.client.txn({
       success: [putOp(t.key("a"), "1"), rangeOp(t.key("a")), deleteOp(t.key("old")), txnOp({})],
@@ -100,7 +100,7 @@ conformance("Txn execution", (test) => {
     expect(t.facts(responseOf(responses[1], "responseRange").kvs[0])?.value).toBe("one");
   });
 
-  test("a range at the txn's own coming revision is a future revision", async (t) => {
+  test("a range at the revision that the txn would create fails as a future revision", async (t) => {
     const call = t.client.txn({ success: [putOp(t.key("a")), rangeOp(t.key("a"), { revision: t.base + 1n })] });
     await t.rejects(call, status.FutureRev);
     expect((await t.get("a")).count).toBe(0n);
@@ -119,7 +119,7 @@ conformance("Txn execution", (test) => {
     expect(range.kvs.every((kv) => kv.value.length === 0)).toBe(true);
   });
 
-  test("prev_kv of a put and of a delete inside a txn", async (t) => {
+  test("returns prev_kv for a put and a delete inside a txn", async (t) => {
     await t.putAll("a", "b");
     const { responses } = await t.client.txn({
       success: [putOp(t.key("a"), "new", { prevKv: true }), deleteOp(t.key("b"), { prevKv: true })],
@@ -156,7 +156,7 @@ conformance("Txn execution", (test) => {
 });
 
 conformance("Txn headers", (test) => {
-  test("the headers of sub responses hold the revision alone", async (t) => {
+  test("the headers of op responses contain only the revision", async (t) => {
     await t.put("old");
     const { responses } = await t.client.txn({
       success: [putOp(t.key("a")), rangeOp(t.key("a")), deleteOp(t.key("old"))],
@@ -167,14 +167,14 @@ conformance("Txn headers", (test) => {
     expect(responseOf(responses[2], "responseDeleteRange").header).toEqual(own);
   });
 
-  test("a nested txn has a header with nothing in it", async (t) => {
+  test("a nested txn has an empty header", async (t) => {
     const { responses } = await t.client.txn({ success: [txnOp({ success: [putOp(t.key("a"))] })] });
     const nested = responseOf(responses[0], "responseTxn");
     expect(nested.header).toEqual({ clusterId: 0n, memberId: 0n, raftTerm: 0n, revision: 0n });
     expect(headerOf(responseOf(nested.responses[0], "responsePut")).revision).toBe(t.base + 1n);
   });
 
-  test("sub headers show the revision as it stood at each op", async (t) => {
+  test("the header of each op response has the revision at the time of that op", async (t) => {
     const { responses } = await t.client.txn({
       success: [rangeOp(t.key("a")), deleteOp(t.key("none")), putOp(t.key("a")), rangeOp(t.key("a"))],
     });
@@ -200,7 +200,7 @@ conformance("Txn headers", (test) => {
     expect(t.since(header.revision)).toBe(1);
   });
 
-  test("sub headers of a read-only txn", async (t) => {
+  test("the op responses of a read-only txn have the current revision", async (t) => {
     await t.put("a");
     const { responses } = await t.client.txn({ success: [rangeOp(t.key("a"))] });
     expect(responseOf(responses[0], "responseRange").header).toEqual({
@@ -213,7 +213,7 @@ conformance("Txn headers", (test) => {
 });
 
 conformance("Txn atomicity", (test) => {
-  test("an unknown lease undoes the whole txn", async (t) => {
+  test("an unknown lease rolls back the whole txn", async (t) => {
     const success = [putOp(t.key("a")), deleteOp(t.key("b")), putOp(t.key("c"), "", { lease: 4242 })];
     await t.put("b");
     await t.rejects(t.client.txn({ success }), status.LeaseNotFound);
@@ -221,19 +221,19 @@ conformance("Txn atomicity", (test) => {
     expect(await t.revision()).toBe(t.base + 1n);
   });
 
-  test("a future revision in a range undoes the whole txn", async (t) => {
+  test("a future revision in a range rolls back the whole txn", async (t) => {
     const success = [putOp(t.key("a")), rangeOp(t.key("a"), { revision: t.base + 100n })];
     await t.rejects(t.client.txn({ success }), status.FutureRev);
     expect((await t.list()).count).toBe(0n);
   });
 
-  test("ignore_value on a missing key undoes the whole txn", async (t) => {
+  test("ignore_value on a missing key rolls back the whole txn", async (t) => {
     const success = [putOp(t.key("a")), putOp(t.key("b"), "", { ignoreValue: true })];
     await t.rejects(t.client.txn({ success }), status.KeyNotFound);
     expect((await t.list()).count).toBe(0n);
   });
 
-  test("ignore_lease looks at the state before the txn", async (t) => {
+  test("ignore_lease on a missing key in a nested txn rolls back the whole txn", async (t) => {
     await t.put("a");
     const success = [
       txnOp({ success: [putOp(t.key("b"))] }),
@@ -243,7 +243,7 @@ conformance("Txn atomicity", (test) => {
     expect(t.names((await t.list()).kvs)).toEqual(["a"]);
   });
 
-  test("a fault on the branch not taken is no fault", async (t) => {
+  test("ignores an error in the branch not taken", async (t) => {
     const response = await t.client.txn({
       success: [putOp(t.key("a"))],
       failure: [putOp(t.key("b"), "", { lease: 4242 }), rangeOp(t.key("b"), { revision: t.base + 100n })],
@@ -251,24 +251,24 @@ conformance("Txn atomicity", (test) => {
     expect(response.succeeded).toBe(true);
   });
 
-  test("a fault in a nested txn undoes the outer one", async (t) => {
+  test("an error in a nested txn rolls back the outer txn", async (t) => {
     const success = [putOp(t.key("a")), txnOp({ success: [putOp(t.key("b"), "", { lease: 4242 })] })];
     await t.rejects(t.client.txn({ success }), status.LeaseNotFound);
     expect((await t.list()).count).toBe(0n);
   });
 
-  test("a fault on the branch not taken of a nested txn is no fault", async (t) => {
+  test("ignores an error in the branch not taken of a nested txn", async (t) => {
     const nested = txnOp({ failure: [putOp(t.key("b"), "", { lease: 4242 })] });
     expect((await t.client.txn({ success: [putOp(t.key("a")), nested] })).succeeded).toBe(true);
     expect(t.names((await t.list()).kvs)).toEqual(["a"]);
   });
 
-  test("a future revision in a read-only txn is refused", async (t) => {
+  test("rejects a future revision in a read-only txn", async (t) => {
     const success = [rangeOp(t.key("a"), { revision: t.base + 100n })];
     await t.rejects(t.client.txn({ success }), status.FutureRev);
   });
 
-  test("counters raised by compare-and-swap lose nothing", async (t) => {
+  test("concurrent compare-and-swap increments lose no updates", async (t) => {
     await t.put("n", "0");
     const raise = async (): Promise<void> => {
       for (;;) {
@@ -289,7 +289,7 @@ conformance("Txn atomicity", (test) => {
     expect(t.facts((await t.get("n")).kvs[0])).toMatchObject({ value: "40", version: 41 });
   });
 
-  test("a reader never sees half a txn", async (t) => {
+  test("a reader never sees a partially applied txn", async (t) => {
     const write = (value: string) => t.client.txn({ success: [putOp(t.key("x"), value), putOp(t.key("y"), value)] });
     await write("0");
     const writing = (async () => {
@@ -314,7 +314,7 @@ conformance("Txn nesting", (test) => {
     expect(t.facts((await t.get("saw")).kvs[0])?.value).toBe("before");
   });
 
-  test("a nested compare does not see a sibling's put either", async (t) => {
+  test("a nested compare does not see a sibling's put", async (t) => {
     const first = txnOp({ success: [putOp(t.key("a"))] });
     const second = txnOp({ compare: [compare(t.key("a")).create(">", 0n)] });
     const { responses } = await t.client.txn({ success: [first, second] });
@@ -342,7 +342,7 @@ conformance("Txn nesting", (test) => {
     expect((await t.list()).kvs.map((kv) => t.since(kv.modRevision))).toEqual([1, 1, 1]);
   });
 
-  test("a txn of nested reads alone takes no revision", async (t) => {
+  test("a txn with only nested reads does not increment the revision", async (t) => {
     const response = await t.client.txn({ success: [txnOp({ success: [rangeOp(t.key("a"))] })] });
     expect(headerOf(response).revision).toBe(t.base);
   });
@@ -357,14 +357,14 @@ conformance("Txn nesting", (test) => {
     expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ version: 1, created: 3 });
   });
 
-  test("two deletes of one key in one txn: the second finds nothing", async (t) => {
+  test("the second delete of the same key in a txn deletes nothing", async (t) => {
     await t.put("a");
     const { responses } = await t.client.txn({ success: [deleteOp(t.key("a")), deleteOp(t.key("a"))] });
     const deleted = responses.map((op) => responseOf(op, "responseDeleteRange").deleted);
     expect(deleted).toEqual([1n, 0n]);
   });
 
-  test("values of other txns are not touched by a refused one", async (t) => {
+  test("a rejected txn leaves existing values unchanged", async (t) => {
     await t.client.put({ key: t.key("a"), value: bytes("v") });
     await t.rejects(t.client.txn({ success: [deleteOp(t.key("a")), {}] }), status.KeyNotFound);
     expect(t.facts((await t.get("a")).kvs[0])?.value).toBe("v");

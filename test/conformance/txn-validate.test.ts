@@ -1,4 +1,4 @@
-/** Conformance: what a transaction may contain. */
+/** Conformance: transaction validation: op limits, invalid ops and duplicate keys. */
 
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
@@ -22,7 +22,7 @@ conformance("Txn limits", (test) => {
     await t.rejects(t.client.txn({ success: puts(t, 129) }), status.TooManyOps);
   });
 
-  test("each list is counted by itself", async (t) => {
+  test("the limit applies separately to compare, success and failure", async (t) => {
     const compares = Array.from({ length: 128 }, (_, index) => compare(t.key(`k${index}`)).version("=", 0n));
     const txn = { compare: compares, success: puts(t, 128), failure: puts(t, 128) };
     expect((await t.client.txn(txn)).succeeded).toBe(true);
@@ -37,7 +37,7 @@ conformance("Txn limits", (test) => {
     await t.rejects(t.client.txn({ failure: ranges(t, 129) }), status.TooManyOps);
   });
 
-  test("range ops count too", async (t) => {
+  test("range ops count toward the limit", async (t) => {
     expect((await t.client.txn({ success: ranges(t, 128) })).responses).toHaveLength(128);
     await t.rejects(t.client.txn({ success: ranges(t, 129) }), status.TooManyOps);
   });
@@ -50,12 +50,12 @@ conformance("Txn limits", (test) => {
     await t.rejects(t.client.txn(txn(65)), status.TooManyOps);
   });
 
-  test("children do not add up: two of 64 fit beside 62 puts", async (t) => {
+  test("sibling txns are limited separately: two of 64 ops fit alongside 62 puts", async (t) => {
     const success = [...puts(t, 62), txnOp({ success: puts(t, 64, 1000) }), txnOp({ success: puts(t, 64, 2000) })];
     expect((await t.client.txn({ success })).responses).toHaveLength(64);
   });
 
-  test("a full parent may hold an empty child, not one with an op", async (t) => {
+  test("a parent at the limit may hold only an empty child", async (t) => {
     expect((await t.client.txn({ success: [...puts(t, 127), txnOp({})] })).responses).toHaveLength(128);
     const withChild = [...puts(t, 127), txnOp({ success: [rangeOp(t.key("k"))] })];
     await t.rejects(t.client.txn({ success: withChild }), status.TooManyOps);
@@ -68,7 +68,7 @@ conformance("Txn limits", (test) => {
     await t.rejects(t.client.txn(txn(29)), status.TooManyOps);
   });
 
-  test("the reduction goes on level by level", async (t) => {
+  test("each nesting level reduces the limit further", async (t) => {
     const nest = (leafOps: number): Op[] => [
       ...ranges(t, 59),
       txnOp({ success: [...ranges(t, 39), txnOp({ success: puts(t, leafOps) })] }),
@@ -78,7 +78,7 @@ conformance("Txn limits", (test) => {
   });
 
   test(
-    "max-txn-ops moves the limit",
+    "max-txn-ops sets the limit",
     async (t) => {
       expect((await t.client.txn({ success: puts(t, 3) })).responses).toHaveLength(3);
       await t.rejects(t.client.txn({ success: puts(t, 4) }), status.TooManyOps);
@@ -88,7 +88,7 @@ conformance("Txn limits", (test) => {
 });
 
 conformance("Txn validation", (test) => {
-  test("a compare without key is refused", async (t) => {
+  test("rejects a compare without a key", async (t) => {
     await t.rejects(t.client.txn({ compare: [compare(NO_KEY).version("=", 0n)] }), status.EmptyKey);
   });
 
@@ -97,70 +97,70 @@ conformance("Txn validation", (test) => {
     ["put", putOp(NO_KEY, "v")],
     ["delete", deleteOp(NO_KEY)],
   ] as const) {
-    test(`a ${name} without key is refused in either branch`, async (t) => {
+    test(`rejects a ${name} without a key in either branch`, async (t) => {
       await t.rejects(t.client.txn({ success: [op] }), status.EmptyKey);
       await t.rejects(t.client.txn({ failure: [op] }), status.EmptyKey);
     });
   }
 
-  test("a nested op without key is refused", async (t) => {
+  test("rejects a nested op without a key", async (t) => {
     await t.rejects(t.client.txn({ success: [txnOp({ failure: [putOp(NO_KEY)] })] }), status.EmptyKey);
   });
 
-  test("a nested compare without key is refused", async (t) => {
+  test("rejects a nested compare without a key", async (t) => {
     const nested = txnOp({ compare: [compare(NO_KEY).version("=", 0n)] });
     await t.rejects(t.client.txn({ success: [nested] }), status.EmptyKey);
   });
 
-  test("an op that is nothing is refused", async (t) => {
+  test("rejects an op with no request set", async (t) => {
     await t.rejects(t.client.txn({ success: [{}] }), status.KeyNotFound);
     await t.rejects(t.client.txn({ failure: [{}] }), status.KeyNotFound);
     await t.rejects(t.client.txn({ success: [txnOp({ success: [{}] })] }), status.KeyNotFound);
   });
 
-  test("ignore_value with a value is refused, also on the branch not taken", async (t) => {
+  test("rejects ignore_value with a value, even in the branch not taken", async (t) => {
     await t.rejects(t.client.txn({ failure: [putOp(t.key("a"), "v", { ignoreValue: true })] }), status.ValueProvided);
   });
 
-  test("ignore_lease with a lease is refused, also on the branch not taken", async (t) => {
+  test("rejects ignore_lease with a lease, even in the branch not taken", async (t) => {
     const op = putOp(t.key("a"), "", { ignoreLease: true, lease: 5 });
     await t.rejects(t.client.txn({ failure: [op] }), status.LeaseProvided);
   });
 
-  test("too many ops are complained about before an empty key", async (t) => {
+  test("reports too many ops before an empty key", async (t) => {
     const success = [...puts(t, 128), putOp(NO_KEY)];
     await t.rejects(t.client.txn({ success }), status.TooManyOps);
   });
 
-  test("an empty key of a compare comes before one of an op", async (t) => {
+  test("validates compares before ops", async (t) => {
     const call = t.client.txn({ compare: [compare(NO_KEY).version("=", 0n)], success: [{}] });
     await t.rejects(call, status.EmptyKey);
   });
 
-  test("success is checked before failure", async (t) => {
+  test("validates success before failure", async (t) => {
     await t.rejects(t.client.txn({ success: [{}], failure: [putOp(NO_KEY)] }), status.KeyNotFound);
     await t.rejects(t.client.txn({ success: [putOp(NO_KEY)], failure: [{}] }), status.EmptyKey);
   });
 
-  test("an op's own fault comes before a duplicate key", async (t) => {
+  test("reports an invalid op before a duplicate key", async (t) => {
     const key = t.key("a");
     await t.rejects(t.client.txn({ success: [putOp(key), putOp(key)], failure: [{}] }), status.KeyNotFound);
   });
 
-  test("nothing is written by a refused txn", async (t) => {
+  test("a rejected txn writes nothing", async (t) => {
     await t.rejects(t.client.txn({ success: [putOp(t.key("a")), {}] }), status.KeyNotFound);
     expect((await t.list()).count).toBe(0n);
     expect(await t.revision()).toBe(t.base);
   });
 
   test(
-    "an unknown sort target in an op is refused and harms nothing",
+    "rejects an unknown sort target in an op and writes nothing",
     async (t) => {
       const sorted = rangeOp(t.key("a"), { sortOrder: 1, sortTarget: 9 as never });
       await t.rejects(t.client.txn({ success: [putOp(t.key("a")), sorted] }), status.InvalidSortOption);
       expect((await t.list()).count).toBe(0n);
     },
-    { oursOnly: "3.5.30 ends the process, and again at each restart" },
+    { oursOnly: "crashes etcd 3.5.30, again on every restart" },
   );
 });
 
@@ -186,10 +186,13 @@ conformance("Txn duplicate keys", (test) => {
       "a nested delete before a nested put",
       (k) => [txnOp({ success: [deleteOp(k("a"))] }), txnOp({ success: [putOp(k("a"))] })],
     ],
-    ["two levels down", (k) => [putOp(k("a")), txnOp({ success: [txnOp({ failure: [putOp(k("a"))] })] })]],
+    [
+      "a put and a put nested two levels deep",
+      (k) => [putOp(k("a")), txnOp({ success: [txnOp({ failure: [putOp(k("a"))] })] })],
+    ],
   ];
   for (const [name, shape] of refused) {
-    test(`refused: ${name}`, async (t) => {
+    test(`rejected: ${name}`, async (t) => {
       const key = (part: string) => t.key(part);
       await t.rejects(t.client.txn({ success: shape(key) }), status.DuplicateKey);
       await t.rejects(t.client.txn({ failure: shape(key) }), status.DuplicateKey);
@@ -227,13 +230,13 @@ conformance("Txn duplicate keys", (test) => {
     });
   }
 
-  test("accepted: one key in both branches of the top", async (t) => {
+  test("accepted: one key in both branches of the top-level txn", async (t) => {
     const key = t.key("a");
     await t.client.txn({ success: [putOp(key, "yes")], failure: [putOp(key, "no")] });
     expect(t.facts((await t.get("a")).kvs[0])?.value).toBe("yes");
   });
 
-  test("a nested put before a nested delete: the delete takes the fresh key", async (t) => {
+  test("a nested delete removes the key that an earlier nested put created", async (t) => {
     const key = t.key("a");
     const success = [txnOp({ success: [putOp(key)] }), txnOp({ success: [deleteOp(key)] })];
     await t.client.txn({ success });
@@ -241,11 +244,11 @@ conformance("Txn duplicate keys", (test) => {
     expect(await t.revision()).toBe(t.base + 1n);
   });
 
-  test("a delete with an open end and a put of a key above it", async (t) => {
+  test("rejects an open-ended delete and a put in its range, except on etcd 3.5", async (t) => {
     const success = [deleteOp(bytes("zz"), { rangeEnd: FROM_KEY }), putOp(bytes("zzz"), "v")];
     const call = t.client.txn({ success });
     if (t.target.isEtcd35)
-      expect((await call).succeeded).toBe(true); // 3.5 takes the open end for one key
+      expect((await call).succeeded).toBe(true); // 3.5 treats the open-ended range as a single key
     else await t.rejects(call, status.DuplicateKey);
     await t.client.deleteRange({ key: bytes("zz"), rangeEnd: FROM_KEY });
   });

@@ -1,4 +1,4 @@
-/** Conformance: opening, naming, filtering and ending watchers. */
+/** Conformance: watch creation, watch IDs, key ranges, filters and cancellation. */
 
 import { expect } from "vitest";
 import { WatchCreateRequest_FilterType as Filter } from "../../proto/gen/etcd/rpc.js";
@@ -10,7 +10,7 @@ import { bytes, FROM_KEY, headerOf } from "./words.js";
 const NO_KEY = new Uint8Array(0);
 
 conformance("Watch create", (test) => {
-  test("the reply says created, with id 0, today's revision and nothing else", async (t) => {
+  test("the response has only created, ID 0 and the current revision", async (t) => {
     await t.put("a");
     const reply = await t.watchStream().create(t.everything);
     expect({ ...reply, header: undefined }).toEqual({
@@ -33,7 +33,7 @@ conformance("Watch create", (test) => {
     expect((await second.create(t.everything)).watchId).toBe(0n);
   });
 
-  test("creates are answered in the order they came", async (t) => {
+  test("responds to create requests in order", async (t) => {
     const watch = t.watchStream();
     for (let index = 0; index < 10; index += 1) watch.send({ key: t.key(`k${index}`) });
     const replies = await watch.take(10);
@@ -42,21 +42,21 @@ conformance("Watch create", (test) => {
     );
   });
 
-  test("a watch_id of the client's choice is used", async (t) => {
+  test("uses a client-supplied watch_id", async (t) => {
     const watch = t.watchStream();
     expect((await watch.create({ ...t.everything, watchId: 77 })).watchId).toBe(77n);
     await t.put("a", "v");
     expect((await watch.next()).watchId).toBe(77n);
   });
 
-  test("the server's own ids skip those in use", async (t) => {
+  test("server-assigned IDs skip those in use", async (t) => {
     const watch = t.watchStream();
     await watch.create({ ...t.everything, watchId: 1 });
     expect((await watch.create(t.everything)).watchId).toBe(0n);
     expect((await watch.create(t.everything)).watchId).toBe(2n);
   });
 
-  test("the server's own ids are not used again after a cancel", async (t) => {
+  test("server-assigned IDs are not reused after a cancel", async (t) => {
     const watch = t.watchStream();
     await watch.create(t.everything);
     await watch.create(t.everything);
@@ -65,7 +65,7 @@ conformance("Watch create", (test) => {
     expect((await watch.create(t.everything)).watchId).toBe(2n);
   });
 
-  test("a duplicate id is refused under id -1 and leaves the first watcher alone", async (t) => {
+  test("rejects a duplicate ID with ID -1 and keeps the existing watcher", async (t) => {
     const watch = t.watchStream();
     await watch.create({ ...t.everything, watchId: 5 });
     const refusal = await watch.create({ ...t.everything, watchId: 5 });
@@ -101,15 +101,15 @@ conformance("Watch create", (test) => {
     });
   });
 
-  test("id -1, which stands for the whole stream", async (t) => {
+  test("rejects ID -1, which denotes the whole stream, except on etcd 3.5", async (t) => {
     const reply = await t.watchStream().create({ ...t.everything, watchId: -1 });
-    const why = "3.5 accepts the id it uses itself for progress of the whole stream; a new server refuses it";
+    const why = "3.5 accepts the ID that it reserves for stream-wide progress; litecd rejects it";
     expect(reply.watchId).toBe(-1n);
-    // So does our proxy, which gives the ids itself.
+    // litecd's proxy also rejects it, since the proxy assigns the IDs itself.
     expect(reply.canceled).toBe(isProxied || t.differs({ etcd35: false, ours: true, why }));
   });
 
-  test("range_end at or below key is refused under id -1", async (t) => {
+  test("rejects range_end at or below key with ID -1", async (t) => {
     const watch = t.watchStream();
     for (const rangeEnd of [t.key("b"), t.key("a")]) {
       const refusal = await watch.create({ key: t.key("b"), rangeEnd });
@@ -123,13 +123,13 @@ conformance("Watch create", (test) => {
     expect((await watch.create(t.everything)).watchId).toBe(0n);
   });
 
-  test("a refusal carries today's revision", async (t) => {
+  test("a rejection has the current revision", async (t) => {
     await t.put("a");
     const refusal = await t.watchStream().create({ key: t.key("b"), rangeEnd: t.key("a") });
     expect(t.since(headerOf(refusal).revision)).toBe(1);
   });
 
-  test("a negative start_revision is refused as compacted, without a compact_revision", async (t) => {
+  test("rejects a negative start_revision as compacted, without a compact_revision", async (t) => {
     const refusal = await t.watchStream().create({ ...t.everything, startRevision: -1 });
     expect(refusal).toMatchObject({
       watchId: -1n,
@@ -140,7 +140,7 @@ conformance("Watch create", (test) => {
     });
   });
 
-  test("an empty request is ignored and the stream goes on", async (t) => {
+  test("ignores an empty request and keeps the stream open", async (t) => {
     const watch = t.watchStream();
     watch.sendEmpty();
     expect((await watch.create(t.everything)).watchId).toBe(0n);
@@ -160,7 +160,7 @@ conformance("Watch create", (test) => {
     expect((await watch.ended()).code).toBe(Code.CANCELLED);
   });
 
-  test("hasleader is fine while there is a leader", async (t) => {
+  test("hasleader=true succeeds while there is a leader", async (t) => {
     const watch = t.watchStream({ hasleader: "true" });
     expect((await watch.create(t.everything)).created).toBe(true);
   });
@@ -176,7 +176,7 @@ conformance("Watch create", (test) => {
 });
 
 conformance("Watch keys", (test) => {
-  test("a single key: neither its neighbours nor its prefix", async (t) => {
+  test("a single-key watch ignores adjacent keys and keys that extend it", async (t) => {
     const watch = await t.watch({ key: t.key("b"), rangeEnd: NO_KEY });
     await t.putAll("a", "bb", "c", "b");
     expect(t.eventWords((await watch.next()).events)).toEqual(["put b=b @4"]);
@@ -188,7 +188,7 @@ conformance("Watch keys", (test) => {
     expect(t.eventWords(await watch.events(2))).toEqual(["put b=b @3", "put c=c @4"]);
   });
 
-  test("range_end of one zero byte watches every key from key on", async (t) => {
+  test("range_end of one zero byte watches every key at or after key", async (t) => {
     const watch = await t.watch({ key: t.key("b"), rangeEnd: FROM_KEY });
     await t.putAll("a", "b");
     await t.client.put({ key: bytes("zz"), value: bytes("v") });
@@ -205,7 +205,7 @@ conformance("Watch keys", (test) => {
     await t.client.deleteRange({ key: Buffer.from([0]) });
   });
 
-  test("an empty key alone watches the key of one zero byte", async (t) => {
+  test("an empty key without range_end watches the key of one zero byte", async (t) => {
     const watch = await t.watch({ key: NO_KEY, rangeEnd: NO_KEY });
     await t.put("a", "other");
     await t.client.put({ key: Buffer.from([0]), value: bytes("low") });
@@ -214,14 +214,14 @@ conformance("Watch keys", (test) => {
     await t.client.deleteRange({ key: Buffer.from([0]) });
   });
 
-  test("NOPUT leaves deletes only", async (t) => {
+  test("NOPUT delivers only deletes", async (t) => {
     const watch = await t.watch({ filters: [Filter.NOPUT] });
     await t.put("a", "v");
     await t.del("a");
     expect(t.eventWords((await watch.next()).events)).toEqual(["delete a @2"]);
   });
 
-  test("NODELETE leaves puts only", async (t) => {
+  test("NODELETE delivers only puts", async (t) => {
     const watch = await t.watch({ filters: [Filter.NODELETE] });
     await t.put("a", "v");
     await t.del("a");
@@ -229,7 +229,7 @@ conformance("Watch keys", (test) => {
     expect(t.eventWords(await watch.events(2))).toEqual(["put a=v @1", "put a=w @3"]);
   });
 
-  test("both filters make a silent watcher", async (t) => {
+  test("a watcher with both filters receives no events", async (t) => {
     const watch = t.watchStream();
     await watch.create({ ...t.everything, filters: [Filter.NOPUT, Filter.NODELETE] });
     await watch.create(t.everything);
@@ -238,7 +238,7 @@ conformance("Watch keys", (test) => {
     expect((await watch.take(2)).map(({ watchId }) => watchId)).toEqual([1n, 1n]);
   });
 
-  test("filters work on history too", async (t) => {
+  test("filters also apply to historical events", async (t) => {
     await t.put("a", "v");
     await t.del("a");
     const watch = await t.watch({ startRevision: t.base + 1n, filters: [Filter.NOPUT] });
@@ -253,7 +253,7 @@ conformance("Watch keys", (test) => {
 });
 
 conformance("Watch cancel", (test) => {
-  test("the reply says canceled, with the id and no reason", async (t) => {
+  test("the response has canceled, the ID and no reason", async (t) => {
     const watch = await t.watch();
     await t.put("other");
     await watch.next();
@@ -263,7 +263,7 @@ conformance("Watch cancel", (test) => {
     expect(t.since(headerOf(reply).revision)).toBe(1);
   });
 
-  test("no event for the id follows", async (t) => {
+  test("a canceled watcher receives no more events", async (t) => {
     const watch = t.watchStream();
     await watch.create(t.everything);
     await watch.create(t.everything);
@@ -273,14 +273,14 @@ conformance("Watch cancel", (test) => {
     expect((await watch.take(2)).map(({ watchId }) => watchId)).toEqual([1n, 1n]);
   });
 
-  test("an unknown id is not answered", async (t) => {
+  test("sends no response for an unknown ID", async (t) => {
     const watch = await t.watch();
     watch.cancel(99n);
     watch.cancel(0n);
     expect(await watch.next()).toMatchObject({ watchId: 0n, canceled: true });
   });
 
-  test("a second cancel of the same id is not answered", async (t) => {
+  test("sends no response to a second cancel of the same ID", async (t) => {
     const watch = t.watchStream();
     await watch.create(t.everything);
     await watch.create(t.everything);
@@ -290,7 +290,7 @@ conformance("Watch cancel", (test) => {
     expect((await watch.take(2)).map(({ watchId }) => watchId)).toEqual([0n, 1n]);
   });
 
-  test("canceling one watcher leaves the others of the stream", async (t) => {
+  test("canceling one watcher does not affect the others on the stream", async (t) => {
     const watch = t.watchStream();
     for (let index = 0; index < 3; index += 1) await watch.create(t.everything);
     watch.cancel(1n);
@@ -300,7 +300,7 @@ conformance("Watch cancel", (test) => {
     expect(new Set(ids)).toEqual(new Set([0n, 2n]));
   });
 
-  test("a watcher that waits for the future can be canceled", async (t) => {
+  test("a watcher with a future start revision can be canceled", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 1000n });
     watch.cancel(0n);
     expect(await watch.next()).toMatchObject({ watchId: 0n, canceled: true });

@@ -1,4 +1,4 @@
-/** Conformance: what the events of a live watcher hold, and in which order they come. */
+/** Conformance: the contents and order of live watch events. */
 
 import { expect } from "vitest";
 import { conformance } from "./harness.js";
@@ -7,7 +7,7 @@ import { deleteOp, headerOf, putOp, txnOp } from "./words.js";
 const DELETE = 1;
 
 conformance("Watch events", (test) => {
-  test("a put event holds the whole key under the put's revision", async (t) => {
+  test("a put event has the full KeyValue, with the put's revision in the header", async (t) => {
     const lease = await t.grant();
     const watch = await t.watch();
     await t.put("a", "v", { lease });
@@ -26,7 +26,7 @@ conformance("Watch events", (test) => {
     });
   });
 
-  test("an update has create below mod, a creation has them equal", async (t) => {
+  test("create revision equals mod revision for a new key, and is lower for an update", async (t) => {
     const watch = await t.watch();
     await t.put("a", "one");
     await t.put("a", "two");
@@ -35,7 +35,7 @@ conformance("Watch events", (test) => {
     expect(t.facts(update?.kv)).toMatchObject({ created: 1, modified: 2, version: 2 });
   });
 
-  test("a delete event holds the key and the revision of the delete, nothing else", async (t) => {
+  test("a delete event has only the key and the revision of the delete", async (t) => {
     const lease = await t.grant();
     await t.put("a", "v", { lease });
     const watch = await t.watch();
@@ -47,21 +47,21 @@ conformance("Watch events", (test) => {
     expect(event?.kv?.value).toHaveLength(0);
   });
 
-  test("a delete that matches nothing makes no event", async (t) => {
+  test("a delete that matches nothing produces no event", async (t) => {
     const watch = await t.watch();
     await t.del("missing");
     await t.put("a", "v");
     expect(t.eventWords((await watch.next()).events)).toEqual(["put a=v @1"]);
   });
 
-  test("an unchanged put makes an event", async (t) => {
+  test("a put of the same value produces an event", async (t) => {
     const watch = await t.watch();
     await t.put("a", "v");
     await t.put("a", "v");
     expect(t.eventWords(await watch.events(2))).toEqual(["put a=v @1", "put a=v @2"]);
   });
 
-  test("a touch with ignore_value shows the kept value", async (t) => {
+  test("the event of an ignore_value put has the existing value", async (t) => {
     await t.put("a", "kept");
     const watch = await t.watch();
     await t.put("a", "", { ignoreValue: true });
@@ -91,13 +91,13 @@ conformance("Watch events", (test) => {
     expect(t.eventWords((await watch.next()).events)).toEqual(["put a=v @1", "delete a @1"]);
   });
 
-  test("a watcher of part of a txn gets its part alone", async (t) => {
+  test("a watcher receives only the events of a txn that are in its range", async (t) => {
     const watch = await t.watch({ key: t.key("b"), rangeEnd: t.key("c") });
     await t.client.txn({ success: [putOp(t.key("a")), putOp(t.key("b"), "v"), putOp(t.key("c"))] });
     expect(t.eventWords((await watch.next()).events)).toEqual(["put b=v @1"]);
   });
 
-  test("a synced watcher gets one message a revision, with that revision in the header", async (t) => {
+  test("a synced watcher gets one message per revision, with that revision in the header", async (t) => {
     const watch = await t.watch();
     await t.putAll("a", "b", "c");
     const messages = await watch.take(3);
@@ -122,7 +122,7 @@ conformance("Watch events", (test) => {
     expect(t.eventWords(await first.events(100))).toEqual(t.eventWords(await second.events(100)));
   });
 
-  test("an event comes after the created reply even when writes race with the create", async (t) => {
+  test("events follow the created response without a gap, even when writes race with the create", async (t) => {
     const writing = Promise.all(Array.from({ length: 50 }, (_, index) => t.put("a", String(index))));
     const watch = t.watchStream();
     watch.send(t.everything);
@@ -140,7 +140,7 @@ conformance("Watch events", (test) => {
 });
 
 conformance("Watch prev_kv", (test) => {
-  test("an update and a delete carry the key as it was, a creation nothing", async (t) => {
+  test("is set for an update and a delete, and absent for a creation", async (t) => {
     const watch = await t.watch({ prevKv: true });
     await t.put("a", "one");
     await t.put("a", "two");
@@ -155,7 +155,7 @@ conformance("Watch prev_kv", (test) => {
     ]);
   });
 
-  test("history carries it as well", async (t) => {
+  test("is also set on historical events", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two");
     await t.del("a");
@@ -164,7 +164,7 @@ conformance("Watch prev_kv", (test) => {
     expect(events.map(({ prevKv }) => t.facts(prevKv)?.value)).toEqual(["one", "two"]);
   });
 
-  test("within a txn it is the state before the txn", async (t) => {
+  test("is the state before the txn for every event of a txn", async (t) => {
     const key = t.key("a");
     await t.put("a", "old");
     const watch = await t.watch({ prevKv: true });
@@ -173,7 +173,7 @@ conformance("Watch prev_kv", (test) => {
     expect(events.map(({ prevKv }) => t.facts(prevKv)?.value)).toEqual(["old", "old"]);
   });
 
-  test("two watchers, with and without, are served each as asked", async (t) => {
+  test("is sent only to the watchers on a stream that requested it", async (t) => {
     await t.put("a", "old");
     const watch = t.watchStream();
     await watch.create({ ...t.everything, watchId: 1, prevKv: true });
@@ -184,7 +184,7 @@ conformance("Watch prev_kv", (test) => {
     expect(byId.get(2n)?.prevKv).toBeUndefined();
   });
 
-  test("a lease that is revoked deletes its keys in one revision, sorted, and prev_kv shows the lease", async (t) => {
+  test("revoking a lease deletes its keys in one revision, in key order, and prev_kv has the lease", async (t) => {
     const lease = await t.grant();
     for (const name of ["c", "a", "b"]) await t.put(name, name, { lease });
     const watch = await t.watch({ prevKv: true });

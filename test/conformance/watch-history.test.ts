@@ -1,4 +1,4 @@
-/** Conformance: watching from the past and from the future, large histories, fragments and compaction. */
+/** Conformance: watches with a past or future start revision, batching of long histories, fragments and compaction. */
 
 import { expect } from "vitest";
 import type { WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -9,7 +9,7 @@ import { deleteOp, headerOf, putOp } from "./words.js";
 
 const MESSAGE_BYTES_MAX = 1_572_864 + 524_288;
 
-/** `count` puts, each a revision of its own. */
+/** Makes `count` puts, one revision each. */
 async function putMany(t: Context, count: number): Promise<void> {
   for (let done = 0; done < count; done += 250) {
     const chunk = Math.min(250, count - done);
@@ -22,7 +22,7 @@ function revisions(t: Context, messages: readonly WatchResponse[]): number[] {
 }
 
 conformance("Watch from a revision", (test) => {
-  test("the past is replayed from start_revision on, inclusive", async (t) => {
+  test("replays history from start_revision, inclusive", async (t) => {
     await t.putAll("a", "b", "c");
     const watch = await t.watch({ startRevision: t.base + 2n });
     expect(t.eventWords(await watch.events(2))).toEqual(["put b=b @2", "put c=c @3"]);
@@ -41,19 +41,19 @@ conformance("Watch from a revision", (test) => {
     expect(t.eventWords(await watch.events(1))).toEqual(["put a=after @2"]);
   });
 
-  test("the next revision is the same as now", async (t) => {
+  test("starting at the next revision delivers the next write", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 1n });
     await t.put("a", "v");
     expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
   });
 
-  test("a future start_revision: what comes before it is never delivered", async (t) => {
+  test("a future start_revision skips the events before it", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 3n });
     await t.putAll("a", "b", "c", "d");
     expect(t.eventWords(await watch.events(2))).toEqual(["put c=c @3", "put d=d @4"]);
   });
 
-  test("created comes first, with today's revision", async (t) => {
+  test("sends the created response first, with the current revision", async (t) => {
     await t.putAll("a", "b");
     const watch = t.watchStream();
     const created = await watch.create({ ...t.everything, startRevision: t.base + 1n });
@@ -61,7 +61,7 @@ conformance("Watch from a revision", (test) => {
     expect(t.since(headerOf(created).revision)).toBe(2);
   });
 
-  test("history goes over into live events without gap or repeat", async (t) => {
+  test("switches from history to live events without gaps or duplicates", async (t) => {
     await putMany(t, 20);
     const watch = t.watchStream();
     watch.send({ ...t.everything, startRevision: t.base + 1n });
@@ -71,7 +71,7 @@ conformance("Watch from a revision", (test) => {
     expect(events.map(({ kv }) => t.since(kv?.modRevision))).toEqual(Array.from({ length: 40 }, (_, i) => i + 1));
   });
 
-  test("history of a small store comes in one message with today's revision in the header", async (t) => {
+  test("sends a short history in one message, with the current revision in the header", async (t) => {
     await t.putAll("a", "b", "c");
     await t.client.put({ key: Buffer.from(`other-${t.prefix}`) });
     const watch = await t.watch({ startRevision: t.base + 1n });
@@ -80,14 +80,14 @@ conformance("Watch from a revision", (test) => {
     expect(t.since(headerOf(message).revision)).toBe(4);
   });
 
-  test("deletes are in the history", async (t) => {
+  test("replays deletes", async (t) => {
     await t.put("a", "v");
     await t.del("a");
     const watch = await t.watch({ startRevision: t.base + 1n });
     expect(t.eventWords(await watch.events(2))).toEqual(["put a=v @1", "delete a @2"]);
   });
 
-  test("a resume at last + 1 gets everything once", async (t) => {
+  test("resuming at the last revision + 1 delivers each event exactly once", async (t) => {
     await t.putAll("a", "b");
     const first = await t.watch({ startRevision: t.base + 1n });
     const last = (await first.events(2)).at(-1)?.kv?.modRevision ?? 0n;
@@ -97,7 +97,7 @@ conformance("Watch from a revision", (test) => {
     expect(t.eventWords(await second.events(2))).toEqual(["put c=c @3", "put d=d @4"]);
   });
 
-  test("a watcher of one key gets its history alone", async (t) => {
+  test("a single-key watcher gets only that key's history", async (t) => {
     await t.putAll("a", "b", "a", "c", "a");
     const watch = await t.watch({ key: t.key("a"), rangeEnd: new Uint8Array(0), startRevision: t.base + 1n });
     expect(t.eventWords(await watch.events(3))).toEqual(["put a=a @1", "put a=a @3", "put a=a @5"]);
@@ -105,7 +105,7 @@ conformance("Watch from a revision", (test) => {
 });
 
 conformance("Watch batches", (test) => {
-  test("2500 revisions come as 1000, 1000 and 500, each under today's revision", async (t) => {
+  test("sends 2500 revisions in batches of 1000, 1000 and 500, each with the current revision in the header", async (t) => {
     await putMany(t, 2500);
     const watch = await t.watch({ startRevision: t.base + 1n });
     const messages = await watch.take(3);
@@ -123,7 +123,7 @@ conformance("Watch batches", (test) => {
     expect(messages.map(({ events }) => events.length)).toEqual([1002, 5]);
   });
 
-  test("deletes of a whole prefix are one revision of a batch", async (t) => {
+  test("a prefix delete counts as one revision of a batch", async (t) => {
     await t.putTogether(1500);
     await t.client.txn({ success: [deleteOp(t.everything.key, t.everything)] });
     const watch = await t.watch({ startRevision: t.base + 16n });
@@ -146,7 +146,7 @@ async function expectSmallPieces(watch: Watch, eventCount: number): Promise<void
 conformance("Watch fragments", (test) => {
   const value = "x".repeat(700_000);
 
-  /** Two keys of 0.7 MB put twice: with prev_kv the second revision is 2.8 MB, more than a message may be. */
+  /** Puts two 0.7 MB values twice. With prev_kv the second revision is 2.8 MB, which exceeds the message limit. */
   async function twoRevisionsOfTwo(t: Context): Promise<void> {
     for (let turn = 0; turn < 2; turn += 1) {
       await t.client.txn({ success: [putOp(t.key("a"), value), putOp(t.key("b"), value)] });
@@ -162,7 +162,7 @@ conformance("Watch fragments", (test) => {
     expect(message.fragment).toBe(false);
   });
 
-  test("with fragment it comes in pieces, all but the last marked, under one id and header", async (t) => {
+  test("with fragment a large revision is split, all but the last fragment are flagged, and all share the ID and header", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 2n, prevKv: true, fragment: true, watchId: 3 });
     await twoRevisionsOfTwo(t);
     const pieces: WatchResponse[] = [];
@@ -174,7 +174,7 @@ conformance("Watch fragments", (test) => {
     for (const piece of pieces) expect(piece.header).toEqual(pieces[0]?.header);
   });
 
-  test("only the revision that exceeds the limit is cut", async (t) => {
+  test("only the revision that exceeds the limit is fragmented", async (t) => {
     const watch = await t.watch({ prevKv: true, fragment: true });
     await twoRevisionsOfTwo(t);
     expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 2 } });
@@ -182,7 +182,7 @@ conformance("Watch fragments", (test) => {
     expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 1 } });
   });
 
-  test("a large history without fragment: no revision is split, no message marked", async (t) => {
+  test("without fragment a large history has no split revision and no flagged message", async (t) => {
     for (let turn = 0; turn < 3; turn += 1) await twoRevisionsOfTwo(t);
     const watch = await t.watch({ startRevision: t.base + 1n });
     const seen: number[] = [];
@@ -195,7 +195,7 @@ conformance("Watch fragments", (test) => {
     expect(seen).toEqual([1, 1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 6]);
   });
 
-  test("no piece of several events reaches the limit", async (t) => {
+  test("every fragment with several events is below the limit", async (t) => {
     for (const name of "abcdefgh") await t.put(name, value);
     const watch = await t.watch({ prevKv: true, fragment: true });
     await t.client.txn({ success: [deleteOp(t.everything.key, t.everything)] });
@@ -203,7 +203,7 @@ conformance("Watch fragments", (test) => {
   });
 
   test(
-    "history is cut the same way",
+    "historical events are fragmented like live events",
     async (t) => {
       for (let turn = 0; turn < 2; turn += 1) await twoRevisionsOfTwo(t);
       await expectSmallPieces(await t.watch({ startRevision: t.base + 1n, fragment: true }), 8);
@@ -211,16 +211,16 @@ conformance("Watch fragments", (test) => {
       expect(await watch.next()).toMatchObject({ fragment: true, events: { length: 1 } });
       expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 1 } });
     },
-    { oursOnly: "it sends history uncut if it has read it before it confirms the watch" },
+    { oursOnly: "etcd does not fragment history that it read before it confirmed the watch" },
   );
 
-  test("fragment leaves small messages whole", async (t) => {
+  test("small messages are not fragmented", async (t) => {
     const watch = await t.watch({ fragment: true });
     await t.client.txn({ success: [putOp(t.key("a")), putOp(t.key("b"))] });
     expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 2 } });
   });
 
-  test("a single event as large as a request may be is not split", async (t) => {
+  test("a single event near the request limit is not split", async (t) => {
     const watch = await t.watch({ fragment: true });
     await t.put("a", "x".repeat(1_500_000));
     expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 1 } });
@@ -228,7 +228,7 @@ conformance("Watch fragments", (test) => {
 });
 
 conformance("Watch and compaction", (test) => {
-  test("a start below the compaction: created, then canceled with the compact revision", async (t) => {
+  test("a watch that starts below the compact revision is created, then canceled with the compact revision", async (t) => {
     await t.putAll("a", "b", "c");
     await t.client.compact({ revision: t.base + 3n });
     const watch = t.watchStream();
@@ -246,7 +246,7 @@ conformance("Watch and compaction", (test) => {
     expect(headerOf(canceled).revision).toBe(0n);
   });
 
-  test("other watchers of the stream live on", async (t) => {
+  test("other watchers on the stream are unaffected", async (t) => {
     await t.putAll("a", "b", "c");
     await t.client.compact({ revision: t.base + 3n });
     const watch = t.watchStream();
@@ -273,7 +273,7 @@ conformance("Watch and compaction", (test) => {
     expect(t.eventWords(await watch.events(2))).toEqual(["delete a @2", "put b=v @3"]);
   });
 
-  test("a synced watcher does not notice a compaction", async (t) => {
+  test("a synced watcher is unaffected by a compaction", async (t) => {
     const watch = await t.watch();
     await t.putAll("a", "b");
     await t.client.compact({ revision: t.base + 2n, physical: true });
@@ -281,7 +281,7 @@ conformance("Watch and compaction", (test) => {
     expect(t.eventWords(await watch.events(3))).toEqual(["put a=a @1", "put b=b @2", "put c=c @3"]);
   });
 
-  test("a watcher of the future outlives a compaction", async (t) => {
+  test("a watcher with a future start revision survives a compaction", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 3n });
     await t.putAll("a", "b");
     await t.client.compact({ revision: t.base + 2n });
@@ -289,7 +289,7 @@ conformance("Watch and compaction", (test) => {
     expect(t.eventWords(await watch.events(1))).toEqual(["put c=c @3"]);
   });
 
-  test("prev_kv is missing when the revision before is compacted", async (t) => {
+  test("prev_kv is absent if the previous revision is compacted", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two");
     await t.put("a", "three");
@@ -299,7 +299,7 @@ conformance("Watch and compaction", (test) => {
     expect(events.map(({ prevKv }) => t.facts(prevKv)?.value)).toEqual([undefined, "two"]);
   });
 
-  test("the id of a watcher canceled by compaction stays taken until the client cancels it too", async (t) => {
+  test("the ID of a watcher canceled by compaction stays in use until the client cancels it too", async (t) => {
     await t.putAll("a", "b", "c");
     await t.client.compact({ revision: t.base + 3n });
     const watch = t.watchStream();

@@ -1,4 +1,4 @@
-/** Conformance: progress on request and by interval. */
+/** Conformance: watch progress requests and periodic progress notifications. */
 
 import { expect } from "vitest";
 import { conformance } from "./harness.js";
@@ -7,7 +7,7 @@ import { headerOf } from "./words.js";
 const STREAM_ID = -1n;
 
 conformance("Watch progress request", (test) => {
-  test("one message under id -1 with today's revision and no events", async (t) => {
+  test("returns one message with ID -1, the current revision and no events", async (t) => {
     const watch = await t.watch();
     await t.put("other");
     await watch.next();
@@ -17,7 +17,7 @@ conformance("Watch progress request", (test) => {
     expect(t.since(headerOf(progress).revision)).toBe(1);
   });
 
-  test("one message for the whole stream, however many watchers", async (t) => {
+  test("returns one message for the whole stream, regardless of the number of watchers", async (t) => {
     const watch = t.watchStream();
     for (let index = 0; index < 5; index += 1) await watch.create({ key: t.key(`k${index}`) });
     watch.requestProgress();
@@ -33,7 +33,7 @@ conformance("Watch progress request", (test) => {
     expect(t.since(headerOf(await watch.next()).revision)).toBe(3);
   });
 
-  test("no watchers, no answer", async (t) => {
+  test("gets no response on a stream without watchers", async (t) => {
     const watch = t.watchStream();
     watch.requestProgress();
     await watch.create(t.everything);
@@ -43,7 +43,7 @@ conformance("Watch progress request", (test) => {
     expect(new Set(messages.map(({ watchId }) => watchId))).toEqual(new Set([STREAM_ID, 0n]));
   });
 
-  test("a watcher of the future holds the answer back", async (t) => {
+  test("gets no response while a watcher has a future start revision", async (t) => {
     const watch = t.watchStream();
     await watch.create(t.everything);
     await watch.create({ ...t.everything, startRevision: t.base + 100n });
@@ -54,7 +54,7 @@ conformance("Watch progress request", (test) => {
     expect((await watch.next()).watchId).toBe(STREAM_ID);
   });
 
-  test("after all watchers were canceled there is no answer", async (t) => {
+  test("gets no response after all watchers were canceled", async (t) => {
     const watch = await t.watch();
     watch.cancel(0n);
     await watch.next();
@@ -64,10 +64,10 @@ conformance("Watch progress request", (test) => {
     expect(await watch.next()).toMatchObject({ watchId: 1n, events: { length: 1 } });
   });
 
-  test("a watcher from the past with nothing to see answers once it has caught up", async (t) => {
+  test("gets a response once an unsynced watcher without matching events has caught up", async (t) => {
     await t.putAll("a", "b", "c");
     const watch = await t.watch({ key: t.key("quiet"), rangeEnd: new Uint8Array(0), startRevision: t.base + 1n });
-    // While it catches up there is no answer, and a request is not kept for later: so it is asked again.
+    // A progress request is dropped while the watcher is catching up, so repeat it.
     const first = watch.next();
     let hasAnswered = false;
     void first.finally(() => {
@@ -91,7 +91,7 @@ conformance("Watch progress request", (test) => {
       const message = await watch.next();
       if (message.watchId === STREAM_ID) {
         progressed = headerOf(message).revision;
-        // Every revision of this case has an event, so all of them up to the progress must have come.
+        // Every revision in this test has an event, so all events up to the progress revision must have arrived.
         expect(seen).toBe(progressed);
       }
       for (const { kv } of message.events) {
@@ -104,9 +104,9 @@ conformance("Watch progress request", (test) => {
 });
 
 conformance(
-  "Watch progress by interval",
+  "Watch progress notifications",
   (test) => {
-    test("progress_notify sends the current revision under the watcher's own id", async (t) => {
+    test("progress_notify sends the current revision with the watcher's own ID", async (t) => {
       const watch = t.watchStream();
       await watch.create({ ...t.everything, progressNotify: true, watchId: 6 });
       const progress = await watch.next();
@@ -114,13 +114,13 @@ conformance(
       expect(headerOf(progress).revision).toBe(t.base);
     });
 
-    test("it repeats", async (t) => {
+    test("repeat at the interval", async (t) => {
       const watch = await t.watch({ progressNotify: true });
       const [first, second] = await watch.take(2);
       expect([first?.watchId, second?.watchId]).toEqual([0n, 0n]);
     });
 
-    test("it follows the store's revision", async (t) => {
+    test("follow the store's revision", async (t) => {
       const watch = await t.watch({ key: t.key("mine"), rangeEnd: new Uint8Array(0), progressNotify: true });
       await t.putAll("a", "b");
       const deadline = Date.now() + 15_000;
@@ -129,7 +129,7 @@ conformance(
       expect(revision).toBe(t.base + 2n);
     });
 
-    test("a watcher without it stays silent", async (t) => {
+    test("are not sent to a watcher without progress_notify", async (t) => {
       const watch = t.watchStream();
       await watch.create({ ...t.everything, watchId: 1 });
       await watch.create({ ...t.everything, watchId: 2, progressNotify: true });
@@ -137,7 +137,7 @@ conformance(
       expect(messages.map(({ watchId }) => watchId)).toEqual([2n, 2n, 2n]);
     });
 
-    test("a watcher that waits for the future gets none", async (t) => {
+    test("are not sent to a watcher with a future start revision", async (t) => {
       const watch = t.watchStream();
       await watch.create({ ...t.everything, watchId: 1, progressNotify: true, startRevision: t.base + 100n });
       await watch.create({ ...t.everything, watchId: 2, progressNotify: true });
@@ -145,7 +145,7 @@ conformance(
       expect(messages.map(({ watchId }) => watchId)).toEqual([2n, 2n, 2n]);
     });
 
-    test("progress that follows an event is at or beyond it", async (t) => {
+    test("have at least the revision of the preceding event", async (t) => {
       const watch = await t.watch({ progressNotify: true });
       await t.put("a", "v");
       const messages = [await watch.next()];

@@ -1,4 +1,4 @@
-/** A watch stream with short forms of what cases do with it. */
+/** Wraps a raw watch stream with shorthands for the conformance tests. */
 
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import type { DeepPartial, WatchCreateRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -16,7 +16,7 @@ export class Watch {
     this.#stream.send({ requestUnion: { $case: "createRequest", value: request } });
   }
 
-  /** Creates a watcher and gives its first reply, which must say created. */
+  /** Creates a watcher and returns the first response. Throws unless that response has `created` set. */
   async create(request: DeepPartial<WatchCreateRequest>): Promise<WatchResponse> {
     this.send(request);
     const reply = await this.next();
@@ -32,7 +32,7 @@ export class Watch {
     this.#stream.send({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 
-  /** A request in which no member of the union is set. */
+  /** Sends a request with no field of the union set. */
   sendEmpty(): void {
     this.#stream.send({});
   }
@@ -45,7 +45,7 @@ export class Watch {
     return this.#stream.take(count);
   }
 
-  /** The next messages until they hold at least `count` events together. */
+  /** Reads messages until they contain at least `count` events in total, and returns the events. */
   async events(count: number): Promise<Event[]> {
     const events: Event[] = [];
     while (events.length < count) events.push(...(await this.next()).events);

@@ -1,4 +1,4 @@
-/** Short constructors of the messages that cases use. */
+/** Builders for txn ops and compares, and accessors for responses. */
 
 import {
   type Compare,
@@ -26,10 +26,10 @@ export function text(value: Uint8Array): string {
   return Buffer.from(value).toString();
 }
 
-/** The range end that means "every key from here on". */
+/** The range end that selects every key at or after the start key. */
 export const FROM_KEY = Buffer.from([0]);
 
-/** The smallest key that is no longer under `prefix`; for ASCII prefixes. */
+/** Returns the range end for an ASCII `prefix`. */
 export function prefixEnd(prefix: string): Buffer {
   const end = Buffer.from(prefix);
   const last = end.length - 1;
@@ -68,7 +68,7 @@ const signs: Record<Sign, Compare_CompareResult> = {
   "!=": Result.NOT_EQUAL,
 };
 
-/** compare(key).version("=", 0n) and so on; `rangeEnd` makes it hold for each key of an interval. */
+/** Builds compares, as in `compare(key).version("=", 0n)`. With `rangeEnd`, the compare applies to every key in the range. */
 export function compare(key: Uint8Array, rangeEnd: Uint8Array = new Uint8Array(0)) {
   const make = (target: Compare_CompareTarget, sign: Sign, targetUnion: NonNullable<Compare["targetUnion"]>): Cmp => ({
     key,
@@ -93,13 +93,13 @@ interface Responses {
   responseTxn: TxnResponse;
 }
 
-/** The response of one op, which must be of the given kind. */
+/** Returns the response of one op. Throws unless it is of the given kind. */
 export function responseOf<K extends keyof Responses>(op: ResponseOp | undefined, kind: K): Responses[K] {
   if (op?.response?.$case !== kind) throw new Error(`expected ${kind}, got ${op?.response?.$case ?? "nothing"}`);
   return op.response.value as Responses[K];
 }
 
-/** The header of a response that must have one. */
+/** Returns the header of a response. Throws if there is none. */
 export function headerOf(response: { header: ResponseHeader | undefined }): ResponseHeader {
   if (response.header === undefined) throw new Error("the response has no header");
   return response.header;
