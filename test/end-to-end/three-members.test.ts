@@ -1,4 +1,4 @@
-/** The built programs together: three litecd processes, litectl and the SDK, through the loss of the leader and a full restart. */
+/** End-to-end test of the built programs: three litecd processes, litectl and the SDK, through a leader crash and a full restart. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, it, onTestFinished } from "vitest";
@@ -7,7 +7,7 @@ import { Cluster } from "../support/cluster.js";
 import { settled } from "../support/leader.js";
 import { litecd, litectl } from "../support/member.js";
 
-it("three members keep every write through a killed leader and a restart of all", async () => {
+it("a three-member cluster loses no writes when the leader is killed and then all members restart", async () => {
   const cluster = await Cluster.start({ program: litecd, size: 3 });
   onTestFinished(() => cluster.dispose());
   const command = async (...words: string[]) => {

@@ -1,15 +1,15 @@
 /**
- * Where litectl cannot pass a recorded transcript as it stands, and why. Such a transcript is replayed with the texts replaced
- * that differ; only one without such texts is not replayed at all.
+ * Scenarios whose recorded transcript litectl cannot pass unchanged, with the reason for each. They are replayed with the differing texts
+ * replaced. A scenario without replacements is skipped.
  */
 import type { Opponent } from "./ratchet.js";
 
-/** Why a scenario cannot pass as it was recorded, and how it can. */
+/** The reason that a scenario cannot pass as recorded, and the changes that make it pass. */
 export interface Difference {
   readonly reason: string;
-  /** Texts of the transcript, and what stands there instead, in this order. Absent: the scenario is not replayed. */
-  readonly instead?: readonly (readonly [recorded: string, here: string])[];
-  /** Steps, counted from 1, that are left out. */
+  /** Text replacements, applied in order. If absent, the scenario is not replayed. */
+  readonly instead?: readonly (readonly [recorded: string, replacement: string])[];
+  /** Steps to skip, numbered from 1. */
   readonly without?: readonly number[];
 }
 
@@ -19,14 +19,14 @@ const noStorageVersion: Difference = {
 };
 
 const bbolt = (what: string): Difference => ({
-  reason: `${what} writes the bbolt file of a real etcd; litectl utl only reads those, and says so with exit code 4`,
+  reason: `${what} writes to etcd's bbolt file, which litectl utl can only read, so it exits with code 4`,
 });
 
-/** The output of `snapshot save`, with which these scenarios begin. */
+/** Removes the version line from the output of `snapshot save`, the first step of these scenarios. */
 const noServerVersion = ["Server version <SERVER_VERSION>\n", ""] as const;
-const noSnapshotVersion = "etcd 3.5 does not tell its version along with a snapshot";
+const noSnapshotVersion = "etcd 3.5 does not send its version with a snapshot";
 
-/** The column of storage versions in the table of `endpoint status` is as wide as its placeholder. */
+/** In the `endpoint status` table, the storage version column narrows when its placeholder is removed. */
 const narrowerTable = [
   ["┬───────────────────┬───────────┬", "┬─────────────────┬───────────┬"],
   ["┼───────────────────┼───────────┼", "┼─────────────────┼───────────┼"],
@@ -39,8 +39,8 @@ const etcd: Readonly<Record<string, Difference>> = {
   "alarm-nospace": noStorageVersion,
   "downgrade-main": {
     reason:
-      "recorded with a development etcd that calls itself 3.8; etcd 3.5 gives its version in three parts, never answers " +
-      "downgrade enable, refuses to cancel nothing and has no downgrade in Status",
+      "recorded with a development etcd that reports version 3.8; etcd 3.5 returns a three-part version, times out on " +
+      "downgrade enable, rejects a cancel with no downgrade in progress and has no downgrade info in Status",
     instead: [
       ["3.7", "3.4"],
       ["3.5", "3.3"],
@@ -51,7 +51,7 @@ const etcd: Readonly<Record<string, Difference>> = {
     without: [9, 10, 11, 12, 13, 14, 15, 18],
   },
   "endpoint-mixed-list": {
-    reason: "etcd 3.5 has no storage version, quota and downgrade in Status, and no hash revision in HashKV",
+    reason: "etcd 3.5 has no storage version, quota or downgrade info in Status, and no hash revision in HashKV",
     instead: [
       [", <STORAGE_VERSION>, ", ", , "],
       [',"storageVersion":"<STORAGE_VERSION>","dbSizeQuota":<DB_QUOTA>,"downgradeInfo":{}', ""],
@@ -70,7 +70,7 @@ const etcd: Readonly<Record<string, Difference>> = {
   },
   "move-leader": noStorageVersion,
   "role-root-main": {
-    reason: "etcd 3.5 lists no permissions for the role root",
+    reason: "etcd 3.5 lists no permissions for the root role",
     instead: [
       ["\t[, <open ended>\n", ""],
       [',"perm":[{"permType":2,"range_end":"AA=="}]', ""],
@@ -84,13 +84,13 @@ const etcd: Readonly<Record<string, Difference>> = {
   "utl-hashkv-main": { reason: noSnapshotVersion, instead: [noServerVersion] },
   "utl-migrate-main": bbolt("migrate"),
   "utl-snapshot-restore-bump": {
-    reason: `${noSnapshotVersion}, and starts from no data directory of litecd, which is what litectl makes of one`,
+    reason: `${noSnapshotVersion}, and cannot start from the litecd data directory that litectl restores`,
     instead: [noServerVersion],
     without: [8, 9, 10, 11, 12],
   },
   "utl-snapshot-restore-three": { reason: noSnapshotVersion, instead: [noServerVersion] },
   "utl-snapshot-status": {
-    reason: `${noSnapshotVersion}, nor in one`,
+    reason: `${noSnapshotVersion} or store it in the snapshot`,
     instead: [
       noServerVersion,
       [", 3.8.0\n", ", \n"],
@@ -108,21 +108,21 @@ const etcd: Readonly<Record<string, Difference>> = {
 const litecd: Readonly<Record<string, Difference>> = {
   "downgrade-main": {
     reason:
-      "recorded with a development etcd that calls itself 3.8; litecd is 3.7, so all versions are one minor lower",
+      "recorded with a development etcd that reports version 3.8; litecd is 3.7, so all versions are one minor lower",
     instead: [
       ["3.7", "3.6"],
       ["3.8", "3.7"],
     ],
   },
   "utl-migrate-main": {
-    reason: "recorded with a development etcd that calls itself 3.8; the only storage version of litecd is 3.7",
+    reason: "recorded with a development etcd that reports version 3.8; litecd's only storage version is 3.7",
     instead: [["3.8", "3.7"]],
   },
   "utl-snapshot-status": {
-    reason: "recorded with a development etcd that calls itself 3.8; the storage version of litecd is 3.7",
+    reason: "recorded with a development etcd that reports version 3.8; litecd's storage version is 3.7",
     instead: [["3.8.0", "3.7.0"]],
   },
 };
 
-/** By scenario. None of these may be among those that pass as recorded. */
+/** Known differences by server and scenario. None of these scenarios may also be listed in scenarios.json. */
 export const differences: Readonly<Record<Opponent, Readonly<Record<string, Difference>>>> = { etcd, litecd };

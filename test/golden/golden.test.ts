@@ -1,9 +1,9 @@
 /**
- * Replays etcdctl's recorded transcripts with litectl, against a real etcd and against litecd. The transcripts are not in the
- * repository: LITECD_GOLDEN names their folder, with replay.py in it. Every scenario is listed in scenarios.json, which only
- * grows, or has its expected differences in differences.ts.
+ * Replays recorded etcdctl transcripts with litectl, against etcd and against litecd. The transcripts are not in the repository: set
+ * LITECD_GOLDEN to their directory, which also contains replay.py. Every scenario is either listed in scenarios.json, which only grows, or
+ * has its known differences in differences.ts.
  *
- * - LITECD_GOLDEN_ONLY chooses scenarios by pattern.
+ * - LITECD_GOLDEN_ONLY selects scenarios by regular expression.
  * - LITECD_GOLDEN_RAISE=1 also replays the other scenarios as recorded, and adds those that pass to scenarios.json.
  */
 
@@ -21,15 +21,15 @@ import { amended, readTranscript, recordedNames, type Transcript, withStretchedD
 const only = new RegExp(process.env["LITECD_GOLDEN_ONLY"] ?? "");
 const raising = process.env["LITECD_GOLDEN_RAISE"] === "1";
 
-/** The server's command. The members of a cluster have a process each, since some are killed. */
+/** Returns the command that starts a server. Each cluster member gets its own process, because some scenarios kill members. */
 function serverOf(opponent: Opponent, holds: Lane["holds"]): string {
   const server = asAsked(opponent === "etcd" ? etcdIn(realEtcdDirectory) : ours);
   const line = [server.command, ...server.args].join(" ");
-  // Logins of all scenarios share the cores, and each must finish within etcdctl's dial timeout.
+  // Concurrent scenarios share the CPUs, and each login must finish within etcdctl's dial timeout.
   const cheapLogins = "--bcrypt-cost=4";
   if (opponent === "etcd") return `${line} ${cheapLogins}`;
   const command = holds === isCluster || isProxied ? line : (residents?.litecd.command ?? line);
-  // The transcripts were recorded with commands that start faster: no downgrade check may fall between two of them.
+  // litectl starts more slowly than the recorded CLI, so a periodic downgrade check could otherwise run between two steps.
   return `${command} ${cheapLogins} --downgrade-check-time=10m`;
 }
 
@@ -52,28 +52,28 @@ const replayMsMax = 8 * 60_000;
 const opponents = ["etcd", "litecd"] as const;
 const portBases: Readonly<Record<Opponent, number>> = { etcd: 24_300, litecd: 24_600 };
 
-/** Scenarios that one replayer runs, beside the other lanes and on ports of its own. */
+/** A group of scenarios run by one replayer process, in parallel with the other lanes and on its own ports. */
 interface Lane {
   readonly holds: (transcript: Transcript) => boolean;
-  /** More scenarios at a time would make the commands slower than the transcripts' waits allow. */
+  /** Number of concurrent scenarios. With more, commands would be slower than the transcripts' waits allow. */
   readonly jobs: number;
-  /** Stretches the transcripts' waits: the recorded CLI starts in 15 ms, and litectl's process takes ten times that. */
+  /** Multiplier for the transcripts' waits. The recorded CLI starts in 15 ms, and litectl takes ten times as long. */
   readonly slow: number;
   readonly portOffset: number;
 }
 
-/** This one prints every 30 s, and expects one line: its wait of 31.5 s may be stretched, but not to 60 s. */
+/** This scenario prints every 30 s and expects one line, so its 31.5 s wait must be stretched to less than 60 s. */
 const isTimed = ({ name }: Transcript): boolean => name === "mirror-progress";
 const isCluster = ({ cluster }: Transcript): boolean => (cluster?.members ?? 1) > 1;
 
-/** Most of a scenario is waiting, so all lanes of both opponents run at once. */
+/** Scenarios spend most of their time waiting, so all lanes run concurrently for both servers. */
 const lanes: readonly Lane[] = [
   { holds: (each) => !isTimed(each) && !isCluster(each), jobs: 3, slow: 2, portOffset: 0 },
   { holds: isCluster, jobs: 2, slow: 2, portOffset: 180 },
   { holds: isTimed, jobs: 1, slow: 1.6, portOffset: 250 },
 ];
 
-/** The transcript, with what differs by nature for this opponent replaced. */
+/** Returns the transcript with this server's known differences applied. */
 function transcriptOf(opponent: Opponent, name: string): Transcript {
   const recorded = readTranscript(folder ?? "", name);
   const difference = passAmended(opponent).includes(name) ? differences[opponent][name] : undefined;
@@ -100,7 +100,7 @@ async function replayAll(opponent: Opponent, transcripts: readonly Transcript[])
 
 const replays = new Map<Opponent, Promise<ReadonlyMap<string, Verdict>>>();
 
-/** The verdicts of one replay. The first call starts the replays against both opponents. */
+/** Returns the verdicts for one server. The first call starts the replays against both servers. */
 function verdictsOf(opponent: Opponent): Promise<ReadonlyMap<string, Verdict>> {
   if (replays.size === 0) {
     for (const each of opponents) {
@@ -108,12 +108,12 @@ function verdictsOf(opponent: Opponent): Promise<ReadonlyMap<string, Verdict>> {
         each,
         chosen(mustPass(each)).map((name) => transcriptOf(each, name)),
       );
-      // The call that asks for these verdicts gets the failure.
+      // Avoids an unhandled rejection. The caller that awaits these verdicts still gets the error.
       started.catch(() => undefined);
       replays.set(each, started);
     }
   }
-  return replays.get(opponent) ?? Promise.reject(new Error(`nothing is replayed against ${opponent}`));
+  return replays.get(opponent) ?? Promise.reject(new Error(`no replay was started against ${opponent}`));
 }
 
 describe.each(opponents)("litectl against %s", (opponent) => {
@@ -128,7 +128,7 @@ describe.each(opponents)("litectl against %s", (opponent) => {
     if (raising) await raiseWhatPasses(opponent);
   }, replayMsMax);
 
-  it("holds every recorded scenario, or says why not", () => {
+  it("lists every recorded scenario either as passing or as a known difference", () => {
     const reasons = Object.keys(differences[opponent]);
     expect(faults(recordedNames(folder ?? ""), passAsRecorded(opponent), reasons)).toEqual([]);
   });
@@ -138,10 +138,10 @@ describe.each(opponents)("litectl against %s", (opponent) => {
     expect(outcome, detail).toBe("passed");
   };
   it.each(chosen(passAsRecorded(opponent)))("%s", passes);
-  it.each(chosen(passAmended(opponent)))("%s, but for what differs by nature", passes);
+  it.each(chosen(passAmended(opponent)))("%s, with known differences applied", passes);
 });
 
-/** Replays scenarios that are new or have a difference as they were recorded, and adds those that pass to the set. */
+/** Replays the scenarios that are not in scenarios.json as recorded, and adds those that pass to that file. */
 async function raiseWhatPasses(opponent: Opponent): Promise<void> {
   const candidates = chosen(recordedNames(folder ?? "")).filter((name) => !passAsRecorded(opponent).includes(name));
   const verdicts = await replayAll(
@@ -156,24 +156,24 @@ async function raiseWhatPasses(opponent: Opponent): Promise<void> {
   );
 }
 
-describe("the sets of scenarios", () => {
-  it("have a fault when one is in neither, in both, twice, or was never recorded", () => {
+describe("scenario list validation", () => {
+  it("reports a scenario that is in neither list, in both, listed twice or never recorded", () => {
     expect(faults(["a", "b"], ["a"], ["b"])).toEqual([]);
-    expect(faults(["a", "b", "new"], ["a"], ["b"])).toEqual(["new: no reason"]);
-    expect(faults(["a", "b"], ["a", "b"], ["b"])).toEqual(["b: passes, and has a reason not to"]);
+    expect(faults(["a", "b", "new"], ["a"], ["b"])).toEqual(["new: not listed"]);
+    expect(faults(["a", "b"], ["a", "b"], ["b"])).toEqual(["b: listed both as passing and as a difference"]);
     expect(faults(["a"], ["a", "gone"], ["lost"])).toEqual(["gone: never recorded", "lost: never recorded"]);
-    expect(faults(["a"], ["a", "a"], [])).toEqual(["a: twice"]);
+    expect(faults(["a"], ["a", "a"], [])).toEqual(["a: listed twice"]);
   });
 });
 
-describe("a transcript that cannot be met as it stands", () => {
+describe("a transcript with known differences", () => {
   const transcript: Transcript = {
     name: "status",
     cluster: { members: 1 },
     steps: [{ argv: ["etcdctl", "put"], exit: 0 }, { stdout: "3.8 and 3.7\n" }, { stdout: "3.7", note: null }],
   };
 
-  it("is replayed with its texts exchanged one after the other, and without the steps left out", () => {
+  it("has its replacements applied in order and its skipped steps removed", () => {
     const instead = [
       ["3.7", "3.6"],
       ["3.8", "3.7"],
@@ -184,8 +184,10 @@ describe("a transcript that cannot be met as it stands", () => {
     });
   });
 
-  it("is refused when it does not say what is to be exchanged", () => {
-    expect(() => amended(transcript, { reason: "", instead: [["3.9", "3.8"]] })).toThrow('status says nowhere "3.9"');
+  it("is rejected if it does not contain a text to replace", () => {
+    expect(() => amended(transcript, { reason: "", instead: [["3.9", "3.8"]] })).toThrow(
+      'status does not contain "3.9"',
+    );
   });
 });
 
@@ -198,8 +200,8 @@ it("stretches only the deadlines of steps that must succeed", () => {
   ]);
 });
 
-describe("reading the replayer", () => {
-  it("tells passed, failed with its differences, and skipped", () => {
+describe("parsing the replayer's output", () => {
+  it("recognizes passed and skipped scenarios, and failed ones with their diff", () => {
     const verdicts = readVerdicts([
       "FAIL get-missing",
       "  step 2 [etcdctl get nothing]",

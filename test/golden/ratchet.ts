@@ -1,15 +1,15 @@
 /**
- * The sets of scenarios. Every recorded one either passes as it stands, which is held in scenarios.json, or has its reason
- * in differences.ts. The sets of those that pass can only grow.
+ * The scenario lists. Every recorded scenario either passes unchanged and is listed in scenarios.json, or has a known difference in
+ * differences.ts. The lists of passing scenarios only grow.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { differences } from "./differences.js";
 
-/** The server that answers litectl in a replay. */
+/** The server that litectl runs against in a replay. */
 export type Opponent = "etcd" | "litecd";
 
-/** Scenarios that pass as recorded, by opponent. */
+/** Scenarios that pass as recorded, by server. */
 type Held = Readonly<Record<Opponent, readonly string[]>>;
 
 const file = fileURLToPath(new URL("scenarios.json", import.meta.url));
@@ -32,17 +32,19 @@ export function mustPass(opponent: Opponent): readonly string[] {
   return [...passAsRecorded(opponent), ...passAmended(opponent)];
 }
 
-/** What is wrong with the sets, a line each: every scenario has to be in exactly one of them, and has to be recorded. */
+/** Returns one line per error in the lists. Every scenario must be recorded and appear in exactly one list. */
 export function faults(recorded: readonly string[], pass: readonly string[], differ: readonly string[]): string[] {
   return [
-    ...recorded.filter((name) => !pass.includes(name) && !differ.includes(name)).map((name) => `${name}: no reason`),
-    ...pass.filter((name) => differ.includes(name)).map((name) => `${name}: passes, and has a reason not to`),
+    ...recorded.filter((name) => !pass.includes(name) && !differ.includes(name)).map((name) => `${name}: not listed`),
+    ...pass
+      .filter((name) => differ.includes(name))
+      .map((name) => `${name}: listed both as passing and as a difference`),
     ...[...pass, ...differ].filter((name) => !recorded.includes(name)).map((name) => `${name}: never recorded`),
-    ...pass.filter((name, at) => pass.indexOf(name) !== at).map((name) => `${name}: twice`),
+    ...pass.filter((name, at) => pass.indexOf(name) !== at).map((name) => `${name}: listed twice`),
   ];
 }
 
-/** Adds scenarios to those that pass as recorded. They can only be removed by hand. */
+/** Adds scenarios to scenarios.json. Entries can only be removed by hand. */
 export function raise(opponent: Opponent, names: readonly string[]): void {
   const current = JSON.parse(readFileSync(file, "utf8")) as Held;
   const pass = { ...current, [opponent]: [...new Set([...current[opponent], ...names])].toSorted() };

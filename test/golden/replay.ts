@@ -1,4 +1,4 @@
-/** Runs the replayer of the golden transcripts and reads its verdict on each scenario. */
+/** Runs the golden transcript replayer and parses its verdict for each scenario. */
 import { spawn } from "node:child_process";
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -6,25 +6,25 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { type Transcript, writeTranscripts } from "./transcripts.js";
 
-/** What stands for etcdctl and etcd in one replay; each is split the way a shell would. */
+/** Options of one replay. The replayer splits `ctl` and `server`, which replace etcdctl and etcd, as a shell would. */
 export interface Replay {
-  /** The replayer itself, a program for Python. */
+  /** Path of the replayer, a Python script. */
   readonly replayer: string;
-  /** What to replay, begun in this order. */
+  /** Transcripts to replay, started in this order. */
   readonly transcripts: readonly Transcript[];
   readonly ctl: string;
   readonly server: string;
-  /** A trusted etcdctl for the replayer's own questions. */
+  /** A trusted etcdctl for the replayer's own requests. */
   readonly referenceCtl: string;
-  /** Scenarios under way at a time; those with several members go one by one all the same. */
+  /** Number of concurrent scenarios. Multi-member scenarios still run one at a time. */
   readonly jobs: number;
-  /** First of the ports for clusters: the replayer finds free ones, but two replayers must not look in the same place. */
+  /** First port for clusters. The replayer searches for free ports from here, so concurrent replayers need separate ranges. */
   readonly portBase: number;
-  /** Stretches the transcripts' waits. */
+  /** Multiplier for the transcripts' waits. */
   readonly slow: number;
 }
 
-/** How one scenario went. `detail` holds the differences of a failed one. */
+/** Result of one scenario. For a failure, `detail` has the diff. */
 export interface Verdict {
   readonly outcome: "passed" | "failed" | "skipped";
   readonly detail: string;
@@ -40,9 +40,9 @@ export async function replay(asked: Replay): Promise<Map<string, Verdict>> {
     const folders = ["--golden", golden, "--work", join(scratch, "work")];
     const { code, lines, problems } = await run([asked.replayer, ...argumentsOf(asked), ...folders]);
     const verdicts = readVerdicts(lines);
-    // 0: all passed, 1: some failed. Anything else, or no verdict at all, is the replayer's own failure.
-    if (code !== 0 && code !== 1) throw new Error(`the replayer ended with ${code}:\n${problems}`);
-    if (verdicts.size === 0) throw new Error(`the replayer judged no scenario:\n${lines.join("\n")}\n${problems}`);
+    // Exit code 0 means that all passed, and 1 that some failed. Any other code, or no verdicts, means that the replayer itself failed.
+    if (code !== 0 && code !== 1) throw new Error(`the replayer exited with code ${code}:\n${problems}`);
+    if (verdicts.size === 0) throw new Error(`the replayer reported no scenarios:\n${lines.join("\n")}\n${problems}`);
     return verdicts;
   } finally {
     await rm(scratch, { recursive: true, force: true });
@@ -52,7 +52,7 @@ export async function replay(asked: Replay): Promise<Map<string, Verdict>> {
 function argumentsOf({ ctl, server, referenceCtl, jobs, portBase, slow }: Replay): string[] {
   const options = {
     "--ctl": ctl,
-    // litectl has etcdutl's commands below `utl`.
+    // litectl provides etcdutl's commands under `utl`.
     "--utl": `${ctl} utl`,
     "--server-cmd": server,
     "--ref-ctl": referenceCtl,
@@ -66,12 +66,11 @@ function argumentsOf({ ctl, server, referenceCtl, jobs, portBase, slow }: Replay
 interface Ended {
   readonly code: number | null;
   readonly lines: readonly string[];
-  /** What it wrote to stderr. */
   readonly problems: string;
 }
 
 async function run(args: readonly string[]): Promise<Ended> {
-  // The resident litectl and litecd each serve many scenarios at once. With the CPU share of a single process they stall for seconds.
+  // The resident litectl and litecd each serve many scenarios at once, and stall for seconds unless the replayer has a lower priority.
   const child = spawn("nice", ["-n", "8", "python3", ...args], { stdio: ["ignore", "pipe", "pipe"] });
   let problems = "";
   child.stderr.on("data", (chunk: Buffer) => {
@@ -86,7 +85,7 @@ async function run(args: readonly string[]): Promise<Ended> {
   return { code: await ended, lines, problems };
 }
 
-/** Reads `ok NAME …`, `FAIL NAME` with the indented lines that follow, and `skip NAME …`. */
+/** Parses `ok NAME …`, `skip NAME …`, and `FAIL NAME` with the indented lines that follow it. */
 export function readVerdicts(lines: readonly string[]): Map<string, Verdict> {
   const verdicts = new Map<string, Verdict>();
   let failing: string | undefined;

@@ -1,7 +1,7 @@
 /**
- * A litectl and a litecd that stay running for replays, since a start of Node takes ten times as long as most commands. This
- * process runs the short commands that ask.py sends, one after the other; ask.py starts the program itself for the others. The
- * members of serve.py share a process.
+ * Long-running (resident) litectl and litecd for replays, because starting Node takes ten times as long as most commands. The test process
+ * runs the short commands that ask.py forwards, one at a time. For other commands, ask.py executes litectl itself. The members started
+ * through serve.py share one process.
  */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -14,26 +14,26 @@ import { litectlBytes } from "../cli/captured.js";
 import { startResident } from "../support/resident-litecd.js";
 
 export interface Resident extends AsyncDisposable {
-  /** What to run instead of the program, split the way a shell would; its arguments follow. */
+  /** Command to run in place of the program, split as a shell would. The program's arguments are appended. */
   readonly command: string;
 }
 
-/** `program` is litectl's own command, for what needs a process. */
+/** Starts the resident litectl. `program` is the real litectl command, used for commands that need their own process. */
 export function residentLitectl(program: string): Promise<Resident> {
   let last = Promise.resolve();
-  // One at a time: a command uses the standard streams and the environment of this process.
+  // Commands run one at a time because each uses this process's standard streams and environment.
   const takeTurns = (socket: Socket): void => {
     last = last.then(() => answer(socket)).catch((error: unknown) => void socket.end(`255 0\n${inspect(error)}`));
   };
   return behindSocket(takeTurns, "ask.py", `${program} --`);
 }
 
-/** Runs members, each until the process that asked for it ends. */
+/** Starts the resident litecd. Each member runs until the stub process that requested it exits. */
 export function residentLitecd(): Promise<Resident> {
   return behindSocket(serve, "serve.py");
 }
 
-/** `script` connects to the socket, whose path is its first argument; `more` are further ones. */
+/** Listens on a Unix socket. The returned command runs `script` with the socket path, followed by `more`. */
 async function behindSocket(take: (socket: Socket) => void, script: string, more = ""): Promise<Resident> {
   const directory = await mkdtemp(join(tmpdir(), "litecd-resident-"));
   const path = join(directory, "socket");
@@ -48,19 +48,19 @@ async function behindSocket(take: (socket: Socket) => void, script: string, more
   };
 }
 
-/** serve.py describes the request; the answer is the member's log. */
+/** Starts a member with the flags that serve.py sends, and streams the member's log back. */
 function serve(socket: Socket): void {
   socket.once("data", (question) => {
     const member = startResident(question.toString().trimEnd().split("\0"));
     member.stderr?.on("data", (log: Buffer) => void socket.write(log));
     member.once("close", () => socket.end());
-    // SIGTERM ends one half of the socket, SIGKILL both.
+    // On SIGTERM the stub half-closes the socket. On SIGKILL the socket closes completely.
     for (const event of ["end", "close"]) socket.once(event, () => member.kill("SIGTERM"));
   });
   socket.on("error", () => undefined);
 }
 
-/** ask.py describes the request and the answer. */
+/** Runs one litectl command. ask.py documents the request and response formats. */
 async function answer(socket: Socket): Promise<void> {
   const [directory = "", count, ...words] = (await sent(socket)).split("\0");
   const argv = words.slice(0, Number(count));
@@ -77,7 +77,7 @@ async function answer(socket: Socket): Promise<void> {
   }
 }
 
-/** What arrives until the other side ends its half of the socket. Node's own stream consumers would close this half, too. */
+/** Reads until the peer half-closes the socket. Node's stream consumers would also close the writable side. */
 function sent(socket: Socket): Promise<string> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
@@ -87,7 +87,7 @@ function sent(socket: Socket): Promise<string> {
   });
 }
 
-/** The path of the interpreter: `python3` itself may be a script that looks for it at every start. */
+/** Returns the interpreter's path, because `python3` can be a shim that searches for it on every start. */
 async function python(): Promise<string> {
   const { stdout } = await promisify(execFile)("python3", ["-c", "import sys; print(sys.executable)"]);
   return stdout.trim();

@@ -1,9 +1,9 @@
 """
-Stands for litecd in a replay: `serve.py SOCKET FLAGS...`. The process behind the socket runs the member until
-this process ends. SIGTERM stops the member, and this process ends after it.
+Stub for litecd in a replay: `serve.py SOCKET FLAGS...`. The process that listens on SOCKET runs the member until
+this stub exits. On SIGTERM the stub stops the member and then exits.
 """
 import _signal
-import _socket  # the modules socket and signal take as long to load as everything else here
+import _socket  # importing socket and signal would double the startup time
 import sys
 
 path, *flags = sys.argv[1:]

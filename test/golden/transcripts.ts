@@ -1,20 +1,20 @@
-/** The recorded transcripts: their names, their contents, and copies of them with a few texts replaced. */
+/** Lists, reads and writes recorded transcripts, and applies text replacements to them. */
 import { readdirSync, readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Difference } from "./differences.js";
 
-/** The part of a scenario that is used here; the replayer reads the rest. */
+/** The fields of a scenario that the tests use. The replayer reads the rest. */
 export interface Transcript {
   readonly name: string;
   readonly cluster?: { readonly members?: number };
   readonly steps: readonly unknown[];
 }
 
-/** The folder of the transcripts with the output that litectl must have. */
+/** Returns the directory of the etcdctl 3.7 transcripts, whose output litectl must reproduce. */
 const recordedIn = (folder: string): string => join(folder, "3.7");
 
-/** Every recorded scenario, in the order of their names. */
+/** Returns the names of all recorded scenarios, sorted. */
 export function recordedNames(folder: string): readonly string[] {
   return readdirSync(recordedIn(folder))
     .filter((name) => name.endsWith(".json"))
@@ -26,7 +26,7 @@ export function readTranscript(folder: string, name: string): Transcript {
   return JSON.parse(readFileSync(join(recordedIn(folder), `${name}.json`), "utf8")) as Transcript;
 }
 
-/** The transcript without the steps that are left out and with each text replaced. Throws if it does not have a text. */
+/** Returns the transcript with a difference's steps removed and its texts replaced. Throws if a text to replace does not occur. */
 export function amended(transcript: Transcript, { instead = [], without = [] }: Difference): Transcript {
   let changed = { ...transcript, steps: transcript.steps.filter((_, at) => !without.includes(at + 1)) };
   for (const [recorded, here] of instead) {
@@ -36,7 +36,7 @@ export function amended(transcript: Transcript, { instead = [], without = [] }: 
       return text.replaceAll(recorded, here);
     };
     changed = exchanged(changed, exchange);
-    if (count === 0) throw new Error(`${transcript.name} says nowhere ${JSON.stringify(recorded)}`);
+    if (count === 0) throw new Error(`${transcript.name} does not contain ${JSON.stringify(recorded)}`);
   }
   return changed;
 }
@@ -54,7 +54,7 @@ export function withStretchedDeadlines(transcript: Transcript): Transcript {
 
 const stretch = (text: string): string => text.replace(/(?<=^--command-timeout=\d+)(?=m?s$)/, "0");
 
-/** A copy of a JSON value with `exchange` applied to each of its texts. */
+/** Returns a copy of a JSON value with `exchange` applied to every string. */
 function exchanged<T>(value: T, exchange: (text: string) => string): T;
 function exchanged(value: unknown, exchange: (text: string) => string): unknown {
   if (typeof value === "string") return exchange(value);
@@ -63,7 +63,7 @@ function exchanged(value: unknown, exchange: (text: string) => string): unknown 
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, exchanged(item, exchange)]));
 }
 
-/** Writes transcripts into a directory, one file each; the replayer takes them in this order. */
+/** Writes one file per transcript, named so that the replayer runs them in the given order. */
 export async function writeTranscripts(directory: string, transcripts: readonly Transcript[]): Promise<void> {
   const write = (transcript: Transcript, at: number): Promise<void> =>
     writeFile(join(directory, `${String(at).padStart(3, "0")}.json`), JSON.stringify(transcript));

@@ -1,6 +1,6 @@
 /**
- * Other HTTP/2 clients against a member, in clear and with TLS: small and large values, many calls at a time on a
- * connection, a watch beside them, and how failures are reported. Programs that are not installed are skipped.
+ * Third-party HTTP/2 clients against a member, in plaintext and over TLS: small and large values, many concurrent calls on one connection
+ * alongside a watch, and error reporting. Clients that are not installed are skipped.
  */
 import { execFile, spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
@@ -32,7 +32,7 @@ const python = "/usr/bin/python3";
 const hasPython = process.env["CI"] === "true" || spawnSync(python, ["-c", "import etcd3"]).status === 0;
 const curlSpeaksHttp2 = isInstalled("curl") && /^Features:.* HTTP2\b/m.test(String(spawnSync("curl", ["-V"]).stdout));
 
-/** The title of a test, which says why it is skipped if it is. */
+/** Returns a test title, with the reason appended if the test is skipped. */
 const title = (name: string, isThere: boolean, missing: string): string =>
   isThere ? name : `${name} (skipped: ${missing})`;
 const notInPath = (program: string): string => `${program} is not in the PATH`;
@@ -49,7 +49,7 @@ function curlFlags(): readonly string[] {
   return ["-sS", "--http2", "--cacert", authority.caFile];
 }
 
-/** What a program prints. Rejects with its errors if it fails. */
+/** Runs a program and returns its stdout. Rejects with its stderr if it fails. */
 function run(command: string, args: readonly string[], input: Buffer | string = ""): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const options = { encoding: "buffer", maxBuffer: 64 << 20, timeout: 50_000 } as const;
@@ -61,11 +61,11 @@ function run(command: string, args: readonly string[], input: Buffer | string = 
   });
 }
 
-describe.each(["http", "https"] as const)("a member is understood over %s", (scheme) => {
+describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %s", (scheme) => {
   let member: Member;
   let url: string;
   let ca: string | undefined;
-  /** A request in its gRPC frame, for programs that send files. */
+  /** Writes a framed gRPC request to a file, for clients that send files. */
   const fileOf = (name: string, message: Uint8Array): string => {
     const path = join(member.directory, name);
     writeFileSync(path, frame(message));
@@ -86,7 +86,7 @@ describe.each(["http", "https"] as const)("a member is understood over %s", (sch
 
   afterAll(() => member.dispose());
 
-  it("by grpc-js, with many calls beside a watch", async () => {
+  it("grpc-js, with many concurrent calls alongside a watch", async () => {
     const client = rawClient(member.endpoint, ca);
     const watch = client.watch();
     watch.send({
@@ -114,7 +114,7 @@ describe.each(["http", "https"] as const)("a member is understood over %s", (sch
     client.close();
   });
 
-  it("by node:http2, with trailers behind every answer", async () => {
+  it("node:http2, with trailers after every response", async () => {
     const session = connect(url, ca === undefined ? {} : { ca });
     const puts = [large, Buffer.alloc(0), Buffer.from("small")].map((value, at) =>
       askOn(session, { path: putPath, body: [frame(putOf(`node/${at}`, value))] }),
@@ -142,21 +142,24 @@ describe.each(["http", "https"] as const)("a member is understood over %s", (sch
       file,
       `${url}${path}`,
     ]);
-  it.skipIf(!hasNghttp)(title("by nghttp", hasNghttp, notInPath("nghttp")), async () => {
-    const putFile = fileOf("put", putOf("nghttp", large));
-    expect(textOf(await call(putPath, putFile, "-nv"))).toMatch(/grpc-status: 0\n/);
-    const body = await call(rangePath, fileOf("range", rangeOf("nghttp")));
-    expect(large.equals(rpc.RangeResponse.decode(body.subarray(5)).kvs[0]?.value ?? Buffer.alloc(0))).toBe(true);
-    const refused = textOf(await call(putPath, fileOf("bad", putOf("", large)), "-nv"));
-    expect(refused).toMatch(/grpc-message: etcdserver: key is not provided\n/);
-    expect(refused).not.toContain("RST_STREAM");
-  });
+  it.skipIf(!hasNghttp)(
+    title("nghttp, with large values and an error status", hasNghttp, notInPath("nghttp")),
+    async () => {
+      const putFile = fileOf("put", putOf("nghttp", large));
+      expect(textOf(await call(putPath, putFile, "-nv"))).toMatch(/grpc-status: 0\n/);
+      const body = await call(rangePath, fileOf("range", rangeOf("nghttp")));
+      expect(large.equals(rpc.RangeResponse.decode(body.subarray(5)).kvs[0]?.value ?? Buffer.alloc(0))).toBe(true);
+      const refused = textOf(await call(putPath, fileOf("bad", putOf("", large)), "-nv"));
+      expect(refused).toMatch(/grpc-message: etcdserver: key is not provided\n/);
+      expect(refused).not.toContain("RST_STREAM");
+    },
+  );
 
   const hasH2load = isInstalled("h2load");
   it.skipIf(!hasH2load).each([
     ["small", "h2load", 3_000],
     ["large", "large", 60],
-  ])(title("by h2load, with many %s answers at a time", hasH2load, notInPath("h2load")), async (_size, key, count) => {
+  ])(title("h2load, with many concurrent %s responses", hasH2load, notInPath("h2load")), async (_size, key, count) => {
     const headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"];
     const file = fileOf(`load-${key}`, rangeOf(key));
     const flags = ["-n", String(count), "-c", "1", "-m", "100", "-d", file, ...headers];
@@ -166,7 +169,7 @@ describe.each(["http", "https"] as const)("a member is understood over %s", (sch
     if (key === "large") expect(Number(dataBytes)).toBeGreaterThan(count * large.length);
   });
 
-  it("by etcdctl, with large values", async () => {
+  it("etcdctl, with large values", async () => {
     const server = ["--endpoints", url, ...(ca === undefined ? [] : ["--cacert", authority.caFile])];
     const etcdctl = (args: readonly string[], input = ""): Promise<Buffer> =>
       run(join(realEtcdDirectory, "etcdctl"), [...server, ...args], input);
@@ -176,27 +179,30 @@ describe.each(["http", "https"] as const)("a member is understood over %s", (sch
     expect(values === `${large.toString()}\n`.repeat(3)).toBe(true);
   });
 
-  it.skipIf(!hasPython)(title("by python3-etcd3", hasPython, `${python} has no etcd3`), async () => {
-    const script = fileURLToPath(new URL("python/values_story.py", import.meta.url));
-    const where = member.endpoint.split(":");
-    const said = await run(python, ["-B", script, ...where, ...(ca === undefined ? [] : [authority.caFile])]);
-    expect(
-      textOf(said)
-        .trimEnd()
-        .split("\n")
-        .map((line) => JSON.parse(line) as unknown),
-    ).toEqual([
-      ["values that came back", 200],
-      ["values that were seen", 200],
-      ["too large", "raises _InactiveRpcError", "etcdserver: request is too large"],
-      ["and after it", "1"],
-    ]);
-  });
+  it.skipIf(!hasPython)(
+    title("python3-etcd3, with concurrent calls and large values", hasPython, `${python} cannot import etcd3`),
+    async () => {
+      const script = fileURLToPath(new URL("python/values_story.py", import.meta.url));
+      const where = member.endpoint.split(":");
+      const said = await run(python, ["-B", script, ...where, ...(ca === undefined ? [] : [authority.caFile])]);
+      expect(
+        textOf(said)
+          .trimEnd()
+          .split("\n")
+          .map((line) => JSON.parse(line) as unknown),
+      ).toEqual([
+        ["values read back", 200],
+        ["values seen by the watch", 200],
+        ["too large", "raises _InactiveRpcError", "etcdserver: request is too large"],
+        ["get after the error", "1"],
+      ]);
+    },
+  );
 
-  // In clear only gRPC speaks HTTP/2 to a member.
+  // On a plaintext port, HTTP/2 is only for gRPC.
   if (scheme === "http") return;
 
-  /** Ways to ask for a path, or to post JSON to it. Each gives the body alone. */
+  /** Clients that GET a path, or POST JSON to it, and return only the body. */
   const askers: readonly [name: string, isThere: boolean, missing: string, ask: Ask][] = [
     ["node:http2", true, "", askByNode],
     [
@@ -208,7 +214,7 @@ describe.each(["http", "https"] as const)("a member is understood over %s", (sch
     [
       "curl",
       curlSpeaksHttp2,
-      "curl is not in the PATH, or speaks no HTTP/2",
+      "curl is not in the PATH or lacks HTTP/2 support",
       (path, json) =>
         run("curl", [...curlFlags(), ...(json === "" ? [] : ["--data-binary", "@-"]), `${url}${path}`], json),
     ],
@@ -239,7 +245,7 @@ describe.each(["http", "https"] as const)("a member is understood over %s", (sch
   };
 
   for (const [name, isThere, missing, ask] of askers) {
-    it.skipIf(!isThere)(title(`by ${name}, in plain HTTP`, isThere, missing), () => askAll(ask));
+    it.skipIf(!isThere)(title(`${name}, with non-gRPC HTTP requests`, isThere, missing), () => askAll(ask));
   }
 });
 

@@ -1,6 +1,6 @@
 /**
- * etcdctl with litecd, and litectl with a real etcd. Each story is also played by etcdctl against the real etcd, and the
- * other transcripts must equal that one.
+ * Runs each scenario with etcdctl against litecd, and with litectl against etcd. Both transcripts must equal the reference transcript of
+ * etcdctl against etcd.
  */
 import { describe, expect, it } from "vitest";
 import { etcdIn, litectl, Member, type Program, residentLitecd } from "../support/member.js";
@@ -10,7 +10,7 @@ import { type Story, stories } from "./stories.js";
 
 const [etcd, etcdctl] = [etcdIn(realEtcdDirectory), etcdctlIn(realEtcdDirectory)];
 
-/** Plays a story on a fresh member and returns its transcript. */
+/** Runs a scenario on a fresh member and returns its transcript. */
 async function play(story: Story, { tool, server }: { tool: Program; server: Program }): Promise<readonly Exchange[]> {
   await using member = await Member.create(server);
   await member.start();
@@ -25,14 +25,14 @@ async function play(story: Story, { tool, server }: { tool: Program; server: Pro
 
 const originals = new Map<Story, Promise<readonly Exchange[]>>();
 
-/** The transcript of etcdctl with a real etcd. */
+/** Returns the reference transcript, from etcdctl against etcd. */
 function original(story: Story): Promise<readonly Exchange[]> {
   const played = originals.get(story) ?? play(story, { tool: etcdctl, server: etcd });
   originals.set(story, played);
   return played;
 }
 
-/** litectl prints what etcdctl 3.7 prints. In these places of the stories etcdctl 3.5 prints less. */
+/** Removes the output that litectl prints, like etcdctl 3.7, but etcdctl 3.5 does not. */
 function asEtcdctl35({ stdout, ...rest }: Exchange): Exchange {
   const older = stdout
     .replace(/("Created":\w+),"CancelReason":""/g, "$1")
@@ -41,17 +41,17 @@ function asEtcdctl35({ stdout, ...rest }: Exchange): Exchange {
 }
 
 const otherPairs = [
-  { name: "etcdctl and litecd", tool: etcdctl, server: residentLitecd, as35: (told: Exchange) => told },
-  { name: "litectl and etcd", tool: litectl, server: etcd, as35: asEtcdctl35 },
+  { name: "etcdctl against litecd", tool: etcdctl, server: residentLitecd, as35: (told: Exchange) => told },
+  { name: "litectl against etcd", tool: litectl, server: etcd, as35: asEtcdctl35 },
 ];
 
 describe.each(stories)("interop: $name", (story) => {
-  it("goes as it should between etcdctl and etcd", async () => {
+  it("produces the expected output with etcdctl against etcd", async () => {
     const told = (await original(story)).map(({ stdout, errors }) => [stdout, ...errors].join("\n")).join("");
     for (const text of story.shows) expect(told).toContain(text);
   });
 
-  it.each(otherPairs)("goes the same between $name", async ({ as35, ...pair }) => {
+  it.each(otherPairs)("produces the same transcript with $name", async ({ as35, ...pair }) => {
     const told = await play(story, pair);
     expect(told.map(as35)).toEqual(await original(story));
   });

@@ -1,6 +1,6 @@
 /**
- * Python clients as Debian has them: python-etcd3gw, which speaks JSON, and python-etcd3, which speaks gRPC, get the
- * same results from litecd and from a real etcd; and Patroni leads, follows and takes over.
+ * Python clients from Debian's packages. python-etcd3gw (JSON gateway) and python-etcd3 (gRPC) must get the same results from litecd as
+ * from etcd. Patroni must elect a leader and fail over.
  */
 import { type ChildProcess, execFile, spawn, spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
@@ -13,12 +13,12 @@ const python = "/usr/bin/python3";
 const clients = "etcd3, etcd3gw, patroni.dcs.etcd3";
 const isThere = spawnSync(python, ["-c", `import ${clients}`]).status === 0;
 if (!isThere && process.env["CI"] === "true") throw new Error(`${python} must have ${clients} in CI`);
-const missing = isThere ? undefined : `${python} has not all of ${clients}`;
+const missing = isThere ? undefined : `${python} cannot import all of ${clients}`;
 
 const scriptAt = (name: string): string => fileURLToPath(new URL(`python/${name}.py`, import.meta.url));
 const env = { ...process.env, PYTHONDONTWRITEBYTECODE: "1" };
 
-/** What a client gets from a fresh server, step by step. */
+/** Runs a client script against a fresh server and returns the result of each step. */
 async function tell(story: string, server: Program): Promise<readonly [string, unknown, ...unknown[]][]> {
   await using member = await Member.create(server, ["--unsafe-no-fsync"]);
   await member.start();
@@ -33,11 +33,11 @@ async function tell(story: string, server: Program): Promise<readonly [string, u
 const title = (name: string, reason: string | undefined): string =>
   reason === undefined ? name : `${name} (skipped: ${reason})`;
 
-describe.skipIf(missing !== undefined)(title("clients in Python", missing), () => {
+describe.skipIf(missing !== undefined)(title("Python clients", missing), () => {
   it.each([
-    ["http_story", ["bad request"]],
-    ["grpc_story", ["txn twice", "watch in vain", "compact again"]],
-  ])("%s is the same of litecd as of etcd", async (story, failures) => {
+    ["http_scenario", ["bad request"]],
+    ["grpc_scenario", ["txn with a duplicate key", "watch timeout", "compact again"]],
+  ])("%s gets the same results from litecd as from etcd", async (story, failures) => {
     const [ours, theirs] = await Promise.all([tell(story, litecd), tell(story, etcdIn(realEtcdDirectory))]);
     expect(ours).toEqual(theirs);
     expect(ours.filter(([, result]) => String(result).startsWith("raises")).map(([step]) => step)).toEqual(failures);
@@ -45,7 +45,7 @@ describe.skipIf(missing !== undefined)(title("clients in Python", missing), () =
   });
 });
 
-/** A candidate as a process of its own. */
+/** A Patroni leader candidate in its own process. */
 class Candidate implements Disposable {
   private readonly child: ChildProcess;
   lines: readonly string[] = [];
@@ -62,14 +62,14 @@ class Candidate implements Disposable {
     });
   }
 
-  /** Kills it, as a power cut would. */
+  /** Kills the process without cleanup, like a power failure. */
   [Symbol.dispose](): void {
     this.child.kill("SIGKILL");
   }
 }
 
 describe.skipIf(missing !== undefined)(title("Patroni", missing), () => {
-  it("takes the leader's key, keeps it, and takes over from a leader who died", async () => {
+  it("acquires and holds the leader key, and fails over when the leader dies", async () => {
     await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
     await member.start();
     using alice = new Candidate("alice", member.endpoint);
@@ -78,7 +78,10 @@ describe.skipIf(missing !== undefined)(title("Patroni", missing), () => {
     await expect.poll(() => bob.lines).toContain("follows alice of cluster 7");
     await expect
       .poll(() => [alice.lines, bob.lines])
-      .toEqual([expect.arrayContaining(["sees alice, bob"]), expect.arrayContaining(["sees alice, bob", "was woken"])]);
+      .toEqual([
+        expect.arrayContaining(["sees alice, bob"]),
+        expect.arrayContaining(["sees alice, bob", "woken by the watch"]),
+      ]);
     expect(bob.lines).not.toContain("leads");
     alice[Symbol.dispose]();
     await expect.poll(() => bob.lines).toContain("leads");

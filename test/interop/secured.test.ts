@@ -1,6 +1,5 @@
 /**
- * Users, roles and mutual TLS together, with etcdctl and litectl, on litecd and on a real etcd. All transcripts must equal
- * that of etcdctl with the real etcd.
+ * Users, roles and mutual TLS, with etcdctl and litectl against litecd and etcd. Every transcript must equal that of etcdctl against etcd.
  */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Authority, type Issued } from "../support/certificates.js";
@@ -13,13 +12,13 @@ const [etcd, etcdctl] = [etcdIn(realEtcdDirectory), etcdctlIn(realEtcdDirectory)
 
 const storyMsMax = 240_000;
 
-/** etcd 3.5 does not translate this error; later versions and litecd do, as for all other calls. */
+/** Rewrites an error that etcd 3.5 leaves unmapped. Later versions and litecd map it, as they do for all other calls. */
 function asLater({ errors, ...rest }: Exchange): Exchange {
   const untranslated = "rpc error: code = Unknown desc = auth: permission denied";
   return { ...rest, errors: errors.map((line) => line.replace(untranslated, "etcdserver: permission denied")) };
 }
 
-describe("users, roles and certificates together", () => {
+describe("users, roles and client certificates", () => {
   let authority: Authority;
   const certificates = new Map<string, Issued>();
   let original: readonly Exchange[] = [];
@@ -49,21 +48,21 @@ describe("users, roles and certificates together", () => {
   function identity(holder: string): Record<string, string> {
     const shown = certificates.get(holder);
     const own = shown === undefined ? {} : { ETCDCTL_CERT: shown.certFile, ETCDCTL_KEY: shown.keyFile };
-    // On a busy machine a login takes time. Without a certificate the client waits in vain, which need not take long.
+    // A login can be slow on a busy machine. Without a certificate the client always times out, so that timeout is short.
     const timeouts = { ETCDCTL_DIAL_TIMEOUT: "60s", ETCDCTL_COMMAND_TIMEOUT: shown === undefined ? "1s" : "60s" };
     return { ETCDCTL_CACERT: authority.caFile, ...own, ...timeouts };
   }
 
-  it("go as they should between etcdctl and etcd", () => {
+  it("produce the expected output with etcdctl against etcd", () => {
     const told = original.map(({ stdout, errors }) => [stdout, ...errors].join("\n")).join("");
     for (const text of securedShows) expect(told).toContain(text);
   });
 
-  it("go the same between etcdctl and litecd", { timeout: storyMsMax }, async () => {
+  it("produce the same transcript with etcdctl against litecd", { timeout: storyMsMax }, async () => {
     expect(await play({ tool: etcdctl, server: residentLitecd })).toEqual(original.map(asLater));
   });
 
-  it("go the same between litectl and etcd", { timeout: storyMsMax }, async () => {
+  it("produce the same transcript with litectl against etcd", { timeout: storyMsMax }, async () => {
     expect(await play({ tool: litectl, server: etcd })).toEqual(original);
   });
 });

@@ -1,13 +1,13 @@
-/** What users with roles do on a server that requires certificates. The user is named by the certificate, or by `--user`. */
+/** Scenario with users and roles on a server that requires client certificates. The certificate or `--user` identifies the user. */
 import type { Session } from "./session.js";
 
-/** The names in certificates. There is no user "stranger". */
+/** Common names of the certificates. No user named "stranger" exists. */
 export const holders = ["root", "alice", "stranger"] as const;
 
-/** Whose certificate a command uses, if any. */
+/** Selects the certificate for subsequent commands, or none. */
 export type Become = (holder: (typeof holders)[number] | "anonymous") => void;
 
-/** Texts that every valid transcript of the story contains. */
+/** Strings that every valid transcript of the scenario contains. */
 export const securedShows = [
   "Authentication Enabled",
   "app/1\none\n",
@@ -19,7 +19,7 @@ export const securedShows = [
   "Authentication Disabled",
 ];
 
-/** Plays the whole story on a server that starts empty. */
+/** Runs the whole scenario on an empty server. */
 export async function playSecured(session: Session, become: Become): Promise<void> {
   become("root");
   await foundUsers(session);
@@ -89,7 +89,7 @@ async function useOwnRights(session: Session): Promise<void> {
   await session.run(["endpoint", "health"]);
 }
 
-/** A login counts for more than the certificate. */
+/** A password login takes precedence over the certificate. */
 async function loginAsOthers(session: Session): Promise<void> {
   await session.run(["--user", "bob:secret", "get", "app/1"]);
   await session.run(["--user", "bob", "--password", "secret", "put", "app/1", "bob's"]);

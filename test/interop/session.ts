@@ -1,11 +1,11 @@
-/** A command line tool with one endpoint. All its output is recorded, and what differs between any two runs is masked. */
+/** Runs a CLI against one endpoint and records a transcript, masking the values that differ between runs. */
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { litectl as litectlHere } from "../cli/captured.js";
 import { litectl, type Program } from "../support/member.js";
 
-/** The real etcdctl in a directory. */
+/** Returns the real etcdctl in `directory`. */
 export function etcdctlIn(directory: string): Program {
   return { name: "etcdctl", command: join(directory, "etcdctl"), args: [] };
 }
@@ -14,21 +14,21 @@ export function etcdctlIn(directory: string): Program {
 export interface Exchange {
   readonly command: string;
   readonly stdout: string;
-  /** The distinct lines of stderr that say why a command or a watch ended; other lines are only logs. */
+  /** The distinct stderr lines that report why a command or watch failed. Log lines are dropped. */
   readonly errors: readonly string[];
   readonly exit: number | NodeJS.Signals | null;
 }
 
 const waitMsMax = 15_000;
 
-/** Commands of litectl that last, start a program or write a file; this process runs the others, without a start each. */
+/** litectl commands that are long-running, start a program or write a file. All others run in-process to avoid the startup cost. */
 const forAProcess = /^(?:elect|lock|snapshot|watch)$/;
 
-/** Runs a story: each command is an exchange of the transcript. */
+/** Runs the commands of a scenario and appends each to the transcript. */
 export class Session {
   readonly #tool: Program;
   readonly #endpoint: string;
-  /** Where relative file names of commands end up. */
+  /** Working directory of the commands. */
   readonly #directory: string;
   readonly #mask = new Mask();
   #environment: Readonly<Record<string, string>> = {};
@@ -41,17 +41,17 @@ export class Session {
     this.#directory = directory;
   }
 
-  /** Where the server is, for commands that take it as an argument. */
+  /** The server's endpoint, for commands that take it as an argument. */
   get endpoint(): string {
     return this.#endpoint;
   }
 
-  /** Adds environment variables for all further commands. */
+  /** Sets the extra environment variables for subsequent commands. */
   comeWith(environment: Readonly<Record<string, string>>): void {
     this.#environment = environment;
   }
 
-  /** Runs a command and returns its stdout unmasked, for later commands that need something of it. */
+  /** Runs a command and returns its unmasked stdout, for use in later commands. */
   async run(args: readonly string[], stdin = ""): Promise<string> {
     if (this.#tool === litectl && stdin === "" && !args.some((word) => forAProcess.test(word))) {
       const { exitCode, ...said } = await litectlHere(args, this.#variables);
@@ -65,19 +65,19 @@ export class Session {
     return background.stdout;
   }
 
-  /** Starts a command that lasts. {@link end} ends it. */
+  /** Starts a long-running command. Finish it with {@link end}. */
   start(args: readonly string[]): Background {
     return this.#spawn(args);
   }
 
-  /** Sends a signal, or waits if there is none, until the command is gone; then it is part of the transcript. */
+  /** Sends `signal`, if given, waits for the command to exit, and adds it to the transcript. */
   async end(background: Background, signal?: NodeJS.Signals): Promise<void> {
     if (signal !== undefined) background.child.kill(signal);
     await background.gone;
     this.#record(background);
   }
 
-  /** Kills what a failed story left behind. */
+  /** Kills the commands that a failed scenario left running. */
   close(): void {
     for (const { child } of this.#background) child.kill("SIGKILL");
   }
@@ -93,7 +93,7 @@ export class Session {
     });
     const background = new Background(child, args);
     this.#background.add(background);
-    // The test does not wait for a story that takes too long, whose commands would outlive it.
+    // If the test times out, the scenario's commands would otherwise outlive this process.
     const killWithUs = (): void => void child.kill("SIGKILL");
     process.once("exit", killWithUs);
     void background.gone.then(() => {
@@ -115,7 +115,7 @@ export class Session {
   }
 }
 
-/** A command under way. */
+/** A running command. */
 export class Background {
   readonly child: ChildProcessWithoutNullStreams;
   readonly args: readonly string[];
@@ -133,7 +133,7 @@ export class Background {
     child.stderr.on("data", (chunk: Buffer) => {
       this.stderr += chunk.toString();
     });
-    // A tool may end before it has read all of its stdin.
+    // A tool can exit before it has read all of its stdin.
     child.stdin.on("error", () => undefined);
   }
 
@@ -141,22 +141,24 @@ export class Background {
     return this.child.exitCode ?? this.child.signalCode;
   }
 
-  /** Resolves when stdout holds `text`; rejects when the command is gone without it or takes too long. */
+  /** Resolves when stdout contains `text`. Rejects if the command exits first or the wait times out. */
   async says(text: string): Promise<void> {
     const deadline = AbortSignal.timeout(waitMsMax);
     while (!this.stdout.includes(text)) {
       const more = once(this.child.stdout, "data", { signal: deadline }).then(() => true);
       const goesOn = await Promise.race([more, this.gone.then(() => false)]).catch(() => false);
       if (!goesOn && !this.stdout.includes(text)) {
-        throw new Error(`${this.args.join(" ")} never said ${JSON.stringify(text)}:\n${this.stdout}\n${this.stderr}`);
+        throw new Error(
+          `${this.args.join(" ")} never printed ${JSON.stringify(text)}:\n${this.stdout}\n${this.stderr}`,
+        );
       }
     }
   }
 }
 
 /**
- * Replaces what two runs cannot share: ids drawn at random, terms, durations. Equal ids get equal names.
- * One lease id in 256 has a leading zero byte, one in 65 536 two: they are as short as that in hex without padding.
+ * Masks the values that differ between runs: random IDs, terms and durations. Equal lease IDs get the same placeholder. The patterns allow
+ * short IDs because, in unpadded hex, one lease ID in 256 loses a leading zero byte and one in 65 536 loses two.
  */
 class Mask {
   readonly #leases = new Map<string, string>();

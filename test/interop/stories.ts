@@ -1,11 +1,11 @@
-/** What a user does with etcdctl, as stories that any tool can play against any server that starts empty. */
+/** etcdctl usage scenarios, which either CLI can run against any empty server. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Session } from "./session.js";
 
 export interface Story {
   readonly name: string;
-  /** Texts that every valid transcript of the story contains. */
+  /** Strings that every valid transcript of the scenario contains. */
   readonly shows: readonly string[];
   play(session: Session, directory: string): Promise<void>;
 }
@@ -79,16 +79,16 @@ const watching: Story = {
   },
 };
 
-/** The lease id in what `lease grant` prints. */
+/** Extracts the lease ID from the output of `lease grant`. */
 function idOf(text: string): string {
   return /^lease (\w+) granted/.exec(text)?.[1] ?? "none";
 }
 
 const busyWatch: Story = {
-  name: "watch that is busy",
+  name: "busy watch",
   shows: ["busy\nvalue 12\n"],
   async play(session) {
-    // Go's gRPC measures the connection with a ping whenever data comes in: a server must not take that for abuse.
+    // grpc-go sends a bandwidth-estimation ping whenever data arrives. The server must not treat those as too many pings.
     const watch = session.start(["watch", "busy", "--rev=2"]);
     for (let count = 1; count <= 12; count++) {
       await session.run(["put", "busy", `value ${count}`]);
@@ -117,7 +117,7 @@ const leases: Story = {
     const short = idOf(await session.run(["lease", "grant", "2"]));
     const expiry = session.start(["watch", "session", "--rev=4"]);
     await session.run(["put", "session", "alive", `--lease=${short}`]);
-    // The empty value has a line of its own, which etcdctl writes after the key's.
+    // etcdctl prints the empty value as a separate line after the key.
     await expiry.says("DELETE\nsession\n\n");
     await session.end(expiry, "SIGINT");
     await session.run(["get", "session"]);
@@ -143,13 +143,13 @@ const compaction: Story = {
 };
 
 const snapshot: Story = {
-  name: "snapshot and upkeep",
+  name: "snapshot and maintenance",
   shows: ["Snapshot saved at saved.db", "is healthy: successfully committed proposal", "Finished defragmenting"],
   async play(session, directory) {
     await session.run(["put", "kept", "value"]);
     await session.run(["snapshot", "save", "saved.db"]);
     const { size } = await stat(join(directory, "saved.db"));
-    if (size < 4096) throw new Error(`a snapshot of ${size} bytes holds nothing`);
+    if (size < 4096) throw new Error(`the snapshot is too small: ${size} bytes`);
     await session.run(["endpoint", "health"]);
     await session.run(["alarm", "list"]);
     await session.run(["alarm", "disarm"]);
@@ -198,7 +198,7 @@ const mirroring: Story = {
     await session.run(["put", "m/1", "one"]);
     const mirror = session.start(["make-mirror", session.endpoint, "--prefix=m/", "--dest-prefix=copy/"]);
     const copies = session.start(["watch", "copy/", "--prefix", "--rev=1"]);
-    // One existing key only: litectl copies existing keys in batches, which gives them other revisions than etcdctl does.
+    // Only one key exists beforehand, because litectl copies existing keys in batches and so assigns different revisions than etcdctl.
     await copies.says("copy/1\none\n");
     await session.run(["put", "m/2", "two"]);
     await copies.says("copy/2\ntwo\n");

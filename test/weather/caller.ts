@@ -1,14 +1,14 @@
 /**
- * Calls made by gRPC libraries that are none of ours: a small program in each language makes them, in a process of its own, over
- * one connection, and speaks with the tests in lines.
+ * Makes calls through third-party gRPC libraries. A small program for each library runs in its own process, uses one connection, and talks
+ * to the test over this line protocol:
  *
- *     ask N PATH DEADLINE_MS MESSAGE    begins a unary call; N is its number, messages are in base64
- *     open N PATH                       begins a stream in both directions
- *     send N MESSAGE                    on that stream
- *     cancel N                          nothing if the call has ended
+ *     unary N PATH DEADLINE_MS MESSAGE  starts unary call number N; messages are base64-encoded
+ *     open N PATH                       starts a bidirectional stream
+ *     send N MESSAGE                    sends a message on that stream
+ *     cancel N                          cancels the call; a no-op if it has ended
  *
- *     N message MESSAGE                 what the server answered
- *     N end CODE DETAILS                the last that is said of a call
+ *     N message MESSAGE                 a response from the server
+ *     N end CODE DETAILS                the call's final status
  */
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,13 +16,13 @@ import { createInterface } from "node:readline";
 import { Code } from "../../proto/status.js";
 import type { Method } from "../support/raw-client.js";
 
-/** How a call ended, as its library told it. */
+/** The final status of a call, as reported by the gRPC library. */
 export interface End {
   readonly code: number;
   readonly details: string;
 }
 
-/** One call, which has ended when `end` resolves. */
+/** One call. `end` resolves with its final status. */
 export class Call<Req, Res> {
   readonly end: Promise<End>;
   readonly #send: (verb: string, message?: Uint8Array) => void;
@@ -40,7 +40,7 @@ export class Call<Req, Res> {
     });
   }
 
-  /** The next answer. Rejects with an {@link End} when there is none. */
+  /** Returns the next response. Rejects if the call ends without one. */
   async next(): Promise<Res> {
     while (this.#messages.length === 0) {
       if (this.#ended !== undefined) throw new Error(`the call ended with ${JSON.stringify(this.#ended)}`);
@@ -59,7 +59,7 @@ export class Call<Req, Res> {
     this.#send("cancel");
   }
 
-  /** For the caller: what its program said of this call. */
+  /** Handles an output line for this call. Only `Caller` uses this. */
   hear(what: string, rest: readonly string[]): void {
     if (what === "message") {
       this.#messages.push(this.#method.responseType.decode(Buffer.from(rest[0] ?? "", "base64")));
@@ -71,7 +71,7 @@ export class Call<Req, Res> {
   }
 }
 
-/** A program that makes calls. The opener disposes of it. */
+/** Runs a client program and makes calls through it. The creator must dispose of it. */
 export class Caller implements AsyncDisposable {
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #calls = new Map<string, Call<never, unknown>>();
@@ -79,7 +79,7 @@ export class Caller implements AsyncDisposable {
   #count = 0;
   #errors = "";
 
-  /** `command` gets the server's "host:port" as its last word. */
+  /** Starts `command` with the server's "host:port" as its last argument. */
   constructor(command: readonly string[], endpoint: string) {
     const [program = "", ...args] = command;
     this.#child = spawn(program, [...args, endpoint]);
@@ -90,18 +90,18 @@ export class Caller implements AsyncDisposable {
       this.#errors += chunk.toString();
     });
     createInterface({ input: this.#child.stdout }).on("line", (line) => this.#hear(line));
-    // Those who wait for a call learn why it never ends.
+    // If the program exits, pending calls end with its stderr, so write errors can be ignored.
     this.#child.stdin.on("error", () => undefined);
     this.#child.once("close", () => this.#endAll());
   }
 
-  /** A unary call; the request leaves at once. */
+  /** Starts a unary call and sends the request immediately. */
   ask<Req, Res>(method: Method<Req, Res>, request: Req, deadlineMs = 60_000): Call<Req, Res> {
     const message = Buffer.from(method.requestType.encode(request).finish()).toString("base64");
-    return this.#begin(method, (number) => `ask ${number} ${method.path} ${deadlineMs} ${message}`);
+    return this.#begin(method, (number) => `unary ${number} ${method.path} ${deadlineMs} ${message}`);
   }
 
-  /** A stream in both directions. */
+  /** Opens a bidirectional stream. */
   open<Req, Res>(method: Method<Req, Res>): Call<Req, Res> {
     return this.#begin(method, (number) => `open ${number} ${method.path}`);
   }
@@ -134,6 +134,6 @@ export class Caller implements AsyncDisposable {
 
   #endAll(): void {
     for (const call of this.#calls.values())
-      call.hear("end", [String(Code.UNKNOWN), `its program ended: ${this.#errors}`]);
+      call.hear("end", [String(Code.UNKNOWN), `the client program exited: ${this.#errors}`]);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * One day in the life of a server, with clients whose gRPC libraries are none of ours: whatever they do to a connection, what they
- * get and what they leave behind is the same of litecd as of etcd.
+ * Runs one workload through several third-party gRPC libraries. However a library uses its connection, the responses and the stored data
+ * must be the same on litecd as on etcd.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -35,7 +35,7 @@ const servers: readonly (readonly [name: string, program: Program])[] = [
   ["etcd", etcdIn(realEtcdDirectory)],
 ];
 
-describe.each(servers)("%s serves clients of", (server, program) => {
+describe.each(servers)("%s with a client that uses", (server, program) => {
   let member: Member;
 
   beforeAll(async () => {
@@ -61,7 +61,7 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
   const get = async (key: string): Promise<KeyValue | undefined> =>
     (await caller.ask(kv.range, rangeOf(under(key))).next()).kvs[0];
 
-  /** How often each key under a prefix was written, by key. */
+  /** Returns the version (number of writes) of each key under a prefix. */
   const versionsUnder = async (prefix: string): Promise<ReadonlyMap<string, bigint>> => {
     const rangeEnd = Buffer.from(under(`${prefix}0`));
     const request = rpc.RangeRequest.fromPartial({ key: Buffer.from(under(`${prefix}/`)), rangeEnd, keysOnly: true });
@@ -79,7 +79,7 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
     await rm(directory, { recursive: true, force: true });
   });
 
-  it("puts, gets and transactions", async () => {
+  it("serves puts, gets and transactions", async () => {
     await put("a", "one");
     await put("a", "two");
     expect(await get("a")).toMatchObject({ version: 2n, value: Buffer.from("two") });
@@ -98,12 +98,12 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
     expect(textOf((await get("a"))?.value)).toBe("three");
   });
 
-  it("a value of 1 MB, there and back", async () => {
+  it("round-trips a 1 MB value", async () => {
     await put("large", large);
     expect(large.equals((await get("large"))?.value ?? Buffer.alloc(0))).toBe(true);
   });
 
-  it("a watch, until it is cancelled", async () => {
+  it("streams watch events until the watch is cancelled", async () => {
     const stream = caller.open(watch);
     const key = Buffer.from(under("seen"));
     stream.send({ requestUnion: { $case: "createRequest", value: rpc.WatchCreateRequest.fromPartial({ key }) } });
@@ -119,7 +119,7 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
     expect(await stream.end).toMatchObject({ code: Code.CANCELLED });
   });
 
-  it("a lease that is kept alive, and takes its key along", async () => {
+  it("keeps a lease alive, and deletes its key on revoke", async () => {
     const { ID } = await caller.ask(lease.leaseGrant, rpc.LeaseGrantRequest.fromPartial({ TTL: 60n })).next();
     await caller.ask(kv.put, putOf(under("leased"), "x", { lease: ID })).next();
     const stream = caller.open(lease.leaseKeepAlive);
@@ -132,20 +132,20 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
     expect(await get("leased")).toBe(undefined);
   });
 
-  it(`${failingCount} calls that fail, each with its reason`, async () => {
+  it(`returns the correct error for each of ${failingCount} failing calls`, async () => {
     const ends = await Promise.all(numbersTo(failingCount).map(() => caller.ask(kv.put, putOf("", "x")).end));
     expect(tally(ends)).toEqual({ "3 etcdserver: key is not provided": failingCount });
     await put("after failures", "x");
   });
 
-  it("writes with short deadlines, none of them twice", async () => {
+  it("applies writes with short deadlines at most once", async () => {
     const puts = numbersTo(hurriedCount).map((at) => {
       const key = under(`hurried/${at}`);
       return { key, call: caller.ask(kv.put, putOf(key, "x"), at % 20) };
     });
     const ends = await Promise.all(puts.map(({ call }) => call.end));
-    // The server's clock may be the first to notice, and then a member says so in its own words. etcd may also reset the call at its
-    // deadline, which tonic and grpcio report in theirs.
+    // If the server's timer fires first, the member returns its own timeout error. etcd can also reset the stream at the deadline, which
+    // tonic and grpcio report with their own messages.
     const reset = ["transport error", "Received RST_STREAM with error code 8"];
     const late = ["etcdserver: request timed out", ...(server === "etcd" ? reset : [])];
     const isExpected = ({ code, details }: End): boolean =>
@@ -157,7 +157,7 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
     expect(answered.filter(({ key }) => !versions.has(key))).toEqual([]);
   });
 
-  it(`${sharers} callers on one connection, while one of them cancels ${cancelledCount} calls`, async () => {
+  it(`serves ${sharers} callers on one connection while another cancels ${cancelledCount} calls`, async () => {
     const others = new AbortController();
     const share = async (sharer: number): Promise<readonly End[]> => {
       const ends: End[] = [];
@@ -172,7 +172,7 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
     others.abort();
     const ends = (await Promise.all(sharing)).flat();
     expect(tally(ends)).toEqual({ [`0 ${ends[0]?.details}`]: ends.length });
-    // A call may have been answered before its end.
+    // A call can complete before it is cancelled.
     expect(cancelled.filter(({ code }) => code !== Code.CANCELLED && code !== Code.OK)).toEqual([]);
     const versions = [...(await versionsUnder("shared")), ...(await versionsUnder("cancelled"))];
     expect(versions.filter(([, version]) => version !== 1n)).toEqual([]);
@@ -180,14 +180,14 @@ function tellTheDay({ library, server, ...language }: Language & { server: strin
   });
 }
 
-/** How many calls ended in each way. */
+/** Counts the calls by final status. */
 function tally(ends: readonly End[]): Readonly<Record<string, number>> {
   const counts: Record<string, number> = {};
   for (const { code, details } of ends) counts[`${code} ${details}`] = (counts[`${code} ${details}`] ?? 0) + 1;
   return counts;
 }
 
-/** Reads, writes and watches, cancelled at once, when the program has turned to something else, and when they are under way. */
+/** Starts reads, writes and watches, and cancels some immediately and the rest one event-loop iteration later, while in flight. */
 async function cancelMany(caller: Caller, prefix: string): Promise<readonly End[]> {
   const ends: End[] = [];
   const atATime = 100;

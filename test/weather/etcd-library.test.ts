@@ -1,6 +1,6 @@
 /**
- * Writes with short deadlines through the library that etcdctl is made of, which sends again what it takes for a passing failure. At
- * night only, since it takes half a minute to compile.
+ * Writes with short deadlines through etcd's Go client (clientv3), which retries errors that it considers transient. Nightly only, because
+ * compiling the client takes half a minute.
  */
 import { execFile } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
@@ -23,7 +23,7 @@ function missing(): string | undefined {
 }
 
 const reason = missing();
-const title = reason === undefined ? "etcd's library for Go" : `etcd's library for Go (skipped: ${reason})`;
+const title = reason === undefined ? "etcd's Go client" : `etcd's Go client (skipped: ${reason})`;
 describe.skipIf(reason !== undefined)(title, () => {
   let directory: string;
   let program: string;
@@ -38,7 +38,7 @@ describe.skipIf(reason !== undefined)(title, () => {
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
   onClusterTargets("with three members", ({ program: server, flags }) => {
-    it("writes no key twice, however many deadlines pass", async () => {
+    it("writes no key twice, however many deadlines expire", async () => {
       await using cluster = await Cluster.start({ program: server, size: 3, flags });
       const { stdout } = await run(program, [cluster.endpoints.join(), "3000"], { maxBuffer: 1 << 30 });
       const [keys = 0, late = 0] = stdout.split(" ").map(Number);

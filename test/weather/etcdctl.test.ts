@@ -1,4 +1,4 @@
-/** Writes of etcd's own client in Go, which repeats what it takes for a passing failure, are done once. */
+/** etcdctl retries errors that it considers transient. Over a faulty link, each of its writes must still be applied at most once. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -13,7 +13,7 @@ const atATime = 4;
 const servers: readonly Program[] = underTest([residentLitecd, etcdIn(realEtcdDirectory)]);
 
 describe("etcdctl", () => {
-  describe.each(servers)("on a bad line to $name", (program) => {
+  describe.each(servers)("over a faulty link to $name", (program) => {
     let member: Member;
     let links: Links;
     let endpoint: string;
@@ -33,14 +33,14 @@ describe("etcdctl", () => {
       await member.dispose();
     });
 
-    /** Whether etcdctl says that it has put the key. */
+    /** Puts a key with etcdctl and returns whether it reported success. */
     const put = (key: string, ...flags: readonly string[]): Promise<boolean> =>
       new Promise((resolve) => {
         const args = ["--endpoints", endpoint, ...flags, "put", key, "x"];
         execFile(join(realEtcdDirectory, "etcdctl"), args, (error) => resolve(error === null));
       });
 
-    /** Puts keys, a few at a time. Every one that was said to be written is there, and none was written twice. */
+    /** Puts keys, a few at a time. Asserts that every acknowledged key exists and that none was written twice. */
     const putAll = async (prefix: string, flagsOf: (at: number) => readonly string[]): Promise<readonly boolean[]> => {
       const said: boolean[] = [];
       const next = async (): Promise<void> => {
@@ -56,16 +56,16 @@ describe("etcdctl", () => {
       return said;
     };
 
-    it("writes once, however short the deadline", async () => {
+    it("writes at most once, however short the deadline", async () => {
       links.setBoth(clients, "server", { delayMs: 10 });
-      // The shortest suffices nowhere, the longest on any machine.
+      // The shortest timeout always expires, and the longest is enough on any machine.
       const timeoutMs = [1, 25, 50, 75, 100, 150, 20_000];
       const said = await putAll("hurried", (at) => [`--command-timeout=${timeoutMs[at % timeoutMs.length]}ms`]);
       expect(new Set(said)).toEqual(new Set([true, false]));
       links.heal();
     });
 
-    it("writes once, though connections break", async () => {
+    it("writes at most once when connections are reset", async () => {
       links.setBoth(clients, "server", { delayMs: 5 });
       const breaking = setInterval(() => links.reset(clients, "server"), 100);
       const said = await putAll("broken", () => ["--command-timeout=1s"]).finally(() => clearInterval(breaking));

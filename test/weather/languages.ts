@@ -1,4 +1,4 @@
-/** The gRPC libraries that a machine may have, and how the program that calls with each of them is started. */
+/** The third-party gRPC libraries under test: how to detect each one, and how to build and start its client program. */
 import { execFile, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { copyFile } from "node:fs/promises";
@@ -10,16 +10,16 @@ import { cacheDirectory } from "../support/settings.js";
 
 export interface Language {
   readonly library: string;
-  /** Why it is not here, if it is not. */
+  /** Why the library is unavailable, or undefined if it is installed. */
   readonly missing: string | undefined;
-  /** The words that start the program. What it compiles goes into the directory. */
+  /** Builds the program in `directory`, if necessary, and returns the command that starts it. */
   build(directory: string): Promise<readonly string[]>;
 }
 
-/** What of the two is not there, if one is not. */
+/** Returns a skip reason if `program` is not in the PATH or `path` does not exist. */
 function missingOf(program: string, path: string): string | undefined {
   if (!isInPath(program)) return `${program} is not in the PATH`;
-  return existsSync(path) ? undefined : `${path} is not there`;
+  return existsSync(path) ? undefined : `${path} does not exist`;
 }
 
 const sourceOf = (name: string): string => fileURLToPath(new URL(`callers/${name}`, import.meta.url));
@@ -33,7 +33,7 @@ const grpcJs: Language = {
 const python = "/usr/bin/python3";
 const grpcio: Language = {
   library: "grpcio",
-  missing: spawnSync(python, ["-c", "import grpc"]).status === 0 ? undefined : `${python} has no grpc`,
+  missing: spawnSync(python, ["-c", "import grpc"]).status === 0 ? undefined : `${python} cannot import grpc`,
   build: () => Promise.resolve([python, "-B", sourceOf("caller.py")]),
 };
 
@@ -49,7 +49,7 @@ const jarNames = [
 const grpcJava: Language = {
   library: "grpc-java",
   missing: jarNames.map((path) => missingOf("javac", path)).find((missing) => missing !== undefined),
-  // Java compiles a program of one file when it starts it.
+  // `java` compiles a single-file program at launch.
   build: () => Promise.resolve(["java", "-cp", jarNames.join(":"), sourceOf("Caller.java")]),
 };
 
@@ -78,5 +78,5 @@ const tonic: Language = {
   },
 };
 
-/** Those in `compiled` take half a minute and more of a processor before they make their first call. */
+/** The `compiled` programs need at least 30 s of CPU time to build. */
 export const languages = { quick: [grpcJs, grpcio, grpcJava], compiled: [grpcGo, tonic] } as const;

@@ -1,4 +1,4 @@
-/** Our client over lines as they are far from a data centre: slow, late, or dead without a word. */
+/** The SDK over faulty network links: low bandwidth, high latency and silent packet loss. */
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../src/client/index.js";
 import { keyOf, take } from "../client/watching.js";
@@ -8,15 +8,15 @@ import { cancelledCount, expectCalmInStorm, numbersTo, sharers } from "./storm.j
 
 const megabyte = 1 << 20;
 const value = (at: number): string => `value ${at} `.repeat(megabyte).slice(0, megabyte);
-/** A dead line is noticed within three seconds; a big message takes longer than that here. */
+/** Detects a dead link within three seconds, which is less than a large message takes in these tests. */
 const keepAlive = { timeMs: 500, timeoutMs: 2_000 };
 
-describe("over a bad line", () => {
+describe("over a faulty link", () => {
   let member: Member;
   let links: Links;
-  /** Two ways to the one member, each a line of its own. */
+  /** Endpoints of two separate links to the same member. */
   let lines: readonly string[];
-  /** Beside the lines. */
+  /** A client that connects directly, bypassing the links. */
   let near: EtcdClient;
 
   beforeAll(async () => {
@@ -38,7 +38,7 @@ describe("over a bad line", () => {
   const far = (options: Partial<ClientOptions> = {}): EtcdClient =>
     createClient({ endpoints: lines[0] ?? "", keepAlive, ...options });
 
-  it("a big answer arrives, however long it takes", async () => {
+  it("a large response arrives even if it takes longer than the keepalive timeout", async () => {
     for (const at of numbersTo(4)) await near.put(`big/${at}`, value(at));
     await using client = far({ timeoutMs: 40_000 });
     await client.ready();
@@ -47,7 +47,7 @@ describe("over a bad line", () => {
     expect(kvs.map((kv, at) => value(at) === kv.value)).toEqual([true, true, true, true]);
   });
 
-  it("a big value gets there, and is written once", async () => {
+  it("a large put arrives and is applied once", async () => {
     await using client = far({ timeoutMs: 40_000 });
     await client.ready();
     links.set(clients, "one", { bytesPerSecondMax: megabyte / 4 });
@@ -55,7 +55,7 @@ describe("over a bad line", () => {
     expect(await near.get("sent")).toMatchObject({ version: 1 });
   });
 
-  it("a watch goes on, and loses and repeats nothing", async () => {
+  it("a watch delivers every event exactly once", async () => {
     await using client = far();
     links.setBoth(clients, "one", { bytesPerSecondMax: megabyte, delayMs: 100 });
     await using watch = client.watch({ prefix: "seen/" });
@@ -68,13 +68,13 @@ describe("over a bad line", () => {
     expect(seen.map(keyOf)).toEqual(numbersTo(40).map((at) => `seen/${at}`));
   });
 
-  it(`${sharers} callers lose no call while one of them cancels ${cancelledCount}`, async () => {
+  it(`${sharers} callers lose no calls while another cancels ${cancelledCount}`, async () => {
     links.setBoth(clients, "one", { delayMs: 5 });
     await using client = far();
     await expectCalmInStorm(client, "storm");
   });
 
-  it("a lease is kept alive, while one that nobody renews runs out", async () => {
+  it("a lease with keep-alive survives while one without it expires", async () => {
     links.setBoth(clients, "one", { delayMs: 300 });
     await using client = far();
     await client.put("kept", "x", { lease: await client.leases.grant(2) });
@@ -83,7 +83,7 @@ describe("over a bad line", () => {
     expect(await near.get("kept")).toMatchObject({ version: 1 });
   });
 
-  it("an endpoint that takes connections and never speaks is passed by", async () => {
+  it("skips an endpoint that accepts connections but never responds", async () => {
     links.set("one", clients, { blocked: true });
     await using client = far({ endpoints: lines });
     await Promise.all(numbersTo(20).map((at) => client.put(`passed/${at}`, "x")));
@@ -94,21 +94,21 @@ describe("over a bad line", () => {
 
   it.each([
     {
-      name: "nothing passes",
+      name: "both directions are blocked",
       ways: [
         [clients, "one"],
         ["one", clients],
       ],
     },
-    { name: "answers do not pass", ways: [["one", clients]] },
-  ] as const)("a line is left in time when $name", async ({ name, ways }) => {
+    { name: "responses are blocked", ways: [["one", clients]] },
+  ] as const)("fails over to another link in time when $name", async ({ name, ways }) => {
     await using client = far({ endpoints: lines, routing: "pinned", timeoutMs: 7_000 });
     await using watch = client.watch(`left/${name}`);
     await watch.started;
     await client.put("before", "x");
     for (const [from, to] of ways) links.set(from, to, { blocked: true });
     const outcomes = await Promise.all(numbersTo(50).map((at) => outcomeOf(client.put(`${name}/${at}`, "x"))));
-    // What was under way may have been applied; nobody knows, and so nothing is sent again.
+    // In-flight writes may or may not have been applied, so they are not retried.
     expect(outcomes.filter((outcome) => outcome !== "applied" && outcome !== "unknown")).toEqual([]);
     await client.put(`left/${name}`, "x");
     expect((await take(watch.events(), 1)).map(keyOf)).toEqual([`left/${name}`]);

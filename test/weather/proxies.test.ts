@@ -1,4 +1,4 @@
-/** Our client and a cluster with a proxy between them: each of them ends connections and streams in its own way. */
+/** The SDK and a cluster with a reverse proxy between them. Each proxy closes connections and streams differently. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { cmp, createClient, type EtcdClient, op } from "../../src/client/index.js";
 import { keyOf, take } from "../client/watching.js";
@@ -10,7 +10,7 @@ import { cancelledCount, expectCalmInStorm, numbersTo, sharers } from "./storm.j
 
 const large = "0123456789abcdefg".repeat(60_000);
 
-describe("through", () => {
+describe("the SDK behind", () => {
   let cluster: Cluster;
 
   beforeAll(async () => {
@@ -37,7 +37,7 @@ describe("through", () => {
         await proxy[Symbol.asyncDispose]();
       });
 
-      it("puts, transactions, leases and large values", async () => {
+      it("handles puts, transactions, leases and large values", async () => {
         await client.put(under("large"), large);
         expect((await client.get(under("large")))?.value === large).toBe(true);
         const create = { if: [cmp.version(under("a")).equal(0n)], then: [op.put(under("a"), "x")] };
@@ -51,7 +51,7 @@ describe("through", () => {
         await expect(client.put("", "x")).rejects.toMatchObject({ code: "EmptyKey" });
       });
 
-      it("3000 writes of 50 callers, each of them once", async () => {
+      it("applies each of 3000 writes from 50 callers exactly once", async () => {
         const writing = numbersTo(50).map(async (writer) => {
           for (const at of numbersTo(60)) await client.put(under(`many/${writer}-${at}`), "x");
         });
@@ -61,11 +61,11 @@ describe("through", () => {
         expect(kvs.filter(({ version }) => version !== 1)).toEqual([]);
       });
 
-      it(`${sharers} callers lose no call while one of them cancels ${cancelledCount}`, async () => {
+      it(`${sharers} callers lose no calls while another cancels ${cancelledCount}`, async () => {
         await expectCalmInStorm(client, under("storm"));
       });
 
-      it("a watch goes on when the proxy begins anew", async () => {
+      it("resumes a watch when the proxy restarts", async () => {
         await using watch = client.watch({ prefix: under("seen/") });
         await watch.started;
         await using near = createClient({ endpoints: cluster.endpoints });
@@ -78,7 +78,7 @@ describe("through", () => {
         expect((await take(watch.events(), 2)).map(keyOf)).toEqual([under("seen/2"), under("seen/3")]);
       });
 
-      it("a watch goes on when the proxy ends streams that are silent", async () => {
+      it("resumes a watch when the proxy closes idle streams", async () => {
         await using impatient = await Proxy.open(kind, cluster.endpoints, 1);
         await using patient = createClient({ endpoints: impatient.endpoint });
         const before = await watchCount(cluster);
@@ -92,7 +92,7 @@ describe("through", () => {
   }
 });
 
-/** Watch streams that the members have seen begin. */
+/** Returns the total number of watch streams that the members have started. */
 async function watchCount({ endpoints }: Cluster): Promise<number> {
   const texts = await Promise.all(
     endpoints.map(async (endpoint) => (await fetch(`http://${endpoint}/metrics`)).text()),

@@ -1,4 +1,4 @@
-/** nginx and haproxy as people put them in front of a cluster, in processes of their own. */
+/** Runs nginx or haproxy in front of a cluster, with a typical configuration. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -10,7 +10,7 @@ import { freePort } from "../support/free-ports.js";
 export interface ProxyKind {
   readonly name: string;
   readonly program: string;
-  /** The words behind the program's name; its settings are in `file`. */
+  /** Returns the command-line arguments, given the path of the config file. */
   readonly args: (file: string) => readonly string[];
   readonly settings: (plan: Plan) => string;
 }
@@ -18,9 +18,9 @@ export interface ProxyKind {
 interface Plan {
   readonly port: number;
   readonly directory: string;
-  /** "host:port" of each. */
+  /** "host:port" of each member. */
   readonly members: readonly string[];
-  /** A stream on which nothing comes for that long is ended. */
+  /** The proxy closes a stream that has been idle for this long. */
   readonly silenceSecondsMax: number;
 }
 
@@ -28,7 +28,8 @@ const nginx: ProxyKind = {
   name: "nginx",
   program: "nginx",
   args: (file) => ["-c", file, "-e", "stderr"],
-  // It ends every connection after a number of calls: 1000 by default, and fewer here, so that many are ended under load.
+  // nginx closes each connection after `keepalive_requests` calls. The default of 1000 is lowered so that many connections close under
+  // load.
   settings: ({ port, directory, members, silenceSecondsMax }) => `
     daemon off;
     master_process off;
@@ -51,7 +52,7 @@ const nginx: ProxyKind = {
 };
 
 const haproxy = (mode: "http" | "tcp"): ProxyKind => ({
-  name: `haproxy, in its mode "${mode}"`,
+  name: `haproxy in ${mode} mode`,
   program: "haproxy",
   args: (file) => ["-db", "-f", file],
   settings: ({ port, members, silenceSecondsMax }) => `
@@ -68,7 +69,7 @@ ${members.map((member, at) => `  server m${at + 1} ${member}${mode === "http" ? 
 
 export const proxyKinds: readonly ProxyKind[] = [nginx, haproxy("http"), haproxy("tcp")];
 
-/** The opener disposes of it. */
+/** A running proxy process. The creator must dispose of it. */
 export class Proxy implements AsyncDisposable {
   /** "host:port" for clients. */
   readonly endpoint: string;
@@ -83,7 +84,7 @@ export class Proxy implements AsyncDisposable {
     this.#directory = directory;
   }
 
-  /** One that serves, in front of members ("host:port"). */
+  /** Starts a proxy in front of `members` ("host:port") and waits until it accepts connections. */
   static async open(kind: ProxyKind, members: readonly string[], silenceSecondsMax = 3_600): Promise<Proxy> {
     const directory = await mkdtemp(join(tmpdir(), `litecd-${kind.program}-`));
     const plan: Plan = { port: await freePort(), directory, members, silenceSecondsMax };
@@ -105,11 +106,11 @@ export class Proxy implements AsyncDisposable {
       this.#errors += chunk.toString();
     });
     while (!(await accepts(this.endpoint))) {
-      if (child.exitCode !== null) throw new Error(`${this.#kind.program} ended: ${this.#errors}`);
+      if (child.exitCode !== null) throw new Error(`${this.#kind.program} exited: ${this.#errors}`);
     }
   }
 
-  /** Ends it at once, and with it all connections. */
+  /** Kills the proxy, which drops all its connections. */
   async kill(): Promise<void> {
     if (this.#child?.exitCode !== null || this.#child.signalCode !== null) return;
     const gone = once(this.#child, "close");

@@ -1,15 +1,15 @@
-/** Many calls that are given up, beside many that are not, over what one client of ours has for a connection. */
+/** A workload that cancels many calls while other callers share the same SDK client and connection. */
 import { expect } from "vitest";
 import type { EtcdClient } from "../../src/client/index.js";
 import { isNightly } from "../support/settings.js";
 
-/** How many calls are cancelled beside others. */
+/** Number of calls to cancel. */
 export const cancelledCount = isNightly ? 10_000 : 1_000;
 export const sharers = 50;
 
 export const numbersTo = (count: number): readonly number[] => Array.from({ length: count }, (_, at) => at);
 
-/** Expects that no caller loses a call while one of them cancels so many, and that nothing was written twice. */
+/** Asserts that no other caller loses a call while one caller cancels `cancelledCount` calls, and that nothing is written twice. */
 export async function expectCalmInStorm(client: EtcdClient, prefix: string): Promise<void> {
   const others = new AbortController();
   const share = async (sharer: number): Promise<void> => {
@@ -26,7 +26,7 @@ export async function expectCalmInStorm(client: EtcdClient, prefix: string): Pro
   expect(kvs.filter(({ version }) => version !== 1)).toEqual([]);
 }
 
-/** Some at once, some when they are on their way, some when they may have been answered. */
+/** Cancels some calls immediately, some in flight, and some when they may already have completed. */
 async function cancelAll(client: EtcdClient, prefix: string): Promise<void> {
   const atATime = 100;
   for (let from = 0; from < cancelledCount; from += atATime) {

@@ -1,8 +1,8 @@
-"""python-etcd3gw at work: a client of the JSON gateway. Usage: http_story.py HOST PORT"""
+"""Scenario for python-etcd3gw, a JSON gateway client. Usage: http_story.py HOST PORT"""
 import sys
 
 import etcd3gw
-from story import tell
+from steps import step
 
 
 
@@ -12,40 +12,40 @@ def connect():
 
 client = connect()
 
-tell("version", lambda: client.status()["version"].split(".")[0])
-tell("members", lambda: [sorted(member) for member in client.members()])
-tell("put", lambda: client.put("color", "red"))
-tell("put bytes", lambda: client.put(b"\x00\xff", b"\xfe"))
-tell("get", lambda: client.get("color", metadata=True))
-tell("get nothing", lambda: client.get("nothing"))
-tell("create", lambda: client.create("color", "blue"))
-tell("create another", lambda: client.create("shape", "round"))
-tell("replace", lambda: client.replace("color", "red", "green"))
-tell("replace what is not there", lambda: client.replace("color", "red", "black"))
-tell("prefix, sorted", lambda: client.get_prefix("c", sort_order="descend", sort_target="value"))
-tell("all", lambda: client.get_all())
-tell("bad request", lambda: client.get(""))
+step("version", lambda: client.status()["version"].split(".")[0])
+step("members", lambda: [sorted(member) for member in client.members()])
+step("put", lambda: client.put("color", "red"))
+step("put bytes", lambda: client.put(b"\x00\xff", b"\xfe"))
+step("get", lambda: client.get("color", metadata=True))
+step("get a missing key", lambda: client.get("nothing"))
+step("create", lambda: client.create("color", "blue"))
+step("create another", lambda: client.create("shape", "round"))
+step("replace", lambda: client.replace("color", "red", "green"))
+step("replace with a stale value", lambda: client.replace("color", "red", "black"))
+step("prefix, sorted", lambda: client.get_prefix("c", sort_order="descend", sort_target="value"))
+step("all", lambda: client.get_all())
+step("bad request", lambda: client.get(""))
 
-lease = tell("lease", lambda: client.lease(ttl=60))
-tell("put with a lease", lambda: client.put("leased", "x", lease=lease))
-tell("keys of the lease", lambda: lease.keys())
-tell("refresh", lambda: lease.refresh())
-tell("time left", lambda: 50 < lease.ttl() <= 60)
-tell("revoke", lambda: lease.revoke())
-tell("refresh what is gone", lambda: lease.refresh())
-tell("get what went with it", lambda: client.get("leased"))
+lease = step("lease", lambda: client.lease(ttl=60))
+step("put with a lease", lambda: client.put("leased", "x", lease=lease))
+step("keys of the lease", lambda: lease.keys())
+step("refresh", lambda: lease.refresh())
+step("time left", lambda: 50 < lease.ttl() <= 60)
+step("revoke", lambda: lease.revoke())
+step("refresh a revoked lease", lambda: lease.refresh())
+step("get a key of the revoked lease", lambda: client.get("leased"))
 
 lock, rival = client.lock("door", ttl=60), client.lock("door", ttl=60)
-tell("lock", lambda: lock.acquire())
-tell("lock what is locked", lambda: rival.acquire())
-tell("who has it", lambda: [lock.is_acquired(), rival.is_acquired()])
-tell("unlock", lambda: lock.release())
-tell("lock what is free", lambda: rival.acquire())
+step("lock", lambda: lock.acquire())
+step("acquire a held lock", lambda: rival.acquire())
+step("lock holder", lambda: [lock.is_acquired(), rival.is_acquired()])
+step("unlock", lambda: lock.release())
+step("acquire a released lock", lambda: rival.acquire())
 
 events, cancel = client.watch_prefix("seen/", prev_kv=True)
 for value in ["1", "2"]:
     client.put("seen/a", value)
-tell("delete", lambda: client.delete_prefix("seen/"))
-tell("watch", lambda: [next(events) for _ in range(3)])
+step("delete", lambda: client.delete_prefix("seen/"))
+step("watch", lambda: [next(events) for _ in range(3)])
 cancel()
-tell("watch history", lambda: connect().watch_once("color", timeout=10, start_revision=2))
+step("watch history", lambda: connect().watch_once("color", timeout=10, start_revision=2))

@@ -1,4 +1,4 @@
-/** Calls of grpc-java over Netty, as lines of text say: caller.ts has their form. Usage: Caller HOST:PORT */
+/** Makes grpc-java calls over Netty on command. caller.ts documents the line protocol. Usage: Caller HOST:PORT */
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.grpc.ManagedChannel;
@@ -30,19 +30,19 @@ public final class Caller {
         Caller caller = new Caller(args[0]);
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
-            caller.obey(line.split(" ", -1));
+            caller.handleCommand(line.split(" ", -1));
         }
         caller.channel.shutdownNow();
     }
 
-    private void obey(String[] words) {
+    private void handleCommand(String[] words) {
         String number = words[1];
         switch (words[0]) {
-            case "ask":
+            case "unary":
                 CallOptions options = CallOptions.DEFAULT.withDeadlineAfter(Long.parseLong(words[3]), TimeUnit.MILLISECONDS);
-                ClientCall<byte[], byte[]> asked = start(number, method(MethodType.UNARY, words[2]), options);
-                asked.sendMessage(Base64.getDecoder().decode(words[4]));
-                asked.halfClose();
+                ClientCall<byte[], byte[]> unary = start(number, method(MethodType.UNARY, words[2]), options);
+                unary.sendMessage(Base64.getDecoder().decode(words[4]));
+                unary.halfClose();
                 break;
             case "open":
                 start(number, method(MethodType.BIDI_STREAMING, words[2]), CallOptions.DEFAULT);
@@ -52,7 +52,7 @@ public final class Caller {
                 break;
             case "cancel":
                 ClientCall<byte[], byte[]> call = calls.get(number);
-                // It may have ended meanwhile.
+                // The call may already have ended.
                 if (call != null) call.cancel("by the caller", null);
                 break;
             default:
@@ -66,27 +66,27 @@ public final class Caller {
         call.start(new ClientCall.Listener<byte[]>() {
             @Override
             public void onMessage(byte[] message) {
-                say(number + " message " + Base64.getEncoder().encodeToString(message));
+                emit(number + " message " + Base64.getEncoder().encodeToString(message));
                 call.request(1);
             }
 
             @Override
             public void onClose(Status status, Metadata trailers) {
                 calls.remove(number);
-                say(number + " end " + status.getCode().value() + " " + status.getDescription());
+                emit(number + " end " + status.getCode().value() + " " + status.getDescription());
             }
         }, new Metadata());
         call.request(2);
         return call;
     }
 
-    private static synchronized void say(String line) {
+    private static synchronized void emit(String line) {
         System.out.println(line);
     }
 
-    /** Messages travel as they are. */
+    /** Returns a method descriptor that passes messages through as raw bytes. */
     private static MethodDescriptor<byte[], byte[]> method(MethodType type, String path) {
-        MethodDescriptor.Marshaller<byte[]> plain = new MethodDescriptor.Marshaller<>() {
+        MethodDescriptor.Marshaller<byte[]> raw = new MethodDescriptor.Marshaller<>() {
             @Override
             public InputStream stream(byte[] message) {
                 return new ByteArrayInputStream(message);
@@ -101,6 +101,6 @@ public final class Caller {
                 }
             }
         };
-        return MethodDescriptor.newBuilder(plain, plain).setType(type).setFullMethodName(path.substring(1)).build();
+        return MethodDescriptor.newBuilder(raw, raw).setType(type).setFullMethodName(path.substring(1)).build();
     }
 }

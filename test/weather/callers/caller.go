@@ -1,4 +1,4 @@
-// Calls of grpc-go, as lines of text say: caller.ts has their form. Usage: caller HOST:PORT
+// Makes grpc-go calls on command. caller.ts documents the line protocol. Usage: caller HOST:PORT
 package main
 
 import (
@@ -16,37 +16,37 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// plain lets messages travel as they are.
-type plain struct{}
+// rawCodec is a codec that passes messages through as raw bytes.
+type rawCodec struct{}
 
-func (plain) Marshal(message interface{}) ([]byte, error) { return *message.(*[]byte), nil }
-func (plain) Unmarshal(data []byte, message interface{}) error {
+func (rawCodec) Marshal(message interface{}) ([]byte, error) { return *message.(*[]byte), nil }
+func (rawCodec) Unmarshal(data []byte, message interface{}) error {
 	*message.(*[]byte) = append([]byte{}, data...)
 	return nil
 }
-func (plain) Name() string { return "proto" }
+func (rawCodec) Name() string { return "proto" }
 
 var (
-	speaking sync.Mutex
+	outputMu sync.Mutex
 	cancels  sync.Map
 	requests sync.Map
 )
 
-func say(words ...interface{}) {
-	speaking.Lock()
-	defer speaking.Unlock()
+func emit(words ...interface{}) {
+	outputMu.Lock()
+	defer outputMu.Unlock()
 	fmt.Println(words...)
 }
 
-func sayMessage(number string, message []byte) {
-	say(number, "message", base64.StdEncoding.EncodeToString(message))
+func emitMessage(number string, message []byte) {
+	emit(number, "message", base64.StdEncoding.EncodeToString(message))
 }
 
-func sayEnd(number string, err error) {
+func emitEnd(number string, err error) {
 	cancels.Delete(number)
 	requests.Delete(number)
 	end := status.Convert(err)
-	say(number, "end", int(end.Code()), end.Message())
+	emit(number, "end", int(end.Code()), end.Message())
 }
 
 func decode(text string) []byte {
@@ -57,27 +57,27 @@ func decode(text string) []byte {
 	return message
 }
 
-func ask(ctx context.Context, conn *grpc.ClientConn, number, path string, request []byte) {
-	var answer []byte
-	err := conn.Invoke(ctx, path, &request, &answer)
+func unary(ctx context.Context, conn *grpc.ClientConn, number, path string, request []byte) {
+	var response []byte
+	err := conn.Invoke(ctx, path, &request, &response)
 	if err == nil {
-		sayMessage(number, answer)
+		emitMessage(number, response)
 	}
-	sayEnd(number, err)
+	emitEnd(number, err)
 }
 
 func stream(ctx context.Context, conn *grpc.ClientConn, number, path string, messages <-chan []byte) {
 	both := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 	call, err := conn.NewStream(ctx, both, path)
 	if err != nil {
-		sayEnd(number, err)
+		emitEnd(number, err)
 		return
 	}
 	go func() {
 		for {
 			select {
 			case message := <-messages:
-				// What goes wrong is told to who receives.
+				// RecvMsg reports any error.
 				_ = call.SendMsg(&message)
 			case <-call.Context().Done():
 				return
@@ -85,26 +85,26 @@ func stream(ctx context.Context, conn *grpc.ClientConn, number, path string, mes
 		}
 	}()
 	for {
-		var answer []byte
-		if err := call.RecvMsg(&answer); err != nil {
-			sayEnd(number, err)
+		var response []byte
+		if err := call.RecvMsg(&response); err != nil {
+			emitEnd(number, err)
 			return
 		}
-		sayMessage(number, answer)
+		emitMessage(number, response)
 	}
 }
 
-func obey(conn *grpc.ClientConn, words []string) {
+func handleCommand(conn *grpc.ClientConn, words []string) {
 	number := words[1]
 	switch words[0] {
-	case "ask":
+	case "unary":
 		milliseconds, err := strconv.Atoi(words[3])
 		if err != nil {
 			panic(err)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(milliseconds)*time.Millisecond)
 		cancels.Store(number, cancel)
-		go ask(ctx, conn, number, words[2], decode(words[4]))
+		go unary(ctx, conn, number, words[2], decode(words[4]))
 	case "open":
 		ctx, cancel := context.WithCancel(context.Background())
 		messages := make(chan []byte, 16)
@@ -115,8 +115,8 @@ func obey(conn *grpc.ClientConn, words []string) {
 		messages, _ := requests.Load(number)
 		messages.(chan []byte) <- decode(words[2])
 	case "cancel":
-		// It may have ended meanwhile.
-		if cancel, isThere := cancels.Load(number); isThere {
+		// The call may already have ended.
+		if cancel, ok := cancels.Load(number); ok {
 			cancel.(context.CancelFunc)()
 		}
 	default:
@@ -125,7 +125,7 @@ func obey(conn *grpc.ClientConn, words []string) {
 }
 
 func main() {
-	conn, err := grpc.Dial(os.Args[1], grpc.WithInsecure(), grpc.WithDefaultCallOptions(grpc.ForceCodec(plain{})))
+	conn, err := grpc.Dial(os.Args[1], grpc.WithInsecure(), grpc.WithDefaultCallOptions(grpc.ForceCodec(rawCodec{})))
 	if err != nil {
 		panic(err)
 	}
@@ -135,6 +135,6 @@ func main() {
 		if err != nil {
 			return
 		}
-		obey(conn, strings.Split(strings.TrimSuffix(line, "\n"), " "))
+		handleCommand(conn, strings.Split(strings.TrimSuffix(line, "\n"), " "))
 	}
 }

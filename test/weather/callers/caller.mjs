@@ -1,4 +1,4 @@
-/** Calls of grpc-js, as lines of text say: caller.ts has their form. Usage: caller.mjs HOST:PORT */
+/** Makes grpc-js calls on command. caller.ts documents the line protocol. Usage: caller.mjs HOST:PORT */
 import { createInterface } from "node:readline";
 import { Client, credentials, Metadata } from "@grpc/grpc-js";
 
@@ -16,7 +16,7 @@ function start(number, call) {
 }
 
 const verbs = {
-  ask(number, path, deadlineMs, message) {
+  unary(number, path, deadlineMs, message) {
     const options = { deadline: Date.now() + Number(deadlineMs) };
     const request = Buffer.from(message, "base64");
     const answered = (error, answer) => {
@@ -27,7 +27,7 @@ const verbs = {
   open(number, path) {
     const call = client.makeBidiStreamRequest(path, plain, plain, new Metadata());
     call.on("data", (message) => say(number, "message", message.toString("base64")));
-    // "status" has told it.
+    // The "status" handler reports the error.
     call.on("error", () => undefined);
     start(number, call);
   },
@@ -35,7 +35,7 @@ const verbs = {
     calls.get(number).write(Buffer.from(message, "base64"));
   },
   cancel(number) {
-    // It may have ended meanwhile.
+    // The call may already have ended.
     calls.get(number)?.cancel();
   },
 };

@@ -1,4 +1,4 @@
-"""Calls of grpcio, as lines of text say: caller.ts has their form. Usage: caller.py HOST:PORT"""
+"""Makes grpcio calls on command. caller.ts documents the line protocol. Usage: caller.py HOST:PORT"""
 import queue
 import sys
 import threading
@@ -9,44 +9,44 @@ import grpc
 channel = grpc.insecure_channel(sys.argv[1])
 calls = {}
 requests = {}
-speaking = threading.Lock()
+output_lock = threading.Lock()
 
 
-def say(*words):
-    with speaking:
+def emit(*words):
+    with output_lock:
         print(*words, flush=True)
 
 
-def say_message(number, message):
-    say(number, "message", b64encode(message).decode())
+def emit_message(number, message):
+    emit(number, "message", b64encode(message).decode())
 
 
-def say_end(number, call):
+def emit_end(number, call):
     calls.pop(number, None)
     requests.pop(number, None)
-    say(number, "end", call.code().value[0], call.details())
+    emit(number, "end", call.code().value[0], call.details())
 
 
-def answered(number, call):
+def on_done(number, call):
     if call.code() is grpc.StatusCode.OK:
-        say_message(number, call.result())
-    say_end(number, call)
+        emit_message(number, call.result())
+    emit_end(number, call)
 
 
-def ask(number, path, deadline_ms, message):
+def unary(number, path, deadline_ms, message):
     method = channel.unary_unary(path)
     call = method.future(b64decode(message), timeout=int(deadline_ms) / 1000)
     calls[number] = call
-    call.add_done_callback(lambda call: answered(number, call))
+    call.add_done_callback(lambda call: on_done(number, call))
 
 
 def read(number, call):
     try:
         for message in call:
-            say_message(number, message)
+            emit_message(number, message)
     except grpc.RpcError:
-        pass  # it is the call itself, and has the code
-    say_end(number, call)
+        pass  # the exception is the call itself, whose status is reported below
+    emit_end(number, call)
 
 
 def open_stream(number, path):
@@ -61,12 +61,12 @@ def send(number, message):
 
 def cancel(number):
     call = calls.get(number)
-    # It may have ended meanwhile.
+    # The call may already have ended.
     if call is not None:
         call.cancel()
 
 
-VERBS = {"ask": ask, "open": open_stream, "send": send, "cancel": cancel}
+VERBS = {"unary": unary, "open": open_stream, "send": send, "cancel": cancel}
 for line in sys.stdin:
     verb, *words = line.rstrip("\n").split(" ")
     VERBS[verb](*words)

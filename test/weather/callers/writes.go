@@ -1,4 +1,5 @@
-// Puts keys through etcd's own client, each key once, until COUNT puts were in time and COUNT were late: writes ENDPOINT,ENDPOINT COUNT
+// Puts distinct keys with etcd's Go client until COUNT puts have succeeded and COUNT have timed out.
+// Usage: writes ENDPOINT,ENDPOINT COUNT
 package main
 
 import (
@@ -32,7 +33,7 @@ func main() {
 		go func() {
 			defer all.Done()
 			defer client.Close()
-			// The timeout follows the latency, so that about half of the puts are late on any machine.
+			// The timeout adapts to the latency, so that about half of the puts time out on any machine.
 			timeout := 2 * time.Millisecond
 			for atomic.LoadInt64(&timely) < count || atomic.LoadInt64(&late) < count {
 				key := atomic.AddInt64(&keys, 1)

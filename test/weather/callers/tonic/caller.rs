@@ -1,4 +1,4 @@
-//! Calls of tonic, as lines of text say: caller.ts has their form. Usage: caller HOST:PORT
+//! Makes tonic calls on command. caller.ts documents the line protocol. Usage: caller HOST:PORT
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-/// Messages travel as they are.
+/// A codec that passes messages through as raw bytes.
 #[derive(Clone, Default)]
-struct Plain;
+struct RawCodec;
 
-impl Codec for Plain {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
-    type Encoder = Plain;
-    type Decoder = Plain;
+    type Encoder = RawCodec;
+    type Decoder = RawCodec;
 
-    fn encoder(&mut self) -> Plain {
-        Plain
+    fn encoder(&mut self) -> RawCodec {
+        RawCodec
     }
 
-    fn decoder(&mut self) -> Plain {
-        Plain
+    fn decoder(&mut self) -> RawCodec {
+        RawCodec
     }
 }
 
-impl Encoder for Plain {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -42,7 +42,7 @@ impl Encoder for Plain {
     }
 }
 
-impl Decoder for Plain {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -51,11 +51,11 @@ impl Decoder for Plain {
     }
 }
 
-fn say_message(number: &str, message: &Bytes) {
+fn emit_message(number: &str, message: &Bytes) {
     println!("{number} message {}", BASE64_STANDARD.encode(message));
 }
 
-fn say_end(number: &str, end: &Status) {
+fn emit_end(number: &str, end: &Status) {
     println!("{number} end {} {}", end.code() as i32, end.message());
 }
 
@@ -66,30 +66,30 @@ async fn client(channel: Channel) -> Result<Grpc<Channel>, Status> {
     Ok(client)
 }
 
-async fn ask(channel: Channel, number: &str, path: PathAndQuery, mut request: Request<Bytes>, deadline: Duration) -> Status {
+async fn unary(channel: Channel, number: &str, path: PathAndQuery, mut request: Request<Bytes>, deadline: Duration) -> Status {
     request.set_timeout(deadline);
-    let answer = async { client(channel).await?.unary(request, path, Plain).await };
-    match answer.await {
-        Ok(answer) => {
-            say_message(number, answer.get_ref());
+    let response = async { client(channel).await?.unary(request, path, RawCodec).await };
+    match response.await {
+        Ok(response) => {
+            emit_message(number, response.get_ref());
             Status::ok("")
         }
-        // It is the client's own clock that has run out, whatever the library calls that.
+        // tonic reports a client-side timeout as Cancelled.
         Err(end) if end.code() == Code::Cancelled => Status::deadline_exceeded(end.message()),
         Err(end) => end,
     }
 }
 
 async fn stream(channel: Channel, number: &str, path: PathAndQuery, messages: UnboundedReceiverStream<Bytes>) -> Result<(), Status> {
-    let answer = client(channel).await?.streaming(Request::new(messages), path, Plain).await?;
-    let mut answers = answer.into_inner();
-    while let Some(answer) = answers.message().await? {
-        say_message(number, &answer);
+    let response = client(channel).await?.streaming(Request::new(messages), path, RawCodec).await?;
+    let mut responses = response.into_inner();
+    while let Some(response) = responses.message().await? {
+        emit_message(number, &response);
     }
     Ok(())
 }
 
-/// A call under way. Tonic has no word for cancelling: who gives a call up drops it.
+/// An in-flight call. tonic has no cancel method, so a call is cancelled by dropping it.
 struct Call {
     dropped: UnboundedSender<()>,
     messages: Option<UnboundedSender<Bytes>>,
@@ -103,13 +103,13 @@ fn begin(channel: &Channel, words: &[&str]) -> Call {
     let (dropped, mut drops) = unbounded_channel();
     let (channel, number) = (channel.clone(), words[1].to_owned());
     let path: PathAndQuery = words[2].parse().expect("a path");
-    if words[0] == "ask" {
+    if words[0] == "unary" {
         let deadline = Duration::from_millis(words[3].parse().expect("a number"));
         let request = Request::new(decoded(words[4]));
         tokio::spawn(async move {
             tokio::select! {
-                end = ask(channel, &number, path, request, deadline) => say_end(&number, &end),
-                Some(()) = drops.recv() => say_end(&number, &Status::cancelled("")),
+                end = unary(channel, &number, path, request, deadline) => emit_end(&number, &end),
+                Some(()) = drops.recv() => emit_end(&number, &Status::cancelled("")),
             }
         });
         return Call { dropped, messages: None };
@@ -117,8 +117,8 @@ fn begin(channel: &Channel, words: &[&str]) -> Call {
     let (messages, sent) = unbounded_channel();
     tokio::spawn(async move {
         tokio::select! {
-            end = stream(channel, &number, path, sent.into()) => say_end(&number, &end.err().unwrap_or(Status::ok(""))),
-            Some(()) = drops.recv() => say_end(&number, &Status::cancelled("")),
+            end = stream(channel, &number, path, sent.into()) => emit_end(&number, &end.err().unwrap_or(Status::ok(""))),
+            Some(()) = drops.recv() => emit_end(&number, &Status::cancelled("")),
         }
     });
     Call { dropped, messages: Some(messages) }
@@ -133,7 +133,7 @@ async fn main() {
     while let Some(line) = lines.next_line().await.expect("text") {
         let words: Vec<&str> = line.split(' ').collect();
         match words[0] {
-            // A call that has ended hears nothing any more.
+            // The send fails harmlessly if the call has already ended.
             "cancel" => drop(calls[words[1]].dropped.send(())),
             "send" => {
                 let messages = calls[words[1]].messages.as_ref().expect("a stream");

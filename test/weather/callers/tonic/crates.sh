@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Puts the sources of tonic, and of all that it is made of, into a folder. They are Debian's packages,
-# unpacked and not installed: releases older than 13 have none of their own, and nothing but cargo reads them.
-#   crates.sh DIR        does nothing if they are there
+# Downloads the sources of tonic and its dependencies into a directory. The Debian 13 packages are unpacked instead of
+# installed, because older Debian releases do not have them and only cargo reads them.
+#   crates.sh DIR        does nothing if DIR already has them
 set -euo pipefail
 crates=${1:?usage: crates.sh DIR}
 ! compgen -G "$crates/tonic-*" >/dev/null || exit 0
