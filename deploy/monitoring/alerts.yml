@@ -133,7 +133,7 @@ groups:
           severity: critical
         annotations:
           summary: "Member {{ $labels.server_id }} has an active {{ $labels.alarm_type }} alarm"
-          description: The cluster rejects writes (NOSPACE) or all requests (CORRUPT) until the alarm is cleared. See litectl alarm list.
+          description: The cluster rejects writes until the NOSPACE or CORRUPT alarm is cleared. Reads still work. See litectl alarm list.
 
       - alert: LitecdWalGrows
         expr: litecd_state_wal_size_in_bytes > 512 * 1024 * 1024
