@@ -1,8 +1,9 @@
 /**
- * Real members as processes, every link of which can break, under a nemesis that kills, pauses, cuts and slows them while
- * clients write, read, watch and hold leases; afterwards every promise is checked.
- * LITECD_TEST_SERVER=etcd runs the same against a real etcd, to check the test itself. With
- * LITECD_TEST_PROXY=1 clients go through gRPC proxies that are killed, too. A failing run keeps what it wrote down.
+ * Chaos test: members run as real processes behind breakable links. A nemesis kills, pauses, partitions and slows them while clients write,
+ * read, watch and hold leases. Afterwards the recorded history is checked against every guarantee.
+ *
+ * LITECD_TEST_SERVER=etcd runs it against a real etcd, to validate the test itself. With LITECD_TEST_PROXY=1, clients connect through gRPC
+ * proxies, which are also killed. A failing run saves its history to a file.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -16,18 +17,18 @@ import { isNightly, isProxied, onlyServer, repeatCommand, seedOr } from "../supp
 import { compiler } from "../support/slow-disk.js";
 import { type ChaosReport, runChaos } from "./run.js";
 
-/** For three and five members together; the checks come on top. */
+/** Total duration of the three-member and five-member runs, excluding verification. */
 const minutes = isNightly ? 10 : 0.5;
 const seed = seedOr(1);
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
-/** Who dialled whom is read from here. */
+/** `Links` reads this file to find out which process opened a connection. */
 const missing = existsSync("/proc/net/tcp") ? undefined : "the links between members need Linux";
 const verdictMsMax = 120_000;
-/** Slow disks need a C compiler, which CI has; elsewhere this kind of fault is left out without one. A real etcd has none. */
+/** Slow-disk faults need a C compiler. CI has one; elsewhere they are skipped if it is missing. Not used with etcd. */
 const slowDisk =
   program === litecd && (process.env["CI"] === "true" || spawnSync(compiler, ["--version"]).status === 0);
 
-/** What JSON has no words for. */
+/** JSON replacer for bigint and Infinity. */
 function plain(_: string, value: unknown): unknown {
   if (typeof value === "bigint") return value.toString();
   return value === Infinity ? "never" : value;
@@ -39,10 +40,10 @@ async function keep(report: ChaosReport, size: number): Promise<string> {
   return path;
 }
 
-describe.skipIf(missing !== undefined)("a cluster whose members and links fail", () => {
+describe.skipIf(missing !== undefined)("a cluster under member and network faults", () => {
   const forMs = (minutes * 60_000) / 2;
   it.each([3, 5])(
-    `of %i members keeps every promise, over ${minutes} minutes`,
+    `upholds every guarantee with %i members (${minutes} minutes in total)`,
     async (size) => {
       const report = await runChaos({ program, size, seed, forMs, slowDisk, proxies: isProxied });
       const { wrong, evidence, tally, revision } = report;
@@ -54,7 +55,7 @@ describe.skipIf(missing !== undefined)("a cluster whose members and links fail",
       if (wrong.length > 0) {
         const kept = await keep(report, size);
         throw new Error(
-          `${wrong.length} promises broken:\n${wrong.slice(0, 12).join("\n")}\nAgain: ${again}\nAll of it: ${kept}`,
+          `${wrong.length} violations:\n${wrong.slice(0, 12).join("\n")}\nTo reproduce: ${again}\nFull report: ${kept}`,
         );
       }
       // An empty store has revision 1.

@@ -1,28 +1,28 @@
-/** The whole history of the store, combined from the watches at all members. */
+/** The complete history of the store, merged from watches on all members. */
 import type { HistoricalChange, WatchedEvent, WatchHistory } from "../check/watch-validators.js";
 import type { Change, KeyState, Revision } from "../crash/history.js";
 import { type WatchSession, wordsOf } from "./watchers.js";
 
 export class Chronicle implements WatchHistory {
-  /** What the recorders disagree on, and what they missed. */
+  /** Disagreements between the recorders, and revisions that all of them missed. */
   readonly wrong: string[] = [];
   readonly compactRevision: number;
   #revision = 1;
   readonly #changes = new Map<number, HistoricalChange[]>();
   readonly #byKey = new Map<string, HistoricalChange[]>();
-  /** When the first watch got a revision. */
+  /** The time at which each revision was first received by any watch. */
   readonly #heardMs = new Map<number, number>();
 
-  /** `through` is the revision that the store stands at now; `compactRevision` the highest that was ever compacted. */
+  /** `through` is the store's current revision. `compactRevision` is the highest revision that was compacted. */
   constructor(recorded: readonly WatchSession[], { through, compactRevision }: Extent) {
     this.compactRevision = compactRevision;
     for (const session of recorded) this.#take(session);
     this.#link();
     for (let revision = 2; revision <= through; revision++) {
-      if (!this.#changes.has(revision)) this.wrong.push(`no recorder heard of revision ${revision} (of ${through})`);
+      if (!this.#changes.has(revision)) this.wrong.push(`no recorder received revision ${revision} (of ${through})`);
     }
     if (this.#revision > through)
-      this.wrong.push(`revision ${this.#revision} was heard of, the store is at ${through}`);
+      this.wrong.push(`a recorder received revision ${this.#revision}, but the store is at ${through}`);
   }
 
   get revision(): number {
@@ -33,12 +33,12 @@ export class Chronicle implements WatchHistory {
     return this.#changes.get(revision) ?? [];
   }
 
-  /** When the first watch got it; Infinity if none did. */
+  /** Returns when any watch first received the revision, or Infinity if none did. */
   heardMs(revision: number): number {
     return this.#heardMs.get(revision) ?? Infinity;
   }
 
-  /** The history as the ledgers and the checker of linearizability want it. */
+  /** Returns the history in the format of the ledgers and the linearizability checker. */
   revisions(): Revision[] {
     return [...this.#changes.keys()]
       .toSorted((a, b) => a - b)
@@ -55,7 +55,7 @@ export class Chronicle implements WatchHistory {
     return this.#byKey.get(key) ?? [];
   }
 
-  /** The key as it was at a revision. */
+  /** Returns the state of a key at a revision. */
   at(key: string, revision: number): KeyState | undefined {
     const change = this.changesOf(key).findLast((candidate) => candidate.revision <= revision);
     if (change === undefined || change.kind === "delete") return undefined;
@@ -67,7 +67,7 @@ export class Chronicle implements WatchHistory {
     };
   }
 
-  /** The first record of a revision counts; the others must be equal. */
+  /** Adds a session's events. The first record of a revision is stored, and later records must equal it. */
   #take({ member, messages }: WatchSession): void {
     for (const message of messages) {
       if (message.kind !== "events") continue;
@@ -78,7 +78,7 @@ export class Chronicle implements WatchHistory {
         if (known === undefined) this.#changes.set(revision, events.map(withoutPrevious));
         else if (textOf(known) !== textOf(events)) {
           this.wrong.push(
-            `${member} says that revision ${revision} is ${textOf(events)}, another said ${textOf(known)}`,
+            `${member} reports revision ${revision} as ${textOf(events)}, another member as ${textOf(known)}`,
           );
         }
         this.#revision = Math.max(this.#revision, revision);
@@ -86,7 +86,7 @@ export class Chronicle implements WatchHistory {
     }
   }
 
-  /** Adds to each change what it replaced. Versions are counted, not taken from the events. */
+  /** Links each change to the put that it replaced. Versions are recomputed instead of copied from the events. */
   #link(): void {
     for (const revision of [...this.#changes.keys()].toSorted((a, b) => a - b)) {
       const linked = this.changesAt(revision).map((change) => this.#after(this.changesOf(change.key).at(-1), change));
@@ -109,7 +109,9 @@ export class Chronicle implements WatchHistory {
       createRevision: previous?.createRevision ?? change.revision,
     };
     if (wordsOf(counted) !== wordsOf(change)) {
-      this.wrong.push(`${change.key}: the event says "${wordsOf(change)}", the history "${wordsOf(counted)}"`);
+      this.wrong.push(
+        `${change.key}: the event has "${wordsOf(change)}", but the history implies "${wordsOf(counted)}"`,
+      );
     }
     return counted;
   }

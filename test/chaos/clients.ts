@@ -1,4 +1,4 @@
-/** Clients that make one request after the other, each at its own members, and record requests and answers. */
+/** Key-value clients of the chaos run. Each sends one request at a time and records requests and responses. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { KeyValue } from "../../proto/gen/etcd/kv.js";
 import {
@@ -21,35 +21,35 @@ import type { KeyState } from "../crash/history.js";
 import type { Dice } from "../crash/plan.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 
-/** The keys that only these clients write begin with this. */
+/** Prefix of the keys that only these clients write. */
 export const ownPrefix = "chaos/";
 const keyCount = 10;
 const callTimeoutMs = 2_000;
 
-/** A read that need not be linearizable, or that is of an explicit revision. */
+/** A serializable read, or a read at an explicit revision. */
 export interface PastRead {
   readonly member: string;
   readonly key: string;
-  /** The revision that the answer has to be the truth at. */
+  /** The revision at which the result must be correct. */
   readonly revision: number;
   readonly found: KeyState | undefined;
 }
 
-/** The records of all clients, and when they have to stop. */
+/** State shared by all clients: the recorded operations and the stop flag. */
 export interface Stage {
   readonly operations: Operation[];
-  /** Writes of which the SDK promised that they were not done. */
+  /** Writes that the SDK reported as not applied. */
   readonly denied: Request[];
   readonly pastReads: PastRead[];
   stopped: boolean;
 }
 
-/** How a client reaches the cluster. */
+/** A client's connection to the cluster. */
 export interface Access {
-  /** The members it uses, for the report. */
+  /** Names the members that it connects to, for the report. */
   readonly name: string;
   perform(request: Request): Promise<Response>;
-  /** Called after a failure: a new connection costs less than waiting out the old one's backoff. */
+  /** Reconnects after a failure, which is faster than waiting for the old connection's backoff. */
   renew(): void;
   close(): Promise<void> | void;
 }
@@ -61,7 +61,7 @@ interface ClientOptions {
   readonly stage: Stage;
 }
 
-/** Performs random requests until the stage is over. */
+/** Sends random requests until `stage.stopped` is set. */
 export async function keepAsking({ name, dice, access, stage }: ClientOptions): Promise<void> {
   const requests = new Requests(name, dice);
   while (!stage.stopped) {
@@ -83,12 +83,12 @@ export async function keepAsking({ name, dice, access, stage }: ClientOptions): 
   await access.close();
 }
 
-/** Any error of the server or the network. Everything else is a mistake in the test. */
+/** True for server and network errors. Any other error is a bug in the test. */
 function isAnswer(error: unknown): boolean {
   return error instanceof Error && "code" in error;
 }
 
-/** Reads single keys without asking the leader, as they are and as they were, until the stage is over. */
+/** Sends serializable reads of single keys, at current and past revisions, until `stage.stopped` is set. */
 export async function keepLookingBack(access: RawAccess, { dice, stage }: { dice: Dice; stage: Stage }): Promise<void> {
   let newest = 1;
   while (!stage.stopped) {
@@ -99,7 +99,7 @@ export async function keepLookingBack(access: RawAccess, { dice, stage }: { dice
       newest = Math.max(newest, read.revision);
       stage.pastReads.push(read);
     } catch (error) {
-      // A compacted revision is refused, and rightly so; so is one that this member does not have yet.
+      // Reads at a compacted revision, or at one that this member has not reached yet, are expected to fail.
       if (!isAnswer(error)) throw error;
       access.renew();
       await delay(50);
@@ -109,7 +109,7 @@ export async function keepLookingBack(access: RawAccess, { dice, stage }: { dice
   access.close();
 }
 
-/** Random requests of one client; it remembers what it saw of each key, for its compare-and-sets. */
+/** Generates one client's random requests. Tracks each key's last seen revision for compare-and-swap. */
 class Requests {
   readonly #name: string;
   readonly #dice: Dice;
@@ -134,7 +134,7 @@ class Requests {
     return { guards, steps: [this.#put(key)], otherwise: [{ kind: "get", key }] };
   }
 
-  /** Takes note of the revisions that an answer shows. */
+  /** Records the mod revisions in a response. */
   learn({ results }: Response): void {
     for (const result of results) {
       if (result.kind !== "list") continue;
@@ -154,7 +154,7 @@ class Requests {
   }
 }
 
-/** One member, over a raw connection. */
+/** A connection to one member through the raw gRPC client. */
 export class RawAccess implements Access {
   readonly name: string;
   readonly #endpoint: string;
@@ -175,7 +175,7 @@ export class RawAccess implements Access {
     this.#client.close();
   }
 
-  /** A key as of some revision: 0 asks for whatever the member has. */
+  /** Reads a key at a revision, or at the member's current revision if `revision` is 0. */
   async readPast(key: string, revision: number): Promise<PastRead> {
     const request = { key: encode(key), revision: BigInt(revision), serializable: true };
     const { header, kvs } = await this.#client.range(request, { timeoutMs: callTimeoutMs });
@@ -225,7 +225,7 @@ const decoder = new TextDecoder();
 const encode = (text: string): Uint8Array => encoder.encode(text);
 const decode = (data: Uint8Array): string => decoder.decode(data);
 
-/** All keys that begin with the prefix; it must not end in the highest byte. */
+/** Returns the range of all keys with the prefix, which must not end in 0xff. */
 export function prefixRange(prefix: string): { key: Uint8Array; rangeEnd: Uint8Array } {
   const rangeEnd = encode(prefix);
   const last = rangeEnd.length - 1;
@@ -281,6 +281,6 @@ function resultOf({ response }: ResponseOp): Result {
       return { kind: "put" };
     case "responseTxn":
     case undefined:
-      throw new Error("a transaction answered with what it was not asked for");
+      throw new Error("a transaction returned an unexpected response type");
   }
 }

@@ -1,7 +1,6 @@
 /**
- * The short form of `npm run bench -- failover`: leaders are killed under load, nothing acknowledged is lost, and another
- * member takes over. Only the benchmark measures how long that takes.
- * LITECD_TEST_SERVER=etcd runs it against a real etcd.
+ * A short version of `npm run bench -- failover`: kills the leader under load and checks that another member takes over and that no
+ * acknowledged write is lost. Only the benchmark measures the failover time. LITECD_TEST_SERVER=etcd runs it against a real etcd.
  */
 import { describe, expect, it } from "vitest";
 import { loseLeaders } from "../../bench/failover/leader-loss.js";

@@ -1,23 +1,23 @@
-/** Clients that hold leases with keys on them, renew them for a while at any member, and then let them go. */
+/** Lease clients of the chaos run. Each grants a lease, attaches keys, renews it at random members, then revokes it or lets it expire. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Dice } from "../crash/plan.js";
 import { type KeepAliveStream, type RawClient, rawClient } from "../support/raw-client.js";
 import type { Stage } from "./clients.js";
 
-/** Keys of leases begin with this and go on with the lease's id in decimal. */
+/** Leased keys start with this prefix, followed by the lease ID in decimal. */
 export const leasePrefix = "lease/";
-/** Each lease has so many keys, which must go all at once. */
+/** Keys attached to each lease. They must all be deleted in one revision. */
 export const keysPerLease = 2;
 
-/** What a holder did with one lease; times by the clock of the run. */
+/** The record of one lease. Times are from `performance.now()`. */
 export interface HeldLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** When the grant that succeeded was asked for. */
+  /** When the successful grant request was sent. */
   readonly grantedMs: number;
-  /** When renewals that were answered with life were asked for. */
+  /** The send time and the returned TTL of each successful renewal. */
   readonly renewals: { readonly askedMs: number; readonly ttlSeconds: number }[];
-  /** When its holder asked to revoke it. */
+  /** When the revoke request was sent. */
   revokedMs: number | undefined;
 }
 
@@ -25,7 +25,7 @@ interface HolderOptions {
   readonly endpoints: readonly string[];
   readonly dice: Dice;
   readonly stage: Stage;
-  /** Where leases are written down. */
+  /** Receives the record of each lease. */
   readonly leases: HeldLease[];
 }
 
@@ -33,7 +33,7 @@ const callTimeoutMs = 2_000;
 const renewalWaitMs = 1_000;
 const encoder = new TextEncoder();
 
-/** Lease after lease until the stage is over. */
+/** Holds one lease after another until `stage.stopped` is set. */
 export async function keepHolding(options: HolderOptions): Promise<void> {
   const { endpoints, dice, stage, leases } = options;
   while (!stage.stopped) {
@@ -73,7 +73,7 @@ async function attach(client: RawClient, { id }: HeldLease): Promise<void> {
   await client.txn({ success: puts }, { timeoutMs: callTimeoutMs });
 }
 
-/** Renews for some seconds, at this member and at that, until the time is over or the lease is said to be dead. */
+/** Renews the lease at random members for a few seconds, or until a member reports it as expired. */
 async function renew(lease: HeldLease, { endpoints, dice, stage }: HolderOptions): Promise<void> {
   const untilMs = performance.now() + dice.below(6_000);
   while (performance.now() < untilMs && !stage.stopped) {
@@ -85,7 +85,7 @@ async function renew(lease: HeldLease, { endpoints, dice, stage }: HolderOptions
         await delay(100 + dice.below(600));
       }
     } catch {
-      // No answer or a broken stream: another member is tried.
+      // On a timeout or a broken stream, try another member.
     } finally {
       stream.cancel();
       client.close();
@@ -93,7 +93,7 @@ async function renew(lease: HeldLease, { endpoints, dice, stage }: HolderOptions
   }
 }
 
-/** False if the lease has ended. Rejects without an answer. */
+/** Returns false if the lease has expired. Rejects if no response arrives in time. */
 async function renewOnce(lease: HeldLease, stream: KeepAliveStream): Promise<boolean> {
   const askedMs = performance.now();
   stream.send({ ID: lease.id });

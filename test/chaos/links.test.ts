@@ -1,11 +1,11 @@
-/** The breakable network of the chaos run: which member connected, what a block holds back, and what a reset ends. */
+/** Tests of the chaos run's breakable links: identifying the connecting member, blocking, delaying and resetting. */
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { clients, Links } from "../support/links.js";
 
-/** An echo server, reached through links on which this process is called "me". */
+/** An echo server behind links that identify this process as "me". */
 class Echo {
   readonly links = new Links(() => new Map([[process.pid, "me"]]));
   readonly server: Server = createServer((socket) => {
@@ -36,12 +36,12 @@ class Echo {
   }
 }
 
-/** What one end has heard so far. */
+/** A client socket and the text that it has received so far. */
 class Heard {
   text = "";
   closed = false;
   readonly socket: Socket;
-  /** Resolves when the connection is over, however it ended. */
+  /** Resolves when the connection closes for any reason. */
   readonly over: Promise<void>;
 
   constructor(socket: Socket) {
@@ -72,7 +72,7 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
   });
   afterEach(() => echo.dispose());
 
-  it("knows who dialled and blocks one direction only, losing nothing", async () => {
+  it("identifies the connecting process and blocks one direction without losing data", async () => {
     const end = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
     end.socket.write("a");
     await end.hears("a");
@@ -81,14 +81,14 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     const other = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
     const [heardThere] = (await told) as [Socket];
     other.socket.write("b");
-    // It gets there, and only the way back is blocked.
+    // The data reaches the server. Only the return direction is blocked.
     await once(heardThere, "data");
     expect(other.text).toBe("");
     echo.links.heal();
     await other.hears("b");
   });
 
-  it("leaves other pairs alone", async () => {
+  it("does not affect other pairs", async () => {
     echo.links.setBoth("m1", "m2", { blocked: true });
     echo.links.setBoth(clients, "m1", { blocked: true });
     const end = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
@@ -96,7 +96,7 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     await end.hears("a");
   });
 
-  it("delays", async () => {
+  it("delays data in both directions", async () => {
     const end = await echo.dial(await echo.links.inFrontOfClients(target.replace("http://", ""), "m1"));
     echo.links.setBoth(clients, "m1", { delayMs: 60 });
     const startedMs = performance.now();
@@ -105,7 +105,7 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     expect(performance.now() - startedMs).toBeGreaterThanOrEqual(118);
   });
 
-  it("lets only so much a second through, a little at a time", async () => {
+  it("limits throughput and delivers the data in chunks", async () => {
     const end = await echo.dial(await echo.links.inFrontOfClients(target.replace("http://", ""), "m1"));
     echo.links.set("m1", clients, { bytesPerSecondMax: 400_000 });
     const startedMs = performance.now();
@@ -117,7 +117,7 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     expect(performance.now() - startedMs).toBeGreaterThanOrEqual(200);
   });
 
-  it("holds back the news that a connection has ended", async () => {
+  it("does not propagate a close while the link is blocked", async () => {
     const told = once(echo.server, "connection");
     const end = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
     const [there] = (await told) as [Socket];
@@ -140,7 +140,7 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     await end.over;
   });
 
-  it("lets nobody through whom it does not know", async () => {
+  it("closes connections from unknown processes", async () => {
     const strict = new Links(() => new Map());
     const end = await echo.dial(await strict.inFrontOfPeers(target, "m1"));
     await end.over;

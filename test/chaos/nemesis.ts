@@ -12,20 +12,20 @@ import { type Fault, Plan, type PlanStep, type Target } from "./plan.js";
 export interface Battlefield {
   readonly cluster: Cluster;
   readonly links: Links;
-  /** Absent if this program's disk cannot be slowed. */
+  /** Undefined if the disk cannot be slowed for this server program. */
   readonly disk: SlowDisk | undefined;
-  /** A revision below which no check needs the history. */
+  /** Returns a revision that is safe to compact to: no check needs older history. */
   readonly compactable: () => number;
 }
 
-/** How often each kind of fault struck. */
+/** The number of injected faults of each kind. */
 export type Tally = Map<Fault["kind"], number>;
 
 const upkeepTimeoutMs = 3_000;
 
 export class Nemesis {
   readonly tally: Tally = new Map();
-  /** What was done and when, for the report of a failure. */
+  /** A timestamped log of the faults, for the failure report. */
   readonly journal: string[] = [];
   readonly #field: Battlefield;
   readonly #dice: Dice;
@@ -38,7 +38,7 @@ export class Nemesis {
     this.#dice = dice;
   }
 
-  /** Step after step until the time is over; everything is healed and every member runs when it resolves. */
+  /** Runs plan steps until `untilMs`. When it resolves, all faults are healed and every member is running. */
   async rage(untilMs: number): Promise<void> {
     const { cluster, disk } = this.#field;
     const plan = new Plan(this.#dice, { size: cluster.members.length, slowDisk: disk !== undefined });
@@ -150,7 +150,7 @@ export class Nemesis {
     await this.#field.disk?.delay(pid, delayMs);
   }
 
-  /** Requests of an operator. They may fail in the middle of other faults. */
+  /** Sends a maintenance request, which may fail because of other faults. */
   async #upkeep(
     fault: Extract<Fault, { kind: "moveLeader" | "compact" | "defragment" }>,
     at: (target: Target) => Member,

@@ -1,20 +1,20 @@
-/** The seeded plan of a chaos run: which faults come together, for how long, and how long the cluster may rest after. */
+/** The seeded plan of a chaos run: which faults are combined, how long they last, and how long the cluster rests afterwards. */
 import type { Dice } from "../crash/plan.js";
 
-/** A member by its number from 0 on, or the leader at the moment of the fault. */
+/** A zero-based member index, or whichever member leads when the fault is injected. */
 export type Target = number | "leader";
 
 export type Fault =
-  /** kill -9; started again on the same directory when the step ends. */
+  /** kill -9. The member restarts on the same directory when the step ends. */
   | { readonly kind: "kill"; readonly members: readonly Target[] }
   /** SIGSTOP, and SIGCONT when the step ends. */
   | { readonly kind: "pause"; readonly member: Target }
-  /** Messages from `from` do not reach `to`; the other way they do. */
+  /** Blocks messages from `from` to `to`, but not in the other direction. */
   | { readonly kind: "cutOneWay"; readonly from: Target; readonly to: Target }
-  /** No peer hears the member, it hears no peer, or neither. Clients reach it. */
+  /** Blocks the member's incoming peer traffic, its outgoing peer traffic, or both. Clients can still reach it. */
   | { readonly kind: "isolate"; readonly member: Target; readonly direction: "in" | "out" | "both" }
   | { readonly kind: "split"; readonly minority: readonly number[] }
-  /** Neither peers nor clients reach the member, and their connections stay open. */
+  /** Blocks all peer and client traffic of the member. The connections stay open. */
   | { readonly kind: "blackHole"; readonly member: Target }
   /** Connections to peers and clients are reset at once. */
   | { readonly kind: "reset"; readonly member: Target }
@@ -28,7 +28,7 @@ export interface PlanStep {
   readonly faults: readonly Fault[];
   /** How long the faults last. */
   readonly holdMs: number;
-  /** How long the cluster is left alone afterwards. */
+  /** How long the cluster runs without faults afterwards. */
   readonly restMs: number;
 }
 
@@ -38,11 +38,11 @@ export interface PlanOptions {
   readonly slowDisk: boolean;
 }
 
-/** Step after step. The same dice and options give the same steps. */
+/** Generates plan steps. The same seed and options produce the same steps. */
 export class Plan {
   readonly #dice: Dice;
   readonly #kinds: readonly (() => Fault)[];
-  /** Kinds that were not drawn since the last shuffle: so even a short run meets all of them. */
+  /** Fault kinds not yet drawn in this round. Drawing without replacement lets even a short run cover all kinds. */
   #deck: (() => Fault)[] = [];
 
   constructor(dice: Dice, options: PlanOptions) {
@@ -60,7 +60,7 @@ export class Plan {
   #draw(): Fault {
     if (this.#deck.length === 0) this.#deck = [...this.#kinds];
     const [make] = this.#deck.splice(this.#dice.below(this.#deck.length), 1);
-    if (make === undefined) throw new Error("there are no kinds of fault");
+    if (make === undefined) throw new Error("no fault kinds are defined");
     return make();
   }
 }
@@ -86,7 +86,7 @@ function kindsOf(dice: Dice, { size, slowDisk }: PlanOptions): (() => Fault)[] {
   return kinds;
 }
 
-/** Mostly a minority, sometimes all members. */
+/** Usually picks a minority, and sometimes all members. */
 function planGroup(dice: Dice, size: number): number[] {
   const count = dice.below(3) === 0 ? size : 1 + dice.below(Math.floor(size / 2));
   return someOf(dice, { size, count });

@@ -1,4 +1,4 @@
-/** One chaos run: a cluster behind links that can break, clients of all kinds, a nemesis, and then the verdict. */
+/** One chaos run: starts a cluster behind breakable links, runs the clients and the nemesis, then verifies the history. */
 import { setTimeout as delay } from "node:timers/promises";
 import { compareKeys, type KeyState, replay } from "../crash/history.js";
 import { Dice } from "../crash/plan.js";
@@ -21,16 +21,16 @@ export interface ChaosRun {
   readonly program: Program;
   readonly size: number;
   readonly seed: number;
-  /** How long faults strike; the preparation and the verdict come on top. */
+  /** Duration of fault injection, excluding setup and verification. */
   readonly forMs: number;
   readonly slowDisk: boolean;
-  /** Clients reach the cluster through gRPC proxies alone, which are killed now and then. */
+  /** Whether clients connect only through gRPC proxies, which are killed periodically. */
   readonly proxies?: boolean;
   readonly flags?: readonly string[];
 }
 
 export interface ChaosReport {
-  /** What is wrong, in words; empty when every promise was kept. */
+  /** Descriptions of the violated guarantees. Empty if the run passed. */
   readonly wrong: readonly string[];
   readonly evidence: Evidence;
   readonly journal: readonly string[];
@@ -43,10 +43,10 @@ const holderCount = 4;
 const sdkCount = 2;
 const proxyCount = 2;
 const settleMsMax = 40_000;
-/** The longest lease and what a healthy cluster may take to end it. */
+/** The longest lease TTL plus the time that a healthy cluster may take to expire the lease. */
 const leaseEndMsMax = 15_000;
 
-/** Rejects only if the run itself broke; what the cluster did wrong is in the report. */
+/** Rejects only if the harness fails. Violations by the cluster are returned in the report. */
 export async function runChaos(run: ChaosRun): Promise<ChaosReport> {
   const disk = run.slowDisk ? await SlowDisk.create() : undefined;
   const members: Member[] = [];
@@ -91,7 +91,7 @@ class Chaos {
   readonly #sessions: WatchSession[] = [];
   readonly #leases: HeldLease[] = [];
   readonly #stage: Stage = { operations: [], denied: [], pastReads: [], stopped: false };
-  /** The revision that the recorders have to hear before they may stop. */
+  /** The revision that the recorders must receive before they stop. */
   #lastRevision = Infinity;
 
   constructor(run: ChaosRun, world: World) {
@@ -106,7 +106,7 @@ class Chaos {
     const places = await this.#places();
     const recording = this.#record(places);
     const traffic = Promise.all([this.#ask(places), this.#watch(places), this.#hold(places)]);
-    // A client that breaks ends the run at once, and not when the nemesis is done.
+    // If a client throws, end the run immediately instead of waiting for the nemesis.
     const untilMs = performance.now() + this.#run.forMs;
     await Promise.race([Promise.all([this.#nemesis.rage(untilMs), this.#killProxies(untilMs)]), traffic]);
     await this.#nemesis.heal();
@@ -117,7 +117,7 @@ class Chaos {
     await recording;
     const extent = await this.#extent();
     const finals = await this.#readMembers(wrong);
-    // From here on this process computes: the links stand still, so nobody may be asked any more.
+    // Verification blocks the event loop, which stalls the links, so no requests may be sent after this point.
     const chronicle = new Chronicle(this.#recorded, extent);
     const evidence = {
       operations: this.#stage.operations,
@@ -134,7 +134,7 @@ class Chaos {
     return { wrong, evidence, journal, tally, revision: chronicle.revision };
   }
 
-  /** Every client draws from dice of its own, or one that is delayed would change what all others do. */
+  /** Each client has its own PRNG. Otherwise a delay in one client would change the choices of all the others. */
   #nextDice(): Dice {
     return new Dice(this.#dice.below(2 ** 31));
   }
@@ -165,8 +165,8 @@ class Chaos {
   }
 
   #record(places: readonly Place[]): Promise<unknown> {
-    const stage = this.#watchStage(this.#recorded);
-    this.#recorders.push(...places.map((place) => new Recorder(place, stage)));
+    const context = this.#watchStage(this.#recorded);
+    this.#recorders.push(...places.map((place) => new Recorder(place, context)));
     return Promise.all(this.#recorders.map((recorder) => recorder.record(() => this.#lastRevision)));
   }
 
@@ -187,8 +187,8 @@ class Chaos {
 
   async #watch(places: readonly Place[]): Promise<void> {
     const newest = (): number => Math.max(...this.#recorders.map(({ next }) => next - 1));
-    const stage = this.#watchStage(this.#sessions);
-    const options = Array.from({ length: watcherCount }, () => ({ dice: this.#nextDice(), stage, newest }));
+    const context = this.#watchStage(this.#sessions);
+    const options = Array.from({ length: watcherCount }, () => ({ dice: this.#nextDice(), context, newest }));
     await Promise.all(options.map((option) => keepWatching(places, option)));
   }
 
@@ -202,7 +202,7 @@ class Chaos {
     return { stage: this.#stage, sessions };
   }
 
-  /** With all faults gone every member has to answer a linearizable read, and a write has to succeed. */
+  /** Checks that, once all faults are healed, every member serves a linearizable read and a client request succeeds. */
   async #recovery(): Promise<string[]> {
     const healedMs = performance.now();
     const alive = await eventually(settleMsMax, async () => {
@@ -210,14 +210,14 @@ class Chaos {
       await Promise.all(this.#world.cluster.members.map((member) => readAll(member, "linearizable")));
       return true;
     });
-    if (!alive) return [`the cluster does not answer ${settleMsMax} ms after everything was healed`];
+    if (!alive) return [`the cluster is still unavailable ${settleMsMax} ms after all faults were healed`];
     const acknowledged = await eventually(settleMsMax, async () =>
       this.#stage.operations.some(({ calledAt, response }) => calledAt > healedMs && response !== undefined),
     );
-    return acknowledged ? [] : [`no client got an answer in ${settleMsMax} ms after everything was healed`];
+    return acknowledged ? [] : [`no client got a response within ${settleMsMax} ms after all faults were healed`];
   }
 
-  /** Waits for the last leases to go, and tells the recorders where the history ends. */
+  /** Waits for the remaining leases to expire, then sets the last revision for the recorders. */
   async #end(): Promise<string[]> {
     const first = this.#world.cluster.member(1);
     const gone = await eventually(leaseEndMsMax, async () => {
@@ -234,7 +234,7 @@ class Chaos {
     return { through: this.#lastRevision, compactRevision };
   }
 
-  /** What each member holds in the end, and whether their hashes are equal. */
+  /** Returns the final keys of each member, and checks that the members' hashes are equal. */
   async #readMembers(wrong: string[]): Promise<{ who: string; keys: Map<string, KeyState> }[]> {
     const { members } = this.#world.cluster;
     const finals: { who: string; keys: Map<string, KeyState> }[] = [];
@@ -245,7 +245,7 @@ class Chaos {
       }
     }
     let hashes: string[] = [];
-    // A compaction that was just acknowledged may still be under way on a member.
+    // A member may still be running a compaction that was just acknowledged.
     const equal = await eventually(settleMsMax, async () => {
       const answers = await Promise.all(members.map((member) => hashAt(member, this.#lastRevision)));
       hashes = answers.map(({ hash, compactRevision }) => `${hash} compacted at ${compactRevision}`);
@@ -256,7 +256,7 @@ class Chaos {
   }
 }
 
-/** Tries until it holds, an attempt that fails counting as "not yet"; false if it does not in time. */
+/** Polls `holds` until it returns true, treating a rejection as false. Returns false on timeout. */
 async function eventually(msMax: number, holds: () => Promise<boolean>): Promise<boolean> {
   const deadlineMs = performance.now() + msMax;
   while (performance.now() < deadlineMs) {

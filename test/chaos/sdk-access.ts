@@ -1,4 +1,4 @@
-/** A client of the chaos run that uses the SDK on all members at once, with its routing and its retries. */
+/** A chaos-run connection that uses the SDK, with its load balancing and retries, against all members. */
 import { cmp, createClient, type EtcdClient, type KeyValue, type Op, op } from "../../src/client/index.js";
 import type { Request, Response, Result, Step } from "../check/wing-gong-model.js";
 import type { KeyState } from "../crash/history.js";
@@ -15,7 +15,7 @@ export class SdkAccess implements Access {
   }
 
   renew(): void {
-    // Reconnecting is the SDK's own affair.
+    // The SDK reconnects by itself.
   }
 
   async close(): Promise<void> {
@@ -72,7 +72,7 @@ function operationOf(one: Step): Op {
   }
 }
 
-/** The parts of the SDK's results that matter here. */
+/** The fields of the SDK's results that this file reads. */
 interface SdkResult {
   readonly kvs?: readonly KeyValue<string>[];
   readonly deleted?: number;

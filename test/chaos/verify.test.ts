@@ -1,4 +1,4 @@
-/** Shows that the checks of a chaos run find planted faults, and that a seed always gives the same plan. */
+/** Tests that the chaos run's checks detect injected violations, and that a seed always produces the same plan. */
 import { describe, expect, it } from "vitest";
 import type { WatchedEvent, WatchWish } from "../check/watch-validators.js";
 import type { Operation } from "../check/wing-gong-model.js";
@@ -30,7 +30,7 @@ function gone(revision: number, key: string): WatchedEvent {
   return { kind: "delete", key, revision, ...facts };
 }
 
-/** A session that heard each of these messages at the time of its first revision, in seconds. */
+/** Returns a session that received each message at a time, in seconds, equal to its first revision. */
 function session(...messages: WatchedEvent[][]): WatchSession {
   return {
     member: "m1",
@@ -63,8 +63,8 @@ function wrongOf({ recorded = [truth], through = 3, ...given }: Case): string[] 
 
 const watchedAs = (...messages: WatchedEvent[][]) => ({ sessions: [session(...messages)] });
 
-describe("the verdict", () => {
-  it("finds nothing where nothing is wrong", () => {
+describe("verification", () => {
+  it("reports nothing for a correct history", () => {
     const read: PastRead = {
       member: "m2",
       key: x,
@@ -74,14 +74,14 @@ describe("the verdict", () => {
     expect(wrongOf({ pastReads: [read] })).toEqual([]);
   });
 
-  it("notices a revision that no recorder heard of, and recorders that disagree", () => {
-    expect(wrongOf({ through: 4 })).toContainEqual(expect.stringMatching(/no recorder heard of revision 4/));
+  it("detects a revision that no recorder received, and recorders that disagree", () => {
+    expect(wrongOf({ through: 4 })).toContainEqual(expect.stringMatching(/no recorder received revision 4/));
     expect(wrongOf({ through: 2 })).toContainEqual(expect.stringMatching(/the store is at 2/));
     const other = session([put(2, x, "other")]);
-    expect(wrongOf({ recorded: [truth, other] })).toContainEqual(expect.stringMatching(/says that revision 2 is/));
+    expect(wrongOf({ recorded: [truth, other] })).toContainEqual(expect.stringMatching(/reports revision 2 as/));
   });
 
-  it("notices a lost and an invented write, a stale read and a version that is not counted right", () => {
+  it("detects a lost write, an invented write, a stale read and a wrong version", () => {
     const more = [...operations, write(4, "3", 4)];
     expect(wrongOf({ operations: more })).toContainEqual(expect.stringMatching(/^lost/));
     expect(wrongOf({ operations: operations.slice(0, 1) })).toContainEqual(expect.stringMatching(/^invented/));
@@ -94,22 +94,24 @@ describe("the verdict", () => {
     };
     expect(wrongOf({ operations: [...operations, stale] })).toContainEqual(expect.stringMatching(/^violation/));
     const miscounted = session([put(2, x, "1")], [put(3, x, "2", { createRevision: 2, version: 3 })]);
-    expect(wrongOf({ recorded: [miscounted] })).toContainEqual(expect.stringMatching(/the history "2 2 3 2 0"/));
+    expect(wrongOf({ recorded: [miscounted] })).toContainEqual(
+      expect.stringMatching(/the history implies "2 2 3 2 0"/),
+    );
   });
 
-  it("notices a write that was said not to have happened", () => {
+  it("detects an applied write that was reported as not applied", () => {
     const { request } = write(2, "2");
     const unsure = [write(0, "1", 2), write(2, "2")];
     expect(wrongOf({ operations: unsure })).toEqual([]);
-    expect(wrongOf({ operations: unsure, denied: [request] })).toContainEqual(expect.stringMatching(/^not so/));
+    expect(wrongOf({ operations: unsure, denied: [request] })).toContainEqual(expect.stringMatching(/^wrong outcome/));
   });
 
-  it("notices a wrong answer about the past", () => {
+  it("detects a wrong result of a historical read", () => {
     const read: PastRead = { member: "m2", key: x, revision: 2, found: undefined };
-    expect(wrongOf({ pastReads: [read] })).toContainEqual(expect.stringMatching(/^m2 said that chaos\/x at 2/));
+    expect(wrongOf({ pastReads: [read] })).toContainEqual(expect.stringMatching(/^m2 returned chaos\/x at 2/));
   });
 
-  it("notices a watch that leaves something out, that repeats and that splits a revision", () => {
+  it("detects a watch that skips, repeats or reorders events", () => {
     const [first = [], second = []] = truth.messages.map((one) => (one.kind === "events" ? [...one.events] : []));
     expect(wrongOf(watchedAs(second))).toContainEqual(expect.stringMatching(/resumable: missing/));
     expect(wrongOf(watchedAs(first, second, second))).toContainEqual(expect.stringMatching(/atomic|unique/));
@@ -120,11 +122,11 @@ describe("the verdict", () => {
 /** The keys of lease 7. */
 const key = (number: number): string => `lease/7/${number}`;
 const both = (revision: number): WatchedEvent[] => [gone(revision, key(0)), gone(revision, key(1))];
-/** Revisions of other keys, so that time passes. */
+/** Returns puts of other keys, which advance the time. */
 const filler = (...revisions: number[]): WatchedEvent[][] =>
   revisions.map((revision) => [put(revision, `lease/other/${revision}`, "")]);
 
-describe("the verdict on leases", () => {
+describe("verification of leases", () => {
   const leased = { lease: 7n };
   const held: HeldLease = { id: 7n, ttlSeconds: 3, grantedMs: 1_000, renewals: [], revokedMs: undefined };
   const attached = [put(2, key(0), "a", leased), put(2, key(1), "b", leased)];
@@ -133,11 +135,11 @@ describe("the verdict on leases", () => {
     return { recorded, leases: [lease], operations: [], through: end.at(-1)?.[0]?.revision ?? 2 };
   };
 
-  it("finds nothing if it lived as long as it was renewed", () => {
+  it("reports nothing if a lease lasts for its full TTL", () => {
     expect(wrongOf(evidence([...filler(3), both(4)], held))).toEqual([]);
   });
 
-  it("notices one that ended early, after its grant and after its renewal", () => {
+  it("detects a lease that expires too soon after its grant or its renewal", () => {
     expect(wrongOf(evidence([both(3)], held))).toContainEqual(expect.stringMatching(/^lease: early/));
     const renewed = { ...held, renewals: [{ askedMs: 3_900, ttlSeconds: 3 }] };
     expect(wrongOf(evidence([...filler(3, 4, 5), both(6)], renewed))).toContainEqual(
@@ -146,15 +148,17 @@ describe("the verdict on leases", () => {
     expect(wrongOf(evidence([...filler(3, 4, 5, 6), both(7)], renewed))).toEqual([]);
   });
 
-  it("lets its holder end it", () => {
+  it("allows the holder to revoke a lease early", () => {
     expect(wrongOf(evidence([both(3)], { ...held, revokedMs: 2_500 }))).toEqual([]);
   });
 
-  it("notices a renewal of the dead, and keys that do not go together", () => {
+  it("detects a renewal of an expired lease, and keys that are not deleted together", () => {
     const undead = { ...held, renewals: [{ askedMs: 6_000, ttlSeconds: 3 }] };
     expect(wrongOf(evidence([...filler(3), both(4)], undead))).toContainEqual(expect.stringMatching(/^lease: undead/));
     const apart = [...filler(3), [gone(4, key(0))], [gone(5, key(1))]];
-    expect(wrongOf(evidence(apart, held))).toContainEqual(expect.stringMatching(/its keys went at revisions 4 and 5/));
+    expect(wrongOf(evidence(apart, held))).toContainEqual(
+      expect.stringMatching(/its keys were deleted at revisions 4 and 5/),
+    );
   });
 });
 
@@ -164,12 +168,12 @@ const steps = (seed: number, count: number) => {
 };
 
 describe("the plan", () => {
-  it("is the same for the same seed and differs for another", () => {
+  it("is the same for the same seed and differs between seeds", () => {
     expect(steps(3, 50)).toEqual(steps(3, 50));
     expect(steps(3, 50)).not.toEqual(steps(4, 50));
   });
 
-  it("holds every kind of fault, soon", () => {
+  it("covers every fault kind in the first 13 steps", () => {
     const kinds = new Set(steps(1, 13).flatMap(({ faults }) => faults.map(({ kind }) => kind)));
     expect(kinds.size).toBe(12);
   });

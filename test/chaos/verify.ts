@@ -1,4 +1,4 @@
-/** Checks all records of a chaos run against the guarantees. Pure, so that its own tests can feed it faults. */
+/** Checks the records of a chaos run against the guarantees. It does no I/O, so its tests can inject violations. */
 import { LeaseValidator } from "../check/lease-validators.js";
 import { WatchValidator } from "../check/watch-validators.js";
 import { checkLinearizable } from "../check/wing-gong.js";
@@ -16,7 +16,7 @@ export interface Evidence extends Stage {
 
 const tolerance = { rateMax: 1.05, lateMs: 5_000 };
 
-/** What is wrong, in words; empty when every promise was kept. */
+/** Returns descriptions of the violated guarantees, or an empty array if there are none. */
 export function verify(evidence: Evidence, chronicle: Chronicle): string[] {
   const { operations, wrong } = settle(evidence.operations, chronicle.revisions(), (key) => key.startsWith(ownPrefix));
   const verdict = checkLinearizable(operations);
@@ -31,7 +31,7 @@ export function verify(evidence: Evidence, chronicle: Chronicle): string[] {
   ];
 }
 
-/** A write that was said not to have happened must not have happened. */
+/** Checks that no write that was reported as not applied appears in the history. */
 function deniedWrites({ denied }: Evidence, chronicle: Chronicle): string[] {
   const values = new Set(
     chronicle
@@ -40,15 +40,17 @@ function deniedWrites({ denied }: Evidence, chronicle: Chronicle): string[] {
   );
   return denied.flatMap(({ steps }) =>
     steps.flatMap((one) =>
-      one.kind === "put" && values.has(one.value) ? [`not so: ${one.key}=${one.value} was said not to be written`] : [],
+      one.kind === "put" && values.has(one.value)
+        ? [`wrong outcome: ${one.key}=${one.value} was written but reported as not applied`]
+        : [],
     ),
   );
 }
 
 function pastRead({ member, key, revision, found }: PastRead, chronicle: Chronicle): string[] {
   const [want, have] = [chronicle.at(key, revision), found].map((state) => JSON.stringify(state ?? "absent"));
-  if (revision > chronicle.revision) return [`${member} answered at revision ${revision}, which never was`];
-  return want === have ? [] : [`${member} said that ${key} at ${revision} is ${have}, it was ${want}`];
+  if (revision > chronicle.revision) return [`${member} responded at revision ${revision}, which never existed`];
+  return want === have ? [] : [`${member} returned ${key} at ${revision} as ${have}, expected ${want}`];
 }
 
 function watched({ member, wish, createdRevision, messages }: WatchSession, chronicle: Chronicle): string[] {
@@ -63,14 +65,14 @@ function watched({ member, wish, createdRevision, messages }: WatchSession, chro
   );
 }
 
-/** No lease ends early or comes back, and its keys go together. */
+/** Checks that no lease expires early or is renewed after expiry, and that its keys are deleted together. */
 function leases(held: readonly HeldLease[], chronicle: Chronicle): string[] {
   const validator = new LeaseValidator(tolerance);
   const wrong: string[] = [];
   for (const lease of held) {
     validator.granted(lease.id, lease.ttlSeconds, lease.grantedMs);
     const ends = new Set(endsOf(lease, chronicle));
-    if (ends.size > 1) wrong.push(`lease ${lease.id}: its keys went at revisions ${[...ends].join(" and ")}`);
+    if (ends.size > 1) wrong.push(`lease ${lease.id}: its keys were deleted at revisions ${[...ends].join(" and ")}`);
     const [end] = ends;
     const endedMs = end === undefined ? Infinity : chronicle.heardMs(end);
     const asked = lease.revokedMs !== undefined && lease.revokedMs < endedMs;

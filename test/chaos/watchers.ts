@@ -1,4 +1,4 @@
-/** Watches that record all they get: one over everything at each member, and short ones with options of all kinds. */
+/** Watch clients of the chaos run: one recorder of the whole keyspace per member, and short-lived watches with random options. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type Event, Event_EventType, type KeyValue } from "../../proto/gen/etcd/kv.js";
 import { WatchCreateRequest_FilterType, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -7,7 +7,7 @@ import type { Dice } from "../crash/plan.js";
 import { type RawClient, rawClient, type WatchStream } from "../support/raw-client.js";
 import { ownPrefix, type Stage } from "./clients.js";
 
-/** What a watch got, as far as it matters for its guarantees. */
+/** The parts of a watch response that the guarantees apply to. */
 export type WatchMessage =
   | { readonly kind: "events"; readonly events: readonly WatchedEvent[]; readonly atMs: number }
   | { readonly kind: "progress"; readonly revision: number };
@@ -20,7 +20,7 @@ export interface WatchSession {
   readonly messages: WatchMessage[];
 }
 
-/** Where sessions are written down, and the stage that says when to stop. */
+/** The list that collects sessions, and the run state with the stop flag. */
 export interface WatchStage {
   readonly stage: Stage;
   readonly sessions: WatchSession[];
@@ -42,23 +42,23 @@ const pollMs = 250;
 const retryMs = 50;
 const createdMsMax = 3_000;
 
-/** Watches everything at one member from revision 1 on, over all breaks, until the stage is over. */
+/** Watches all keys on one member from revision 1, resuming after every disconnect, until the run stops. */
 export class Recorder {
   readonly #place: Place;
-  readonly #stage: WatchStage;
-  /** The first revision that was not heard yet. */
+  readonly #context: WatchStage;
+  /** The first revision that has not been received. */
   next = 1;
 
-  constructor(place: Place, stage: WatchStage) {
+  constructor(place: Place, context: WatchStage) {
     this.#place = place;
-    this.#stage = stage;
+    this.#context = context;
   }
 
-  /** `wanted` tells how far it has to listen before it may stop. */
+  /** `wanted` returns the revision that must be received before recording stops. */
   async record(wanted: () => number): Promise<void> {
-    const over = (): boolean => this.#stage.stage.stopped && this.next > wanted();
+    const over = (): boolean => this.#context.stage.stopped && this.next > wanted();
     while (!over()) {
-      const watch = await openWatch(this.#place, { ...everything, startRevision: this.next }, this.#stage);
+      const watch = await openWatch(this.#place, { ...everything, startRevision: this.next }, this.#context);
       if (watch === undefined) {
         await delay(retryMs);
         continue;
@@ -69,21 +69,21 @@ export class Recorder {
   }
 }
 
-/** One short watch after the other, at random members and with random options, until the stage is over. */
+/** Opens short-lived watches on random members with random options until the run stops. */
 export async function keepWatching(
   places: readonly Place[],
-  { dice, stage, newest }: { dice: Dice; stage: WatchStage; newest: () => number },
+  { dice, context, newest }: { dice: Dice; context: WatchStage; newest: () => number },
 ): Promise<void> {
-  while (!stage.stage.stopped) {
+  while (!context.stage.stopped) {
     const place = places[dice.below(places.length)];
-    if (place === undefined) throw new Error("there is nowhere to watch");
-    const watch = await openWatch(place, randomWish(dice, newest()), stage);
+    if (place === undefined) throw new Error("there are no endpoints to watch");
+    const watch = await openWatch(place, randomWish(dice, newest()), context);
     if (watch === undefined) {
       await delay(retryMs);
       continue;
     }
     const untilMs = performance.now() + 300 + dice.below(2_500);
-    while (!stage.stage.stopped && performance.now() < untilMs && (await watch.listen())) {
+    while (!context.stage.stopped && performance.now() < untilMs && (await watch.listen())) {
       if (dice.below(4) === 0) watch.askForProgress();
     }
     watch.close();
@@ -104,8 +104,8 @@ function randomWish(dice: Dice, newest: number): WatchWish {
   };
 }
 
-/** Creates a watch and writes down its session. Undefined if the member does not answer or refuses (compacted). */
-async function openWatch(place: Place, wish: WatchWish, stage: WatchStage): Promise<OpenWatch | undefined> {
+/** Creates a watch and records its session. Returns undefined if the member does not respond or the revision is compacted. */
+async function openWatch(place: Place, wish: WatchWish, context: WatchStage): Promise<OpenWatch | undefined> {
   const client = rawClient(place.endpoint);
   const stream = client.watch();
   stream.send({ requestUnion: { $case: "createRequest", value: requestOf(wish) } });
@@ -113,10 +113,10 @@ async function openWatch(place: Place, wish: WatchWish, stage: WatchStage): Prom
     const created = await stream.next(createdMsMax);
     const createdRevision = Number(created.header?.revision);
     const session = { member: place.name, wish, createdRevision, messages: [] };
-    if (!created.canceled) stage.sessions.push(session);
+    if (!created.canceled) context.sessions.push(session);
     if (!created.canceled) return new OpenWatch(client, stream, session);
   } catch {
-    // Not there, or not to be reached. The caller tries again.
+    // The member is down or unreachable. The caller retries.
   }
   stream.cancel();
   client.close();
@@ -127,7 +127,7 @@ class OpenWatch {
   readonly #client: RawClient;
   readonly #stream: WatchStream;
   readonly #session: WatchSession;
-  /** Everything up to this revision was heard. */
+  /** The revision up to which all events have been received. */
   heardThrough = 0;
 
   constructor(client: RawClient, stream: WatchStream, session: WatchSession) {
@@ -136,13 +136,13 @@ class OpenWatch {
     this.#session = session;
   }
 
-  /** Waits a little for the next message; false once the watch is over. */
+  /** Waits up to `pollMs` for the next message. Returns false once the watch has ended. */
   async listen(): Promise<boolean> {
     let response: WatchResponse;
     try {
       response = await this.#stream.next(pollMs);
     } catch {
-      // Silence, or the end.
+      // The wait timed out or the stream ended.
       return this.#stream.isOpen;
     }
     if (response.canceled) return false;
@@ -186,7 +186,7 @@ function latin1(data: Uint8Array): string {
 }
 
 function watchedEvent({ type, kv, prevKv }: Event): WatchedEvent {
-  if (kv === undefined) throw new Error("an event without a key");
+  if (kv === undefined) throw new Error("event has no kv");
   return {
     kind: type === Event_EventType.DELETE ? "delete" : "put",
     key: latin1(kv.key),
@@ -203,7 +203,7 @@ function wordsOfKv({ value, createRevision, modRevision, version, lease }: KeyVa
   return `${latin1(value)} ${createRevision} ${modRevision} ${version} ${lease}`;
 }
 
-/** A change in the words that {@link WatchedEvent.previous} has for it. */
+/** Formats a change in the same way as {@link WatchedEvent.previous}. */
 export function wordsOf({ value, createRevision, revision, version, lease }: HistoricalChange): string {
   return `${value} ${createRevision} ${revision} ${version} ${lease}`;
 }

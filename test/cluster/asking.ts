@@ -1,9 +1,9 @@
-/** Short forms of questions to the members of a cluster. */
+/** Shorthands for sending requests to the members of a cluster and matching their errors. */
 import { vi } from "vitest";
 import type { Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 
-/** Uses a client of one member for a moment. */
+/** Calls `use` with a temporary client of one member. */
 export async function on<T>(member: Member, use: (client: RawClient) => Promise<T>): Promise<T> {
   const client = rawClient(member.endpoint);
   try {
@@ -13,19 +13,19 @@ export async function on<T>(member: Member, use: (client: RawClient) => Promise<
   }
 }
 
-/** Waits until one of these members leads. */
+/** Waits until one of these members is the leader, and returns it. */
 export function leaderAmong(members: readonly Member[]): Promise<Member> {
   const look = async (): Promise<Member> => {
     for (const member of members) {
       const { header, leader } = await on(member, (t) => t.status({}, { timeoutMs: 2000 }));
       if (header?.memberId === leader) return member;
     }
-    throw new Error("nobody leads");
+    throw new Error("no leader");
   };
   return vi.waitFor(look, { timeout: 10_000, interval: 50 });
 }
 
-/** The text and code of a failed call's error. */
+/** Converts a status to the shape of a gRPC error, for `toMatchObject`. */
 export function like({ code, message }: { readonly code: number; readonly message: string }): object {
   return { code, details: message };
 }

@@ -1,4 +1,4 @@
-/** Conformance: three members, one auth store. What one member gives out or takes away counts on all of them. */
+/** Conformance: three members share one auth store, so tokens, grants and revocations apply on all of them. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { status } from "../../proto/status.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
@@ -26,7 +26,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     await first.roleGrantPermission({ name: "r", perm });
     for (const user of ["alice", "bob"]) await first.userGrantRole({ user, role: "r" });
     await first.authEnable();
-    // Every member knows it when it has answered this.
+    // A member that rejects this linearizable read has applied AuthEnable.
     for (const client of clients) await expect(client.range({ key })).rejects.toMatchObject({ code: 3 });
   });
   afterAll(async () => {
@@ -34,7 +34,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     await cluster.dispose();
   });
 
-  /** Logs in at one member. A real etcd's others may not know the token yet, which is not what is asked here. */
+  /** Authenticates at one member. On etcd 3.5, also waits until the other members accept the token. */
   async function login(at: number, user: string, password = user): Promise<CallExtras> {
     const { token } = (await clients[at]?.authenticate({ name: user, password })) ?? {};
     const caller = { metadata: { token: token ?? "" } };
@@ -44,7 +44,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     return caller;
   }
 
-  /** How a serializable read, which asks no other member, ends at each member. */
+  /** Returns each member's outcome of a serializable read, which involves no other member. */
   async function readers(caller: CallExtras): Promise<string[]> {
     const reads = clients.map((client) => client.range({ key, serializable: true }, caller));
     return (await Promise.allSettled(reads)).map((one) =>
@@ -52,7 +52,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     );
   }
 
-  it("a token is good on every member at once, whichever gave it out", async () => {
+  it("a token is immediately valid on every member, whichever member issued it", async () => {
     for (const at of [0, 1, 2]) {
       const alice = await login(at, "alice");
       expect(await readers(alice)).toEqual(["ok", "ok", "ok"]);
@@ -60,23 +60,23 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     }
   });
 
-  it("a new password ends the tokens of its user on every member, and nobody else's", async () => {
+  it("a password change invalidates that user's tokens on every member, and no others", async () => {
     const [root, bob, alice] = [await login(0, "root"), await login(1, "bob"), await login(2, "alice")];
     await clients[1]?.userChangePassword({ name: "bob", password: "new" }, root);
     for (const client of clients) {
-      // Linearizable, so that this member has applied it.
+      // The read is linearizable, so this member has applied the change.
       await expect(client.range({ key }, bob)).rejects.toMatchObject({ details: status.InvalidAuthToken.message });
     }
     expect(await readers(alice)).toEqual(["ok", "ok", "ok"]);
     expect(await readers(await login(2, "bob", "new"))).toEqual(["ok", "ok", "ok"]);
   });
 
-  it("a right that is taken away is gone on every member, and so is one that is given there", async () => {
+  it("revoking and granting a role take effect on every member", async () => {
     const [root, alice] = [await login(0, "root"), await login(1, "alice")];
     await clients[2]?.userRevokeRole({ name: "alice", role: "r" }, root);
     const denied = { details: status.PermissionDenied.message };
     for (const client of clients) {
-      // First a linearizable read: a member that lags would call the put's credentials outdated.
+      // Do a linearizable read first. A lagging member would reject the put's auth revision as outdated.
       await expect(client.range({ key }, alice)).rejects.toMatchObject(denied);
       await expect(client.put({ key }, alice)).rejects.toMatchObject(denied);
     }
@@ -85,15 +85,15 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     for (const client of clients) await client.range({ key }, alice);
   });
 
-  it("a change of the membership is root's, whichever member is asked and whoever leads", async () => {
+  it("membership changes require root on both the leader and the followers", async () => {
     const [root, alice] = [await login(0, "root"), await login(1, "alice")];
     for (const client of clients) {
       const words: string[] = [];
       for (const caller of [root, alice, {}]) {
-        // One after the other: of changes that meet, etcd 3.5 leaves some without an answer.
+        // Send them one at a time: etcd 3.5 does not respond to some concurrent membership changes.
         for (const change of [client.memberPromote, client.memberUpdate, client.memberRemove]) {
           const refused = await change({ ID: 1n, peerURLs: ["http://127.0.0.1:1"] }, caller).catch(detailsOf);
-          words.push(typeof refused === "string" ? refused : "it was done");
+          words.push(typeof refused === "string" ? refused : "succeeded");
         }
       }
       const expected = [status.MemberNotFound, status.PermissionDenied, status.UserEmpty];
@@ -101,7 +101,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     }
   });
 
-  it("a member that was away knows all of it when it is back, but no token from before", async () => {
+  it("a restarted member catches up on auth changes, and the other members still accept the tokens that it issued", async () => {
     const [token, root] = [await login(2, "alice"), await login(0, "root")];
     const third = cluster.member(3);
     await third.end("SIGTERM");
@@ -110,7 +110,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     await third.start();
     const carol = await login(2, "carol");
     expect(await readers(carol)).toEqual(["ok", "ok", "ok"]);
-    // It was given out before the restart, which the other two did not have.
+    // The token was issued before the restart. The other two members did not restart, so they still accept it.
     await clients[0]?.range({ key }, token);
   });
 });

@@ -1,20 +1,20 @@
-/** The members of a cluster end one after the other: those left go on answering, and end when they are told to. */
+/** Stops the members of a cluster one by one. The remaining members must keep responding and exit on SIGTERM. */
 import { expect, it, onTestFinished } from "vitest";
 import { Cluster } from "../support/cluster.js";
 import { onOurCluster } from "../support/cluster-targets.js";
 import type { Member } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
 
-/** Faults depend on what is under way at that moment, so the nightly run has more rounds. */
+/** Failures depend on which requests are in flight, so the nightly run repeats the test. */
 const rounds = isNightly ? 50 : 1;
 
 onOurCluster("A cluster that is shut down member by member", ({ program, flags }) => {
   it.each(Array.from({ length: rounds }, (_, at) => at + 1))(
-    "has a last member that answers alone, and ends when it is told to (round %i)",
+    "keeps its last member responsive, and that member exits on SIGTERM (round %i)",
     async () => {
-      // The members ask each other all the time, so that something is always under way when one of them goes.
+      // Frequent corruption checks keep peer requests in flight when a member stops.
       const cluster = await Cluster.create({ program, size: 3, flags: [...flags, "--corrupt-check-time=1s"] });
-      // Also after a timeout: a member that does not end is killed.
+      // This also runs after a timeout, and kills any member that has not exited.
       onTestFinished(() => cluster.dispose());
       await Promise.all(cluster.members.map((member) => member.start()));
       const last = cluster.member(3);
@@ -28,13 +28,13 @@ onOurCluster("A cluster that is shut down member by member", ({ program, flags }
 });
 
 async function endsWhenTold(member: Member): Promise<void> {
-  let end: number | string | null = "still there";
+  let end: number | string | null = "still running";
   void member.end("SIGTERM").then((code) => (end = code));
   await expect.poll(() => end, { message: `${member.name} after SIGTERM` }).toBe(0);
 }
 
-/** How many members it knows to be out of reach. */
+/** Returns the number of peers for which the member has logged a lost connection. */
 function linksLost({ log }: Member): number {
-  const lost = [...log.matchAll(/"msg":"the link to a member broke","member":"(\w+)"/g)].map(([, id]) => id);
+  const lost = [...log.matchAll(/"msg":"lost connection to peer","member":"(\w+)"/g)].map(([, id]) => id);
   return new Set(lost).size;
 }

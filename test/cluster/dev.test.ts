@@ -1,4 +1,4 @@
-/** `litecd --dev`: a cluster in one command, which leaves nothing behind. */
+/** `litecd --dev`: starts a cluster with one command and cleans up on exit. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { onOurCluster } from "../support/cluster-targets.js";
 import { freePorts } from "../support/free-ports.js";
 import { rawClient } from "../support/raw-client.js";
 
-/** The command as a developer runs it. */
+/** A running `litecd --dev` process and its output. */
 class Dev {
   out = "";
   err = "";
@@ -31,7 +31,7 @@ class Dev {
   async match(pattern: RegExp): Promise<string> {
     const look = (): string => {
       const found = pattern.exec(this.out)?.[1];
-      if (found === undefined) throw new Error(`not yet: ${this.out}${this.err}`);
+      if (found === undefined) throw new Error(`no match yet in: ${this.out}${this.err}`);
       return found;
     };
     return vi.waitFor(look, { timeout: 20_000, interval: 20 });
@@ -64,13 +64,13 @@ onOurCluster("litecd --dev", ({ program }) => {
     return started;
   }
 
-  it("starts three members that serve, and ends without a trace on Ctrl-C", async () => {
+  it("starts three working members, and stops them and removes their data on Ctrl-C", async () => {
     const cluster = dev("--dev", "3");
     const endpoints = await cluster.endpoints();
     expect(endpoints).toHaveLength(3);
     for (const endpoint of endpoints) await write(endpoint, `at-${endpoint}`);
     expect(await count(endpoints[0])).toBe(3);
-    const data = await cluster.match(/The data is in (\S+) and goes when this ends/);
+    const data = await cluster.match(/The data is in (\S+) and is deleted on exit/);
     expect(existsSync(data)).toBe(true);
     const { pids } = cluster;
     expect(pids.map(isRunning)).toEqual([true, true, true]);
@@ -81,7 +81,7 @@ onOurCluster("litecd --dev", ({ program }) => {
     expect([existsSync(data), cluster.err]).toEqual([false, ""]);
   });
 
-  it("keeps the data when told where, on the same ports", async () => {
+  it("keeps the data and the ports across restarts with --data-dir", async () => {
     const first = dev("--dev", "--data-dir", directory);
     const endpoints = await first.endpoints();
     await write(endpoints[0], "kept");
@@ -92,24 +92,22 @@ onOurCluster("litecd --dev", ({ program }) => {
     expect(await count(endpoints[0])).toBe(1);
   });
 
-  it("takes the ports it is given, and says when they are taken", async () => {
+  it("listens on --dev-port, and fails with a hint if that port is in use", async () => {
     const [port = 0] = await freePorts(1);
     expect(await dev("--dev", `--dev-port=${port}`).endpoints()).toEqual([`127.0.0.1:${port}`]);
     const late = dev("--dev", `--dev-port=${port}`);
     expect(await late.gone).toBe(1);
-    expect(late.err).toMatch(
-      new RegExp(`^litecd: another program, .* listens at port ${port}: end it, or .*--dev-port`),
-    );
+    expect(late.err).toMatch(new RegExp(`^litecd: port ${port} is in use, .*: stop that program, or .*--dev-port`));
   });
 
-  it("goes on when a member dies, says how to start that again, and ends its members when it dies itself", async () => {
+  it("survives the death of a member, prints how to restart it, and takes its members down when it is killed", async () => {
     const cluster = dev("--dev", "3");
     const endpoints = await cluster.endpoints();
     const [first = 0, ...others] = cluster.pids;
     process.kill(first, "SIGKILL");
-    await expect.poll(() => cluster.err).toContain("m1 has ended (SIGKILL)");
+    await expect.poll(() => cluster.err).toContain("m1 exited (SIGKILL)");
     await vi.waitFor(() => write(endpoints[1], "after"), { timeout: 10_000 });
-    const [, flags = ""] = /To start it again:\n {2}litecd (.*)\n/.exec(cluster.err) ?? [];
+    const [, flags = ""] = /To restart it:\n {2}litecd (.*)\n/.exec(cluster.err) ?? [];
     dev(...flags.split(" "));
     await vi.waitFor(async () => expect(await count(endpoints[0])).toBe(1), { timeout: 10_000 });
     const data = await cluster.match(/The data is in (\S+)/);

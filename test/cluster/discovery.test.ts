@@ -1,4 +1,4 @@
-/** Members that do not know each other find each other in another etcd, and by DNS. */
+/** Bootstrapping a cluster through a discovery service or DNS SRV records. */
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -21,18 +21,18 @@ async function expectOneCluster(members: readonly Member[]): Promise<void> {
   await client.put("found", "each other");
 }
 
-onOurCluster("Members that look for each other", ({ program, flags: usual }) => {
+onOurCluster("Member discovery", ({ program, flags: usual }) => {
   const open: Member[] = [];
 
   afterEach(async () => {
     await Promise.all(open.splice(0).map((member) => member.dispose()));
   });
 
-  /** Homes with ports of their own; `flags` say how to find the others. */
+  /** Creates members with their own directories and ports but no initial cluster. `flags` configure the discovery. */
   async function strangers(names: readonly string[], flags: readonly string[], runner = program): Promise<Member[]> {
     return Promise.all(
       names.map(async (name) => {
-        const directory = await mkdtemp(join(tmpdir(), `litecd-stranger-${name}-`));
+        const directory = await mkdtemp(join(tmpdir(), `litecd-discovery-${name}-`));
         const [clientPort = 0, peerPort] = await freePorts(2);
         const peerUrl = `http://127.0.0.1:${peerPort}`;
         const home = { name, directory, clientPort, listenPeerUrl: peerUrl, peerUrl };
@@ -43,10 +43,10 @@ onOurCluster("Members that look for each other", ({ program, flags: usual }) => 
     );
   }
 
-  // What a registry is asked is tested with both; a cluster takes the other one's, so that each serves the other's members.
+  // The registry requests are tested against both servers elsewhere. Here a real etcd is the registry for litecd members.
   const registrar = etcdIn(realEtcdDirectory);
 
-  it(`found a cluster through ${registrar.name}`, async () => {
+  it(`bootstraps a cluster through ${registrar.name}`, async () => {
     const service = await Member.create(registrar);
     open.push(service);
     await service.start();
@@ -59,7 +59,7 @@ onOurCluster("Members that look for each other", ({ program, flags: usual }) => 
     await expectOneCluster(members);
   });
 
-  it("found a cluster by the SRV records of a domain", async () => {
+  it("bootstraps a cluster from the SRV records of a domain", async () => {
     const records = new Map<string, { target: string; port: number }[]>();
     await using names = await startDnsStub(records);
     const resolver = `import dns from "node:dns"; dns.setServers(["${names.address}"]);`;

@@ -1,4 +1,4 @@
-/** Members whose disk is nearly full or full: what they still do, what their clients see, and how they recover. */
+/** Members with a full or nearly full disk: which operations still work, what clients see, and how the members recover. */
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -34,7 +34,7 @@ afterEach(async () => {
   [cluster, disk] = [undefined, undefined];
 });
 
-/** A cluster whose last member has a small disk, with the ballast that it would have after ten seconds. */
+/** Starts a cluster whose last member has a small disk. Writes the ballast that the member would create after ten seconds. */
 async function start(
   size: number,
   flags: readonly string[] = [],
@@ -61,8 +61,8 @@ async function alarmed(client: RawClient): Promise<readonly bigint[]> {
 }
 
 /**
- * Deletes take no data, but they are written to the log: with long keys it soon has to grow. Returns the codes of those that
- * failed, until the member has ended.
+ * Sends deletes until the member exits, and returns the codes of those that failed. Deletes add no data, but their long keys are written to
+ * the Raft log and soon force it to grow.
  */
 async function writeUntilItEnds(client: RawClient, member: Member): Promise<readonly unknown[]> {
   const codes: unknown[] = [];
@@ -110,7 +110,7 @@ function snapshot(endpoints: string, ...args: string[]) {
   });
 }
 
-/** All that litectl prints. */
+/** Runs litectl as root and returns its stdout and stderr. */
 function asRoot(endpoints: string, ...args: string[]): string {
   const words = [...litectl.args, "--endpoints", endpoints, "--user=root:pw", ...args];
   const { stdout, stderr } = spawnSync(litectl.command, words, { encoding: "utf8" });
@@ -118,7 +118,7 @@ function asRoot(endpoints: string, ...args: string[]): string {
 }
 
 describe.skipIf(noSmallDisk !== undefined)(where, () => {
-  it("a single member refuses data, deletes and compacts on a full disk, and resumes by itself", async () => {
+  it("a single member with a full disk refuses puts, still deletes and compacts, and recovers automatically", async () => {
     const { small, ballast } = await start(1);
     const client = clientOf(small);
     await client.put({ key, value });
@@ -130,7 +130,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     expect(String(stdout)).toMatch(new RegExp(`${named}.* MB free in "${small.dataDir}/member"`));
     expect(String(stdout)).not.toContain("quota");
     const line = await failedLine(commandTree, ["--endpoints", small.endpoint, "put", "k", "v"]);
-    // The function gives up after one second.
+    // Poll, because `fullDisks` times out after one second.
     await expect
       .poll(() => fullDisks(line), soon)
       .toEqual({
@@ -153,21 +153,21 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     await client.put({ key, value });
   });
 
-  it("a single member that has used up its reserve ends, and starts again when there is space", async () => {
+  it("a single member exits when its reserve is used up, and starts again once there is space", async () => {
     const { small } = await start(1);
     const client = clientOf(small);
     await client.put({ key, value });
     disk?.fill(0);
-    // The client learns neither that the write is done nor that it is not.
+    // The outcome of the failed write is unknown to the client.
     expect((await writeUntilItEnds(client, small))[0]).toBe(Code.UNAVAILABLE);
     expect(await small.gone()).toBe(70);
-    expect(small.log).toContain("make room on this disk");
+    expect(small.log).toContain("free up space on this disk");
     disk?.clear();
     await small.start();
     expect((await clientOf(small).range({ key })).kvs).toHaveLength(1);
   });
 
-  it("a single member leaves the free space when it stops, and starts again without a ballast", async () => {
+  it("a single member does not use up the free space when it stops, and restarts without a ballast", async () => {
     const { small, ballast } = await start(1);
     rmSync(ballast);
     for (let n = 0; n < 10; n += 1) await clientOf(small).put({ key, value: Buffer.alloc(mebibyte, n) });
@@ -178,7 +178,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     expect(await clientOf(small).deleteRange({ key })).toMatchObject({ deleted: 1n });
   });
 
-  it("a single member drops its ballast to start on a full disk", async () => {
+  it("a single member deletes its ballast to start on a full disk", async () => {
     const { small } = await start(1);
     await small.end("SIGTERM");
     disk?.fill(0);
@@ -221,16 +221,16 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const other = clientOf(cluster?.member(1) ?? small);
     for (let n = 0; n < 30; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
     disk?.release(12 * mebibyte);
-    const pausedAgain = /resumed replication.*paused replication|make room on this disk/s;
+    const pausedAgain = /resumed replication.*paused replication|free up space on this disk/s;
     await expect.poll(() => small.log, soon).toMatch(pausedAgain);
-    expect(small.log).not.toContain("make room on this disk");
+    expect(small.log).not.toContain("free up space on this disk");
 
     disk?.clear();
     await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^200/);
     expect((await clientOf(small).range({ key, keysOnly: true })).kvs[0]?.version).toBe(30n);
   });
 
-  it("a member stays paused while a snapshot does not fit, and takes a smaller one", async () => {
+  it("a member stays paused while a snapshot does not fit, and accepts a smaller one", async () => {
     const { small } = await start(3, ["--snapshot-count=10", "--snapshot-catchup-entries=2"]);
     await pause(small);
     const others = (cluster?.members ?? []).filter((member) => member !== small);
@@ -274,7 +274,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     expect(snapshot(small.endpoint, "save", join(backups, "anyway.db"))).toMatchObject({ status: 0, stderr: stale });
   });
 
-  it("the leader of three hands over, pauses, sends clients away, restarts, and catches up", async () => {
+  it("the leader of three transfers leadership, pauses, rejects clients, restarts and catches up", async () => {
     const { small } = await start(3);
     const members = cluster?.members ?? [];
     const other = clientOf(members[0] ?? small);
@@ -314,7 +314,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     expect(kvs.map((found) => Buffer.from(found.value).toString())).toEqual(["after"]);
   });
 
-  it("etcdctl writes, watches and logs in past a paused member", async () => {
+  it("etcdctl can write, watch and authenticate when one of its endpoints is paused", async () => {
     const { small } = await start(3);
     const program = join(realEtcdDirectory, "etcdctl");
     const flags = ["--endpoints", allEndpoints(), "--dial-timeout=10s", "--command-timeout=10s"];
@@ -350,7 +350,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     }
   });
 
-  it("litectl names the disk of a paused member that refuses logins and new tokens", async () => {
+  it("litectl reports the full disk of a paused member that refuses logins and new tokens", async () => {
     const { small } = await start(3);
     const client = clientOf(small);
     await client.userAdd({ name: "root", password: "pw" });

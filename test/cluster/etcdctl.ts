@@ -1,4 +1,4 @@
-/** Runs the real etcdctl against a cluster of litecd. */
+/** Runs the real etcdctl against a litecd cluster. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { vi } from "vitest";
@@ -7,11 +7,11 @@ import { realEtcdDirectory } from "../support/real-etcd.js";
 export interface Said {
   readonly code: number;
   readonly out: string;
-  /** The last line of stderr, which has etcdctl's error; log lines of its client come before it. */
+  /** The last line of stderr, which is etcdctl's error. Earlier lines are its client's log. */
   readonly problem: string;
 }
 
-/** Runs etcdctl against some endpoints. Never rejects for a bad exit code. */
+/** Runs etcdctl against the endpoints. Does not reject on a nonzero exit code. */
 export function etcdctl(endpoints: readonly string[], ...args: readonly string[]): Promise<Said> {
   const words = ["--endpoints", endpoints.join(","), ...args];
   const options = { env: { PATH: process.env["PATH"] }, timeout: 30_000 };
@@ -23,7 +23,7 @@ export function etcdctl(endpoints: readonly string[], ...args: readonly string[]
   });
 }
 
-/** Repeats a command until it works, since the cluster refuses some changes shortly after another one. Returns its output. */
+/** Retries a command until it succeeds and returns its output. The cluster refuses some changes shortly after another. */
 export function etcdctlUntilWell(endpoints: readonly string[], ...args: readonly string[]): Promise<string> {
   const attempt = async (): Promise<string> => {
     const { code, out, problem } = await etcdctl(endpoints, ...args);

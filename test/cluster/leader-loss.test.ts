@@ -14,11 +14,11 @@ const leaseId = 77n;
 const newcomer = "http://127.0.0.1:1";
 const withLeader = { metadata: { hasleader: "true" } };
 
-/** A call on the survivor, and how it has to end. */
+/** A call to the survivor and its expected outcome. */
 interface Row {
   readonly what: string;
   readonly call: (client: RawClient) => Promise<unknown>;
-  readonly ends: WireStatus | "well";
+  readonly ends: WireStatus | "ok";
   readonly waits: boolean;
 }
 
@@ -30,15 +30,15 @@ const serializableRange = { request: { $case: "requestRange" as const, value: { 
 
 const rows: readonly Row[] = [
   { what: "a linearizable range", call: (t) => t.range({ key }), ends: status.Timeout, waits: true },
-  { what: "a serializable range", call: (t) => t.range({ key, serializable: true }), ends: "well", waits: false },
+  { what: "a serializable range", call: (t) => t.range({ key, serializable: true }), ends: "ok", waits: false },
   {
-    what: "a range that asks for a leader",
+    what: "a range that requires a leader",
     call: (t) => t.range({ key }, withLeader),
     ends: status.NoLeader,
     waits: false,
   },
   {
-    what: "a put that asks for a leader",
+    what: "a put that requires a leader",
     call: (t) => t.put({ key }, withLeader),
     ends: status.NoLeader,
     waits: false,
@@ -51,7 +51,7 @@ const rows: readonly Row[] = [
     waits: true,
   },
   {
-    what: "a transaction that puts",
+    what: "a transaction with a put",
     call: (t) => t.txn({ success: [put] }),
     ends: status.ContextDeadlineExceeded,
     waits: true,
@@ -59,7 +59,7 @@ const rows: readonly Row[] = [
   {
     what: "a transaction with serializable ranges",
     call: (t) => t.txn({ success: [serializableRange] }),
-    ends: "well",
+    ends: "ok",
     waits: false,
   },
   {
@@ -81,31 +81,31 @@ const rows: readonly Row[] = [
     waits: true,
   },
   {
-    what: "the time left of a lease",
+    what: "LeaseTimeToLive",
     call: (t) => t.leaseTimeToLive({ ID: leaseId }),
     ends: status.NoLeader,
     waits: true,
   },
   {
-    what: "the time left of a lease with its keys",
+    what: "LeaseTimeToLive with keys",
     call: (t) => t.leaseTimeToLive({ ID: leaseId, keys: true }),
     ends: status.NoLeader,
     waits: true,
   },
   {
-    what: "the time left of no lease",
+    what: "LeaseTimeToLive of an unknown lease",
     call: (t) => t.leaseTimeToLive({ ID: 78n }),
     ends: status.NoLeader,
     waits: true,
   },
-  { what: "the list of leases", call: (t) => t.leaseLeases(), ends: "well", waits: false },
+  { what: "listing leases", call: (t) => t.leaseLeases(), ends: "ok", waits: false },
   {
     what: "a linearizable member list",
     call: (t) => t.memberList({ linearizable: true }),
     ends: status.Timeout,
     waits: true,
   },
-  { what: "a local member list", call: (t) => t.memberList({ linearizable: false }), ends: "well", waits: false },
+  { what: "a local member list", call: (t) => t.memberList({ linearizable: false }), ends: "ok", waits: false },
   {
     what: "adding a member",
     call: (t) => t.memberAdd({ peerURLs: [newcomer] }),
@@ -121,15 +121,15 @@ const rows: readonly Row[] = [
   { what: "removing the survivor", call: removeSelf, ends: status.Unhealthy, waits: false },
   { what: "promoting", call: (t) => t.memberPromote({ ID: 99n }), ends: status.NoLeader, waits: true },
   {
-    what: "asking for alarms",
+    what: "listing alarms",
     call: (t) => t.alarm({ action: 0, alarm: 0 }),
     ends: status.ContextDeadlineExceeded,
     waits: true,
   },
-  { what: "the status", call: (t) => t.status(), ends: "well", waits: false },
-  { what: "a hash", call: (t) => t.hashKv(), ends: "well", waits: false },
-  { what: "a defragmentation", call: (t) => t.defragment(), ends: "well", waits: false },
-  { what: "a snapshot", call: (t) => endOf(t.snapshot()), ends: "well", waits: false },
+  { what: "a status request", call: (t) => t.status(), ends: "ok", waits: false },
+  { what: "a hash", call: (t) => t.hashKv(), ends: "ok", waits: false },
+  { what: "a defragmentation", call: (t) => t.defragment(), ends: "ok", waits: false },
+  { what: "a snapshot", call: (t) => endOf(t.snapshot()), ends: "ok", waits: false },
   { what: "moving the leader", call: moveLeaderToSelf, ends: status.NotLeader, waits: false },
   {
     what: "a new keep-alive",
@@ -138,14 +138,14 @@ const rows: readonly Row[] = [
     waits: true,
   },
   {
-    what: "a new keep-alive of no lease",
+    what: "a new keep-alive of an unknown lease",
     call: (t) => firstOf(keepAlive(t, 78n)),
     ends: status.NoLeader,
     waits: true,
   },
-  { what: "a new watch", call: (t) => firstOf(watch(t)), ends: "well", waits: false },
+  { what: "a new watch", call: (t) => firstOf(watch(t)), ends: "ok", waits: false },
   {
-    what: "a new watch that asks for a leader",
+    what: "a new watch that requires a leader",
     call: (t) => firstOf(watch(t, withLeader)),
     ends: status.NoLeader,
     waits: false,
@@ -179,14 +179,14 @@ class StreamFailed extends Error {
   }
 }
 
-/** Resolves with the first message, or rejects as the stream ended. */
+/** Resolves with the first message, or rejects with the stream's error status. */
 async function firstOf(stream: StreamReader<unknown>): Promise<unknown> {
   const message = await stream.next(streamMsMax).catch(() => endOf(stream));
   stream.cancel();
   return message;
 }
 
-/** Rejects if the stream ends with a failure. */
+/** Waits for the stream to end. Rejects unless its status is OK. */
 async function endOf(stream: StreamReader<unknown>): Promise<void> {
   const end = await stream.ended(streamMsMax);
   if (end.code !== Code.OK) throw new StreamFailed(end);
@@ -203,20 +203,20 @@ async function moveLeaderToSelf(client: RawClient): Promise<unknown> {
 }
 
 interface Ending {
-  readonly ended: { readonly code: number; readonly message: string } | "well";
+  readonly ended: { readonly code: number; readonly message: string } | "ok";
   readonly seconds: number;
 }
 
 async function measure(work: () => Promise<unknown>): Promise<Ending> {
   const startedMs = performance.now();
   const ended = await work().then(
-    () => "well" as const,
+    () => "ok" as const,
     (error: { readonly code: number; readonly details: string }) => ({ code: error.code, message: error.details }),
   );
   return { ended, seconds: (performance.now() - startedMs) / 1000 };
 }
 
-/** Streams that were open before the others went. */
+/** Streams that were opened before the other members were killed. */
 interface Streams {
   readonly watching: StreamReader<unknown>;
   readonly watchingWithLeader: StreamReader<unknown>;
@@ -225,9 +225,9 @@ interface Streams {
 }
 
 class Survivor {
-  /** In the order in which the calls ended. */
+  /** Call outcomes, in order of completion. */
   readonly endings = new Map<string, Ending>();
-  /** Of the streams that asked for a leader, counted from just before the others are killed. */
+  /** Outcomes of the streams that require a leader, timed from just before the other members are killed. */
   readonly streamEndings: Ending[] = [];
   streams: Streams | undefined;
   readonly #clients: RawClient[];
@@ -254,12 +254,12 @@ class Survivor {
     await this.#cluster.dispose();
   }
 
-  /** The survivor is a follower, so that it loses its leader as most members do. */
+  /** The survivor is a follower, since that is the common way to lose a leader. */
   async #measureAll(): Promise<void> {
     const states = await Promise.all(this.#clients.map((client) => client.status()));
     const at = states.findIndex(({ header, leader }) => header?.memberId !== leader);
     const client = this.#clients[at];
-    if (client === undefined) throw new Error("no member follows");
+    if (client === undefined) throw new Error("no follower");
     this.streams = await openStreams(client);
     const streamEndings = this.#measureStreams(this.streams);
     await Promise.all(this.#cluster.members.filter((_, other) => other !== at).map((member) => member.end("SIGKILL")));
@@ -295,7 +295,7 @@ async function leaderless(client: RawClient): Promise<void> {
   await vi.waitFor(look, { timeout: 10_000, interval: 20 });
 }
 
-/** Both targets at once: most of the time is waiting. */
+/** Both targets start concurrently, because most of the time is spent waiting. */
 const survivors = new Map<string, Promise<Survivor>>();
 
 onClusterTargets("A member without its leader", (target) => {
@@ -316,19 +316,19 @@ onClusterTargets("A member without its leader", (target) => {
   });
 
   for (const { what, ends, waits } of rows) {
-    it(`${what} ends ${ends === "well" ? "well" : `with ${ends.message}`}`, () => {
+    it(`${what} ${ends === "ok" ? "succeeds" : `fails with ${ends.message}`}`, () => {
       const ending = survivor.endings.get(what);
       expect(ending?.ended).toEqual(ends);
       if (waits) expect(ending?.seconds).toBeGreaterThanOrEqual(timeoutSecondsMin);
     });
   }
 
-  it("ends all calls that do not wait before any call times out", () => {
+  it("completes all calls that do not wait before any call times out", () => {
     const immediate = rows.filter(({ waits }) => !waits).map(({ what }) => what);
     expect(new Set([...survivor.endings.keys()].slice(0, immediate.length))).toEqual(new Set(immediate));
   });
 
-  it("ends streams that require a leader, but not at once", () => {
+  it("ends streams that require a leader, but not immediately", () => {
     expect(survivor.streamEndings).toHaveLength(2);
     for (const { ended, seconds } of survivor.streamEndings) {
       expect(ended).toEqual(status.NoLeader);
@@ -342,16 +342,16 @@ onClusterTargets("A member without its leader", (target) => {
   });
 });
 
-// A follower of etcd has no such phase: it keeps naming the dead leader until its election timeout.
+// An etcd follower has no such phase: it keeps reporting the dead leader until its election timeout.
 onOurCluster("A follower during the election after its leader was killed", ({ program, flags }) => {
-  it("serves watches, renewals and writes that require a leader once there is a new one", async () => {
+  it("serves watches, renewals and writes that require a leader once a new leader is elected", async () => {
     const cluster = await Cluster.start({ program, size: 3, flags: [...flags, "--election-timeout=8000"] });
     const members = cluster.members.map((member) => ({ member, client: rawClient(member.endpoint) }));
     try {
       const states = await Promise.all(members.map(({ client }) => client.status()));
       const at = states.findIndex(({ header, leader }) => header?.memberId === leader);
       const [leader, follower, other] = [0, 1, 2].map((offset) => members[(at + offset) % 3]);
-      if (leader === undefined || follower === undefined || other === undefined) throw new Error("no member leads");
+      if (leader === undefined || follower === undefined || other === undefined) throw new Error("no leader");
       const { client } = follower;
       // The election cannot end while the third member is stopped.
       other.member.signal("SIGSTOP");

@@ -11,7 +11,7 @@ const key = Buffer.from("k");
 
 const served: Readonly<Record<string, (t: RawClient) => Promise<unknown>>> = {
   "a serializable range": (t) => t.range({ key, serializable: true }),
-  "its status": (t) => t.status(),
+  "a status request": (t) => t.status(),
   "a snapshot": (t) => outcomeOf(t.snapshot()),
 };
 
@@ -22,15 +22,15 @@ const refused: Readonly<Record<string, (t: RawClient) => Promise<unknown>>> = {
   "a transaction, serializable or not": (t) => t.txn({ success: [{ request: serializableRange }] }),
   "a compaction": (t) => t.compact({ revision: 1n }),
   "a lease grant": (t) => t.leaseGrant({ TTL: 60n }),
-  "the list of leases": (t) => t.leaseLeases(),
-  "the time left of a lease": (t) => t.leaseTimeToLive({ ID: 1n }),
+  "listing leases": (t) => t.leaseLeases(),
+  LeaseTimeToLive: (t) => t.leaseTimeToLive({ ID: 1n }),
   "a member list": (t) => t.memberList({ linearizable: false }),
   "adding a member": (t) => t.memberAdd({ peerURLs: ["http://127.0.0.1:1"] }),
   alarms: (t) => t.alarm({ action: 0 }),
   "a hash": (t) => t.hashKv(),
   "a defragmentation": (t) => t.defragment(),
   "moving the leader": (t) => t.moveLeader({ targetID: 1n }),
-  "whether authentication is on": (t) => t.authStatus(),
+  AuthStatus: (t) => t.authStatus(),
   "a health check": (t) => t.healthCheck(),
   "a watch": (t) => firstOf(t.watch(), { requestUnion: { $case: "createRequest", value: { key } } }),
   "a keep-alive": (t) => firstOf(t.leaseKeepAlive(), { ID: 1n }),
@@ -61,7 +61,7 @@ async function outcomeOf(stream: Pick<Stream<never>, "ended">): Promise<void> {
   if (end.code !== Code.OK) throw Object.assign(new Error("the stream ended"), end);
 }
 
-/** A voter and a learner that has caught up. */
+/** Starts a cluster of one voter and one learner, and waits for the learner to catch up. */
 async function withLearner({ program, flags }: ClusterTarget): Promise<{ cluster: Cluster; learner: Member }> {
   const cluster = await Cluster.start({ program, size: 1, flags: [...flags, ...quickTicks] });
   try {
@@ -108,7 +108,7 @@ onClusterTargets("A learner", (target) => {
     });
   }
 
-  // 3.5 says UNAVAILABLE, from 3.6 on it is FAILED_PRECONDITION; clients go by the text.
+  // etcd 3.5 returns UNAVAILABLE, and 3.6 and later return FAILED_PRECONDITION. Clients match on the message.
   const code = target.isEtcd35 ? Code.UNAVAILABLE : status.NotSupportedForLearner.code;
 
   for (const [what, call] of Object.entries(refused)) {
@@ -117,7 +117,7 @@ onClusterTargets("A learner", (target) => {
     });
   }
 
-  it("says over HTTP that it lives and is not ready", async () => {
+  it("reports over HTTP that it is live but not ready", async () => {
     const answers = await Promise.all(
       ["/health?serializable=true", "/version", "/livez"].map((path) => fetch(`http://${learner.endpoint}${path}`)),
     );

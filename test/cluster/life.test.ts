@@ -1,4 +1,4 @@
-/** The life of a cluster of processes: founding, waiting, restarts, the death of a leader, loss of data, joining, recovery. */
+/** The lifecycle of a cluster of processes: bootstrap, restarts, leader failure, data loss, joining and disaster recovery. */
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -28,12 +28,12 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
     tracked(await Cluster.create({ program, size, flags: [...flags, ...more] }));
   const started = async (size: number): Promise<Cluster> => tracked(await Cluster.start({ program, size, flags }));
 
-  it("founds itself as its members come, one waiting for the next, and none serves before", async () => {
+  it("bootstraps as its members start one by one, and serves nothing before it has a quorum", async () => {
     const cluster = await founders(3);
     const [first, second, third] = [cluster.member(1), cluster.member(2), cluster.member(3)];
     first.launch();
-    await said(first, "failed to get the cluster's members");
-    await said(first, "no link to a member");
+    await said(first, "failed to get the member list from a peer");
+    await said(first, "failed to connect to peer");
     await expect(on(first, (t) => t.status({}, { timeoutMs: 300 }))).rejects.toMatchObject({ code: 4 });
     second.launch();
     await Promise.all([first.ready(), second.ready()]);
@@ -45,18 +45,18 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
     });
   });
 
-  it("is told to end while it waits for the others, and ends well", async () => {
+  it("lets a member that is waiting for its peers exit cleanly on SIGTERM", async () => {
     const cluster = await founders(3);
     const [metricsPort] = await freePorts(1);
     cluster.member(1).launch([`--listen-metrics-urls=http://127.0.0.1:${metricsPort}`]);
-    await said(cluster.member(1), "no link to a member");
-    // Health and metrics are served already.
+    await said(cluster.member(1), "failed to connect to peer");
+    // Health and metrics are served before there is a leader.
     const health = await fetch(`http://127.0.0.1:${metricsPort}/health`);
     expect([health.status, await health.text()]).toEqual([503, expect.stringContaining("RAFT NO LEADER")]);
     expect(await cluster.member(1).end("SIGTERM")).toBe(0);
   });
 
-  it("keeps every acknowledged write through the restart of each and the death of its leader", async () => {
+  it("keeps every acknowledged write through a rolling restart and a leader crash", async () => {
     const cluster = await started(3);
     const written: string[] = [];
     const write = async (member: Member, name: string): Promise<void> => {
@@ -75,7 +75,7 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
     for (const member of others) await write(member, `orphan-${member.name}`);
     await leader.start();
     await Promise.all(cluster.members.map((member) => member.end("SIGKILL")));
-    // With data, the flags about the cluster have no effect.
+    // Once a member has data, it ignores the --initial-cluster flags.
     const nonsense = ["--initial-cluster=x=http://127.0.0.1:1", "--initial-cluster-token=other"];
     await Promise.all(cluster.members.map((member) => member.start(nonsense)));
     for (const member of cluster.members) {
@@ -84,7 +84,7 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
     }
   });
 
-  it("does not take back a member that lost its data, whether it comes to found or to join", async () => {
+  it("refuses a member that lost its data, whether it tries to bootstrap or to join", async () => {
     const cluster = await started(3);
     const forgetful = cluster.member(2);
     await forgetful.end("SIGKILL");
@@ -97,7 +97,7 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
     }
   });
 
-  it("refuses to start on a peer port in use, and says so", async () => {
+  it("refuses to start if the peer port is in use, and logs why", async () => {
     const cluster = await started(1);
     const [other] = (await founders(1)).members;
     other?.launch([`--listen-peer-urls=${cluster.member(1).peerUrl}`]);
@@ -105,7 +105,7 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
     expect(other?.log).toMatch(/EADDRINUSE: address already in use 127\.0\.0\.1:\d+/);
   });
 
-  it("lets nobody join who does not know it well", async () => {
+  it("refuses a joining member whose --initial-cluster does not match the membership", async () => {
     const cluster = await started(1);
     const stranger = await cluster.prepare("stranger", cluster.members.slice(0, 1));
     stranger.launch();
@@ -126,12 +126,12 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
     const cluster = await founders(2);
     cluster.member(1).launch(["--initial-cluster-token=one"]);
     cluster.member(2).launch(["--initial-cluster-token=two"]);
-    await said(cluster.member(1), "turned a member away");
-    await said(cluster.member(2), "turned a member away");
+    await said(cluster.member(1), "rejected a peer connection");
+    await said(cluster.member(2), "rejected a peer connection");
     expect(await Promise.all(cluster.members.map((member) => member.end("SIGTERM")))).toEqual([0, 0]);
   });
 
-  it("goes on alone when a survivor is told to forget the others", async () => {
+  it("continues as a single member when a survivor starts with --force-new-cluster", async () => {
     const cluster = await started(3);
     const survivor = cluster.member(2);
     await on(survivor, (t) => t.put({ key: Buffer.from("kept"), value }));
@@ -145,7 +145,7 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
       expect((await t.range({ key: Buffer.from("kept") })).count).toBe(1n);
       await t.put({ key: Buffer.from("alone"), value });
     });
-    // A forgotten member comes back and learns that it was removed.
+    // A dropped member restarts and finds that it was removed.
     const forgotten = cluster.member(1);
     forgotten.launch();
     expect(await forgotten.gone()).toBe(0);
@@ -156,7 +156,7 @@ onOurCluster("A cluster of processes", ({ program, flags: usual }) => {
   });
 });
 
-/** Waits for a line of a member's log. */
+/** Waits until the member's log contains the text. */
 async function said(member: Member, words: string): Promise<void> {
   await vi.waitFor(() => expect(member.log).toContain(words), { timeout: 15_000, interval: 20 });
 }

@@ -1,6 +1,6 @@
 /**
- * A live cluster of processes, changed by the real etcdctl: members come as learners, are promoted, lead, get new URLs and
- * are removed, while every member serves. The cases follow one another on one cluster.
+ * Membership changes on a running cluster, made with the real etcdctl: members are added as learners, promoted, made leader, given new URLs
+ * and removed while the cluster serves requests. The tests share one cluster and depend on their order.
  */
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { status } from "../../proto/status.js";
@@ -14,7 +14,7 @@ import { etcdctl, etcdctlUntilWell } from "./etcdctl.js";
 const everything = { key: Buffer.from("\0"), rangeEnd: Buffer.from("\0") };
 const quota = "--quota-backend-bytes=3000000";
 
-onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
+onOurCluster("A cluster whose membership changes", ({ program, flags }) => {
   let cluster: Cluster;
   let founders: readonly string[];
   let newcomer: Member;
@@ -31,17 +31,17 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
       members: { ID: bigint; peerURLs: string[] }[];
     };
     const index = members.findIndex(({ peerURLs }) => peerURLs.includes(member.peerUrl));
-    // JSON numbers lose the last digits of an id; the plain list has them in hex, in the same order.
+    // JSON numbers lose the last digits of an ID. The plain list has the IDs in hex, in the same order.
     const lines = (await etcdctlUntilWell(founders, "member", "list")).trimEnd().split("\n");
     return lines[index]?.split(",")[0] ?? "no such member";
   }
 
-  it("refuses a change while its members have hardly met", async () => {
+  it("refuses a change right after its members have connected", async () => {
     const { code, problem } = await etcdctl(founders, "member", "add", "x", "--peer-urls=http://127.0.0.1:1");
     expect([code, problem]).toEqual([1, `Error: ${status.Unhealthy.message}`]);
   });
 
-  it("has one leader, known to all", async () => {
+  it("has one leader, on which all members agree", async () => {
     const table = await etcdctlUntilWell(founders, "endpoint", "status", "--cluster");
     const lines = table.trimEnd().split("\n");
     expect(lines).toHaveLength(3);
@@ -52,7 +52,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     expect(new Set(leaders).size).toBe(1);
   });
 
-  it("takes writes at each member and shows them at each other", async () => {
+  it("accepts writes on every member and serves them from every member", async () => {
     for (const member of cluster.members) {
       await on(member, (t) => t.put({ key: Buffer.from(member.name), value: Buffer.from("here") }));
       for (const reader of cluster.members) {
@@ -62,7 +62,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     }
   });
 
-  it("counts what passes between its members", async () => {
+  it("exports metrics of peer traffic", async () => {
     const text = await (await fetch(`http://${cluster.member(1).endpoint}/metrics`)).text();
     const values = (name: string): number[] =>
       [...text.matchAll(new RegExp(`^${name}{[^}]*} (.*)$`, "gm"))].map(([, value]) => Number(value));
@@ -74,7 +74,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     expect(text).toMatch(/^etcd_cluster_version\{cluster_version="3.7"\} 1$/m);
   });
 
-  it("takes a learner, one at a time", async () => {
+  it("accepts only one learner at a time", async () => {
     newcomer = await cluster.prepare("m4");
     const said = await etcdctlUntilWell(
       founders,
@@ -92,12 +92,12 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     expect(await etcdctlUntilWell(founders, "member", "list")).toMatch(/, unstarted, , .*, , true/);
   });
 
-  it("does not promote a learner that has not been there yet", async () => {
+  it("does not promote a learner that has not started yet", async () => {
     const { problem } = await etcdctl(founders, "member", "promote", await idOf(newcomer));
     expect(problem).toBe(`Error: ${status.LearnerNotReady.message}`);
   });
 
-  it("brings the learner up to date and lets it serve little", async () => {
+  it("brings the learner up to date, and the learner serves only status and serializable reads", async () => {
     await newcomer.start();
     await on(newcomer, async (t) => {
       expect((await t.range({ ...everything, serializable: true })).count).toBe(3n);
@@ -111,7 +111,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     expect([ready.status, (await ready.text()).includes("[-]non_learner failed")]).toEqual([503, true]);
   });
 
-  it("keeps a learner a learner when its URLs are updated, and leads no learner to the top", async () => {
+  it("keeps a learner a learner when its URLs are updated, and refuses to transfer leadership to it", async () => {
     const id = await idOf(newcomer);
     await etcdctlUntilWell(founders, "member", "update", id, `--peer-urls=${newcomer.peerUrl}`);
     expect(await etcdctlUntilWell(founders, "member", "list")).toMatch(/, started, m4, .*, true/);
@@ -119,7 +119,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     expect(problem).toContain(status.BadLeaderTransferee.message);
   });
 
-  it("promotes the learner once it is up to date, and never twice", async () => {
+  it("promotes the learner once it is up to date, and refuses a second promotion", async () => {
     const id = await idOf(newcomer);
     await etcdctlUntilWell(founders, "member", "promote", id);
     expect(await etcdctlUntilWell(founders, "member", "list")).toMatch(/, started, m4, .*, false/);
@@ -132,7 +132,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     });
   });
 
-  it("counts promotions, those that were refused, and the snapshot that the learner began with", async () => {
+  it("exports metrics of successful and refused promotions and of the learner's initial snapshot", async () => {
     const scrapes = await Promise.all(cluster.members.map(({ endpoint }) => scrape(endpoint)));
     const counted = (sample: string, labels = {}): number =>
       scrapes.reduce((sum, one) => sum + one.sum(sample, labels), 0);
@@ -148,7 +148,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     }
   });
 
-  it("moves its leadership where it is told, and only from the leader", async () => {
+  it("transfers leadership to the requested member, but only if the request goes to the leader", async () => {
     const id = await idOf(newcomer);
     expect(await etcdctlUntilWell(founders, "move-leader", id)).toContain(`Leadership transferred from`);
     expect(await leaderAmong(cluster.members)).toBe(newcomer);
@@ -161,7 +161,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     });
   });
 
-  it("gives up moving its leadership to a member that does not answer", async () => {
+  it("times out a leadership transfer to an unresponsive member", async () => {
     const silent = cluster.member(3);
     const { header } = await on(silent, (t) => t.status());
     silent.signal("SIGSTOP");
@@ -176,7 +176,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     }
   });
 
-  it("has the same history everywhere, before and after a compaction and a defragmentation", async () => {
+  it("has the same hash on every member, before and after a compaction and a defragmentation", async () => {
     const hashes = async (): Promise<Set<string>> => {
       const said = await etcdctlUntilWell(founders, "endpoint", "hashkv", "--cluster");
       return new Set(
@@ -186,7 +186,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
           .map((line) => line.split(", ")[1] ?? ""),
       );
     };
-    // The silent member may find, as it goes on, that it was told to lead, and do so.
+    // When the paused member resumes, it may receive the old transfer request and become leader.
     const revision = await vi.waitFor(
       () => on(newcomer, async (t) => (await t.range(everything)).header?.revision ?? 0n),
       { timeout: 15_000 },
@@ -207,7 +207,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     await settled();
   });
 
-  it("raises the space alarm at every member when one is full, and serves again when it is not", async () => {
+  it("raises the NOSPACE alarm on every member when one exceeds its quota, and recovers once space is freed", async () => {
     const value = Buffer.alloc(300_000, 1);
     const full = await vi.waitFor(
       async () => {
@@ -240,7 +240,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     }
   });
 
-  it("lets a removed member go, for good", async () => {
+  it("shuts a removed member down and does not let it restart", async () => {
     const gone = cluster.member(3);
     const id = await idOf(gone);
     expect(await etcdctlUntilWell(cluster.endpoints, "member", "remove", id)).toContain(
@@ -257,7 +257,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     founders = founders.slice(0, 2);
   });
 
-  it("goes on without its leader when that is removed", async () => {
+  it("elects a new leader when the leader is removed", async () => {
     await etcdctlUntilWell(
       cluster.endpoints.filter((endpoint) => endpoint !== cluster.member(3).endpoint),
       "move-leader",
@@ -271,7 +271,7 @@ onOurCluster("A cluster that is reshaped", ({ program, flags }) => {
     expect(await etcdctlUntilWell(founders, "member", "list")).not.toContain("m4");
   });
 
-  it("follows a member that moves to another URL", async () => {
+  it("reconnects to a member that moves to another peer URL", async () => {
     const mover = cluster.member(2);
     const moved = await cluster.prepare("elsewhere", []);
     const said = await etcdctlUntilWell(

@@ -1,6 +1,7 @@
 /**
- * The litecd that comes after this one, for tests of upgrades: our source with patches, a minor version higher among members and with
- * one more schema step in both files. Clients hear the same level of it as of ours. A patch must fit exactly once, so that it cannot silently stop changing anything.
+ * Builds a simulated next release for upgrade tests: the current source, patched to have the next minor member version and one more schema
+ * step in both database files. It reports the same etcd version to clients as the current release. Each patch must match exactly once, so
+ * that a stale patch fails instead of doing nothing.
  */
 import { mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -17,11 +18,11 @@ const threads = "src/server/workers";
 interface Patch {
   readonly find: string;
   readonly replace: string;
-  /** Comes at the end of the file. */
+  /** Text to append to the file. */
   readonly append?: string;
 }
 
-/** Version N + 1 of a schema: a column that has to go again before the older litecd can open the file. */
+/** Returns a patch for schema version N + 1. It adds a column that must be dropped before the older litecd can open the file. */
 function oneMoreStep(name: string, table: string): Patch {
   const forward = `ALTER TABLE ${table} ADD COLUMN later TEXT NOT NULL DEFAULT 'new'`;
   const back = `ALTER TABLE ${table} DROP COLUMN later`;
@@ -48,7 +49,7 @@ const patches: Readonly<Record<string, Patch>> = {
   "src/server/raft-log/schema.ts": oneMoreStep("logSchema", "ident"),
 };
 
-/** Builds it into a temporary directory, which goes with it. */
+/** Builds the next version into a temporary directory, which is deleted on disposal. */
 export async function buildNextVersion(): Promise<Program & AsyncDisposable> {
   const directory = await mkdtemp(join(tmpdir(), "litecd-next-"));
   const applied = new Set<string>();

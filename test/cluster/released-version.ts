@@ -1,4 +1,4 @@
-/** Builds released versions of litecd from the project's own history, for tests that run them together with the current one. */
+/** Builds released versions of litecd from the git history, for tests that run them together with the current version. */
 import { execFile, spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -8,10 +8,10 @@ import type { Program } from "../support/member.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
-/** By what tells them apart. */
+/** The released commits, keyed by what distinguishes them. */
 export const releasedCommits = {
-  "members over Node's own HTTP/2": "2caef0ad2edda651581a66e5011b1e3fc5ce1ed4",
-  "members over HTTP/2 of our own": "084324b660567584406185db471c704d5be6ad1e",
+  "peer transport on Node's HTTP/2": "2caef0ad2edda651581a66e5011b1e3fc5ce1ed4",
+  "peer transport on litecd's HTTP/2": "084324b660567584406185db471c704d5be6ad1e",
 } as const;
 
 /** Has the current member version, so it mixes with current members without a downgrade. It records times in whole seconds. */
@@ -32,7 +32,7 @@ export async function buildReleasedVersion(commit: string): Promise<Program & As
     await run("tar", ["-xf", archive], directory);
     await symlink(join(root, "node_modules"), join(directory, "node_modules"));
     await stubChartLibrary(directory);
-    // Without its types, in which today's compiler finds other faults than that of its time.
+    // Bundle without type checking, because the current compiler reports errors in the old source.
     await run("node", ["scripts/bundle.mjs"], directory);
   } catch (error) {
     await dispose();
@@ -50,7 +50,7 @@ async function stubChartLibrary(directory: string): Promise<void> {
   await writeFile(join(library, "dist/uPlot.min.css"), "");
 }
 
-/** Rejects with all that the program said if it fails: compilers complain on stdout. */
+/** Runs a command. If it fails, the error includes both stdout and stderr, since compilers report errors on stdout. */
 function run(file: string, args: readonly string[], cwd: string): Promise<void> {
   return new Promise((resolve, reject) => {
     execFile(file, args, { cwd }, (error, stdout, stderr) => {

@@ -1,7 +1,7 @@
 /**
- * Members of the released and the current version form one cluster, under load, in clear and over TLS: what they send each other
- * is understood in both directions, and the cluster's version keeps those apart that cannot.
- * Released versions are built from the git history, which a shallow clone lacks.
+ * Members of a released version and of the current version form one cluster under load, in plaintext and over TLS. Each version must
+ * understand the other's messages, and the cluster version must keep incompatible members out. Released versions are built from the git
+ * history, which a shallow clone lacks.
  */
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
@@ -14,16 +14,22 @@ import { isNightly } from "../support/settings.js";
 import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
 import { Load, outrun, polling, replace, shortLog, start } from "./rolling.js";
 
-const area = "Members of the released version and of today";
+const area = "Members of a released version and the current version";
 const flags = ["--unsafe-no-fsync", ...shortLog];
 
-/** Log lines that must not appear during an upgrade: they tell of a broken protocol, which a new connection would hide. */
+/**
+ * Log lines that must not appear during an upgrade. They indicate protocol errors, which a reconnect would hide. The pattern has the
+ * wording of both the released versions and the current one.
+ */
 const alarm =
-  /"level":"error"|turned a member away|pings too often|(PROTOCOL|FLOW_CONTROL|FRAME_SIZE|COMPRESSION|INTERNAL)_ERROR|STREAM_CLOSED|YOUR_CALM/;
-/** As hex. Near the 1.5 MiB that a request may have; with one from each member, a snapshot exceeds every window of a stream. */
+  /"level":"error"|turned a member away|rejected a peer connection|pings too often|too many pings|(PROTOCOL|FLOW_CONTROL|FRAME_SIZE|COMPRESSION|INTERNAL)_ERROR|STREAM_CLOSED|YOUR_CALM/;
+/**
+ * Hex encoding doubles this size, to just under the 1.5 MiB request limit. With one such value per member, a snapshot exceeds every
+ * flow-control window.
+ */
 const largeBytes = 700 * 1024;
 
-/** How members and clients connect; `words` are flags of the members. */
+/** How members and clients connect. `words` holds the members' flags. */
 interface Wire {
   readonly scheme: "http" | "https";
   readonly words: readonly string[];
@@ -39,7 +45,7 @@ interface Scene {
 
 const at = ({ endpoint }: Member) => ({ target: { endpoint } });
 
-/** One certificate for members and clients alike, which all of them ask for. */
+/** Returns a mutual-TLS setup in which members and clients share one certificate. */
 async function secured(authority: Authority): Promise<Wire> {
   const { certFile, keyFile, cert, key } = await authority.issue();
   const words = ["", "peer-"].flatMap((side) => [
@@ -51,19 +57,19 @@ async function secured(authority: Authority): Promise<Wire> {
   return { scheme: "https", words, tls: { ca: authority.ca, cert, key } };
 }
 
-/** Passes leadership on until this member has it. */
+/** Transfers leadership to the member, retrying until it is the leader. */
 async function lead({ client }: Scene, member: Member): Promise<void> {
   await vi.waitFor(async () => {
     const { header, leader } = await client.maintenance.status(at(member));
     if (leader === header.memberId) return;
     await client.maintenance.moveLeader(header.memberId);
-    throw new Error(`${member.name} does not lead yet`);
+    throw new Error(`${member.name} is not the leader yet`);
   }, polling);
 }
 
 /**
- * A member ends, misses more than the others keep, and comes back as `program` with a snapshot from one of them. It is killed, unless
- * it has to leave its files to an older version.
+ * Stops a member, writes until the others have truncated the entries that it needs, and restarts it as `program`, so that it needs a
+ * snapshot. The member is killed, except before a downgrade, which requires a clean shutdown.
  */
 async function missMuch({ members, load }: Scene, member: Member, program: Program): Promise<void> {
   const isOlder = member.program === litecd && program !== litecd;
@@ -77,7 +83,10 @@ async function missMuch({ members, load }: Scene, member: Member, program: Progr
   await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
 }
 
-/** Writes go on and are watched everywhere; what one member takes, however large, all have; and all have the same history. */
+/**
+ * Checks that writes succeed and reach all watches, that large values and leases replicate from every member, and that all members have the
+ * same hash.
+ */
 async function expectOneCluster({ members, client, load }: Scene): Promise<void> {
   await load.more(20);
   await load.watched();
@@ -98,7 +107,7 @@ async function expectOneCluster({ members, client, load }: Scene): Promise<void>
   expect(members.flatMap(({ log }) => log.split("\n").filter((line) => alarm.test(line)))).toEqual([]);
 }
 
-/** Whether it is known when a revision was made, which needs a cluster without older members. */
+/** Returns whether revision timestamps are recorded, which requires a cluster without older members. */
 async function isDated({ client, members: [first] }: Scene): Promise<boolean> {
   const { header } = await client.put("dated", "x", at(first));
   const options = { ...at(first), retry: "none" } as const;
@@ -112,10 +121,10 @@ async function isDated({ client, members: [first] }: Scene): Promise<boolean> {
   return moments.get(header.revision)?.time !== undefined;
 }
 
-/** Replaces the members one by one. On the way each version leads the other, and sends it a snapshot. */
+/** Replaces the members one by one. Along the way, each version leads the other and sends it a snapshot. */
 async function replaceAll(scene: Scene, program: Program): Promise<void> {
   const [first, second, last] = scene.members;
-  // The leader is lost, and the next one has the older version.
+  // Stop the leader, so that a member that has not been replaced yet takes over.
   await lead(scene, first);
   await missMuch(scene, first, program);
   await expectOneCluster(scene);
@@ -131,7 +140,7 @@ async function replaceAll(scene: Scene, program: Program): Promise<void> {
   await expectOneCluster(scene);
 }
 
-/** What each member says of the storage version, which is the cluster's, and of a downgrade. */
+/** Waits until every member reports this storage version, which follows the cluster version, and this downgrade target. */
 async function untilTold({ members, client }: Scene, version: string, downgradeTo?: string): Promise<void> {
   await vi.waitFor(async () => {
     const told = await Promise.all(members.map((member) => client.maintenance.status(at(member))));
@@ -140,7 +149,7 @@ async function untilTold({ members, client }: Scene, version: string, downgradeT
   }, polling);
 }
 
-/** A member that must not run as `program` ends by itself, and says why in its last line. */
+/** Checks that the member refuses to run as `program`: it exits and logs the reason in its last line. */
 async function expectRefused(member: Member, program: Program, why: RegExp): Promise<void> {
   const { program: own } = member;
   member.program = program;
@@ -174,7 +183,7 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
         ["in plaintext", (): Wire => ({ scheme: "http", words: [] })],
         ["over TLS", () => secured(authority)],
       ]),
-    )("form one cluster %s, upgraded one by one and taken back", { timeout: 600_000 }, async (_, wire) => {
+    )("form one cluster %s through a rolling upgrade and rollback", { timeout: 600_000 }, async (_, wire) => {
       const { scheme, words, tls } = await wire();
       await using cluster = await Cluster.create({ program: released, size: 3, scheme, flags: [...flags, ...words] });
       await Promise.all(cluster.members.map(start));
@@ -191,7 +200,7 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
 
       const [, second] = scene.members;
       await second.end("SIGTERM");
-      // The file or the cluster's version is too new, whichever the released version looks at first; both messages name the remedy.
+      // The released version refuses either the file or the cluster version, whichever it checks first. Both messages name the fix.
       await expectRefused(second, released, /litectl downgrade enable/);
       await start(second);
       expect(await client.maintenance.downgrade.enable("3.6")).toBe("3.7");
@@ -202,7 +211,9 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
       await load.end();
     });
 
-    it("found a cluster together, whoever comes last, and join each other's", { timeout: 300_000 }, async () => {
+    it("bootstrap a mixed cluster, which refuses a new released member once it is upgraded", {
+      timeout: 300_000,
+    }, async () => {
       await using cluster = await Cluster.create({ program: litecd, size: 3, flags });
       const [first, second, last] = [cluster.member(1), cluster.member(2), cluster.member(3)];
       await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
@@ -217,13 +228,13 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
       await replace(last, litecd);
       await untilTold(scene, "3.7.0");
       const outdated = await cluster.prepare("m4");
-      // A cluster takes nobody in while it has not seen all members for a few seconds.
+      // A cluster refuses new members until all its members have been connected for a few seconds.
       await vi.waitFor(() => client.cluster.add([outdated.peerUrl]), polling);
       await expectRefused(outdated, released, /incompatible with current running cluster: its version is 3\.8\.0/);
       await start(outdated);
     });
 
-    it("join a released cluster", { timeout: 300_000 }, async () => {
+    it("form a cluster when a current member joins a released one", { timeout: 300_000 }, async () => {
       await using cluster = await Cluster.start({ program: released, size: 1, flags });
       await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
       const newcomer = await cluster.prepare("m2");

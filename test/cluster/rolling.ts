@@ -1,35 +1,35 @@
-/** For tests of rolling upgrades: clients that write and watch all the while, and how a member is replaced. */
+/** Support for rolling-upgrade tests: a continuous write and watch load, and functions that replace members. */
 import { readdirSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { expect, vi } from "vitest";
 import { type CallOptions, type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
 import type { Member, Program } from "../support/member.js";
 
-/** Between two writes: members that start need the processor, too. */
+/** Pause between writes, which leaves CPU time for members that are starting. */
 const pauseMs = 10;
 const writeMsMax = 60_000;
 
-/** How long anything may take that has to happen. */
+/** Polling options for conditions that must eventually hold. */
 export const polling = { timeout: 60_000, interval: 50 };
 
 /**
- * Log entries that members keep for others. Many enough that one which starts on a busy machine needs no snapshot, and few enough
- * to be away for them on purpose: see {@link outrun}.
+ * Log entries that members retain for their followers. Large enough that a restart on a busy machine needs no snapshot, and small enough to
+ * exceed on purpose with {@link outrun}.
  */
 const keptEntriesMax = 500;
 export const shortLog: readonly string[] = [`--snapshot-count=${keptEntriesMax}`, "--snapshot-catchup-entries=5"];
 
-/** Writes key after key through any member that serves, and watches all keys through each member. */
+/** Writes one key after another through any available member, and watches all keys through each member. */
 export class Load implements AsyncDisposable {
   private readonly written: string[] = [];
-  /** What each watch has seen. */
+  /** The keys that each watch has received. */
   private readonly seen: readonly string[][];
   private readonly client: EtcdClient;
   private readonly retry: NonNullable<CallOptions["retry"]>;
   private readonly writing: Promise<void>;
   private running = true;
 
-  /** Members that are killed take answers with them: then `retry` has to be "idempotent", and each key is still written once. */
+  /** If members are killed, responses get lost, so `retry` must be "idempotent". Each key is still written only once. */
   constructor(options: ClientOptions, retry: NonNullable<CallOptions["retry"]> = "safe") {
     this.client = createClient(options);
     this.retry = retry;
@@ -41,23 +41,23 @@ export class Load implements AsyncDisposable {
       return seen;
     });
     this.writing = this.write();
-    // The failure reaches the caller that waits for the load.
+    // `more` and `end` report the failure.
     this.writing.catch(() => undefined);
   }
 
-  /** Resolves when so many more writes are done. Rejects as soon as one fails. */
+  /** Resolves after `count` more writes. Rejects as soon as a write fails. */
   async more(count: number): Promise<void> {
     const goal = this.written.length + count;
     while (this.written.length < goal) await Promise.race([this.writing, pause(pauseMs)]);
   }
 
-  /** Makes many changes at once, which no client watches. */
+  /** Writes `count` unwatched keys concurrently. */
   async rush(count: number): Promise<void> {
     const keys = Array.from({ length: count }, (_, number) => `rush/${number}`);
     await Promise.all(keys.map((key) => this.client.put(key, "x", { retry: "idempotent", timeoutMs: writeMsMax })));
   }
 
-  /** Resolves when each watch has seen all that is written by now. */
+  /** Resolves when every watch has received all keys written so far. */
   async watched(): Promise<void> {
     const count = this.written.length;
     await vi.waitFor(() => {
@@ -65,7 +65,7 @@ export class Load implements AsyncDisposable {
     }, polling);
   }
 
-  /** Ends the load. Each write succeeded, is there, and was seen once, in order. */
+  /** Stops the load and checks that every write succeeded, is stored, and reached each watch once and in order. */
   async end(): Promise<void> {
     this.running = false;
     await this.writing;
@@ -97,22 +97,22 @@ async function read(events: Events, seen: string[]): Promise<void> {
   for await (const { kv } of events) if (kv !== undefined) seen.push(kv.key);
 }
 
-/** Starts a member and resolves when it serves, however busy the machine is with the others. */
+/** Starts a member and waits until it is ready, with a timeout that allows for a busy machine. */
 export async function start(member: Member): Promise<void> {
   member.launch();
   await member.ready(polling.timeout);
 }
 
-/** Replaces the program of a member, as an operator does: a clean stop, then the other version on the same data. */
+/** Upgrades or downgrades a member as an operator would: stops it cleanly and starts `program` on the same data. */
 export async function replace(member: Member, program: Program): Promise<void> {
   expect(await member.end("SIGTERM")).toBe(0);
   member.program = program;
   await start(member);
 }
 
-/** Members go on, with {@link shortLog}, until the missing member needs a snapshot from one of them. */
+/** Writes to members that run with {@link shortLog} until a stopped member can only catch up from a snapshot. */
 export async function outrun(members: readonly Member[], load: Load): Promise<void> {
-  // A released member keeps its copy for a minute after a transfer, and the log that follows it.
+  // A released member retains its snapshot copy, and the log after it, for a minute after a transfer.
   await vi.waitFor(() => expect(members.flatMap(copies)).toEqual([]), { ...polling, timeout: 2 * polling.timeout });
   await load.rush(keptEntriesMax + 100);
 }

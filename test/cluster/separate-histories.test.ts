@@ -1,4 +1,7 @@
-/** Members whose ids match but whose data does not: restored from different snapshots, forced apart, or started alone first. */
+/**
+ * Members with matching IDs but different data: restored from different snapshots, split by --force-new-cluster, or first started as
+ * single-member clusters.
+ */
 import { execFile } from "node:child_process";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -69,7 +72,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       });
     }
 
-    it("keeps out a member from another snapshot, or from none, until it is restored like the others", async () => {
+    it("keeps out a member with a different snapshot or no snapshot until it is restored like the others", async () => {
       const cluster = await created(3);
       const [first, second, odd] = [cluster.member(1), cluster.member(2), cluster.member(3)];
       for (const member of [first, second]) await restore(cluster, member, "a");
@@ -81,7 +84,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
         expect(odd.log).toContain("restore every member from the same snapshot");
         expect(await get(second)).toBe("a");
         await odd.stop();
-        expect(odd.log).not.toMatch(/ready to serve|link to a member stands/);
+        expect(odd.log).not.toMatch(/ready to serve|connected to peer/);
       }
       await restore(cluster, odd, "a");
       await odd.start();
@@ -101,7 +104,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       // Only the member with the origin responds to the joiner.
       cluster.member(2).signal("SIGSTOP");
       joiner.launch();
-      await logged(joiner, "link to a member stands");
+      await logged(joiner, "connected to peer");
       cluster.member(2).signal("SIGCONT");
       await joiner.ready();
       expect(await get(joiner)).toBe("a");
@@ -110,7 +113,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
   });
 
   describe("--force-new-cluster", () => {
-    it("is ignored with a warning until a start without it", async () => {
+    it("is ignored with a warning on repeated starts, until the member has started once without it", async () => {
       const cluster = await started(1);
       const first = cluster.member(1);
       await first.stop();
@@ -118,7 +121,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       const second = await cluster.prepare("m2");
       await add(first, second);
       await second.start();
-      // With both down, nothing but the record of the flag protects the cluster.
+      // With both members down, only the record that the flag was used protects the cluster.
       await Promise.all([first.stop(), second.stop()]);
       first.launch(force);
       await logged(first, "ignoring --force-new-cluster");
@@ -127,7 +130,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       expect(first.log + second.log).not.toContain("is ignored");
       await Promise.all([first.stop(), second.stop()]);
       first.launch();
-      await logged(first, "no link to a member");
+      await logged(first, "failed to connect to peer");
       await first.stop();
       await first.start(force);
       expect(await memberCount(first)).toBe(1);
@@ -151,14 +154,14 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       await put(await leaderAmong([second, third]), "still there");
       await third.stop();
       await first.start(force);
-      expect(first.log).toContain("removes members that are still running");
+      expect(first.log).toContain("is removing members that are still running");
       expect(await memberCount(first)).toBe(1);
-      // Its log has diverged from the forced one, so not one Raft message may pass between them.
+      // The second member's log has diverged from the forced member's, so they must not exchange any Raft message.
       expect(await second.gone()).toBe(0);
-      expect(first.log).not.toContain("link to a member stands");
+      expect(first.log).not.toContain("connected to peer");
     });
 
-    it("counts members that were added while it was down, and keeps them out once it has been forced", async () => {
+    it("counts members that were added while this one was down, and keeps them out after it has taken effect", async () => {
       const cluster = await started(3);
       const [first, second, third] = [cluster.member(1), cluster.member(2), cluster.member(3)];
       await first.end("SIGTERM");
@@ -178,12 +181,12 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
         await logged(late, "--force-new-cluster has split the cluster");
         await late.stop();
       }
-      expect(first.log).not.toContain("link to a member stands");
+      expect(first.log).not.toContain("connected to peer");
       await put(first, "alone");
     });
   });
 
-  it("warns when the cluster flags describe another cluster than the data", async () => {
+  it("warns when the cluster flags do not match the cluster in the data directory", async () => {
     const cluster = await created(3);
     const member = cluster.member(1);
     await member.start([

@@ -1,4 +1,4 @@
-/** The SDK, the CLI and doctor on endpoints that are separate stores with one cluster id, and on those that only look so. */
+/** The SDK, the CLI and doctor must detect endpoints that are separate stores with the same cluster ID, without false positives. */
 import { execFile } from "node:child_process";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -115,17 +115,17 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
     expect((await run([one.endpoint, alias(one)], "--user=root:pw", "put", "key", "value")).failed).toBe(false);
   });
 
-  it("are refused after two members were each forced to go on alone", async () => {
+  it("are refused after two members were each started with --force-new-cluster", async () => {
     cluster = await Cluster.start({ program, size: 2, flags: [...flags, ...quickTicks] });
     await Promise.all(cluster.members.map((member) => member.end("SIGTERM")));
-    // On other peer ports, so that they cannot reach each other.
+    // Use different peer ports, so that the members cannot reach each other.
     const apart = ["--force-new-cluster", "--listen-peer-urls=http://127.0.0.1:0"];
     await Promise.all(cluster.members.map((member) => member.start(apart)));
     await using client = createClient({ endpoints: cluster.endpoints });
     await expect(client.put("key", "value")).rejects.toMatchObject(refused);
   });
 
-  it("are not seen in members with two addresses each, under load and through restarts", async () => {
+  it("are not reported for members with two addresses each, under load and through restarts", async () => {
     cluster = await Cluster.start({ program, size: 3, flags: [...flags, ...quickTicks] });
     const endpoints = [...cluster.endpoints, ...cluster.members.map(alias)];
     const warnings: string[] = [];

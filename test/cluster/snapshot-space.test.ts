@@ -27,7 +27,7 @@ function smallDisk(member: Member, mebibytes: number): SmallDisk {
   return disk;
 }
 
-/** One member with a store of 60 MiB and 45 MiB free. */
+/** Starts one member with a 60 MiB store and 45 MiB of free disk space. */
 async function crowded(): Promise<{ cluster: Cluster; member: Member; client: EtcdClient; disk: SmallDisk }> {
   const cluster = await Cluster.create({ program: litecd, size: 1, flags: [] });
   cleanUps.push(() => cluster.dispose());
@@ -44,7 +44,7 @@ async function crowded(): Promise<{ cluster: Cluster; member: Member; client: Et
   return { cluster, member, client, disk };
 }
 
-/** Runs `work` beside puts, none of which may fail. Resolves to the last revision written. */
+/** Runs `work` concurrently with puts, which must all succeed. Resolves to the last revision written. */
 async function whileWriting(client: EtcdClient, work: () => Promise<void>): Promise<bigint> {
   const run = { isOver: false, revision: 0n };
   const write = async () => {

@@ -1,4 +1,4 @@
-/** A cluster whose members trust one authority and its clients another, as processes, driven by etcdctl. */
+/** TLS in a cluster of processes, tested with etcdctl. Peer and client certificates come from different CAs. */
 import { existsSync, writeFileSync } from "node:fs";
 import { connect as connectTcp, type Socket } from "node:net";
 import { join } from "node:path";
@@ -63,7 +63,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     );
   }
 
-  it("founds itself, writes, reads, changes its leader, loses one and takes in another", async () => {
+  it("bootstraps, serves reads and writes, transfers leadership, survives a leader crash and adds a member", async () => {
     const { words } = await tlsFlags();
     const cluster = await secureCluster(words);
     await Promise.all(cluster.members.map((member) => member.start()));
@@ -92,7 +92,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     expect((await ctl([added], "get", "a")).out).toBe("a\n2\n");
   });
 
-  it("lets no one but members talk to members", async () => {
+  it("accepts only members on the peer port", async () => {
     const { words } = await tlsFlags();
     const cluster = await secureCluster(words);
     await Promise.all(cluster.members.map((member) => member.start()));
@@ -100,7 +100,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     const port = Number(new URL(member.peerUrl).port);
     const friend = await peers.issue({ commonName: "member" });
     const sameAuthority = await peers.issue({ commonName: "backup" });
-    /** What a caller gets that speaks HTTP/2: the first byte of a frame, or the end. */
+    /** Opens an HTTP/2 connection to the peer port. Resolves to "in" if the server sends SETTINGS, and to "out" if it closes. */
     const knock = (certificate: Issued | undefined): Promise<"in" | "out"> => {
       const { cert, key } = certificate ?? {};
       const shown = cert === undefined || key === undefined ? {} : { cert, key };
@@ -120,7 +120,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     }
   });
 
-  it("goes on with members whose certificates were exchanged, and without one whose certificate is a stranger's", async () => {
+  it("reloads rotated peer certificates, and keeps out a member whose certificate is from another CA", async () => {
     const { words, peer } = await tlsFlags();
     const cluster = await secureCluster(words);
     await Promise.all(cluster.members.map((member) => member.start()));
@@ -136,8 +136,8 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     writeFileSync(peer.certFile, fresh.cert);
     writeFileSync(peer.keyFile, fresh.key);
     await third.start();
-    // The others have not been restarted: they show the new certificate, and take it.
-    await expect.poll(() => cluster.member(1).log).toContain("TLS files have changed and are in use now");
+    // The other members were not restarted, so they must reload the certificate files.
+    await expect.poll(() => cluster.member(1).log).toContain("reloaded TLS files");
   });
 });
 
@@ -155,12 +155,12 @@ onOurCluster("A member with TLS", ({ program, flags }) => {
 
   afterAll(() => authority.remove());
 
-  it("does not start with certificates that are no good, says so in one line, and leaves no data", async () => {
+  it("refuses to start with unusable certificates, logs one error and leaves no data", async () => {
     const [one, other] = [await authority.issue(), await authority.issue()];
     const cases: [string[], string][] = [
-      [[], "which needs --cert-file and --key-file, or --auto-tls"],
+      [[], "which requires --cert-file and --key-file, or --auto-tls"],
       [["--cert-file=/nowhere.crt", `--key-file=${one.keyFile}`], "--cert-file=/nowhere.crt cannot be read: ENOENT"],
-      [[`--cert-file=${one.certFile}`, `--key-file=${other.keyFile}`], "is not the key of the certificate in"],
+      [[`--cert-file=${one.certFile}`, `--key-file=${other.keyFile}`], "does not match the certificate in"],
     ];
     await Promise.all(
       cases.map(async ([words, reason]) => {
@@ -176,7 +176,7 @@ onOurCluster("A member with TLS", ({ program, flags }) => {
     );
   });
 
-  it("makes certificates of its own for both sides, and members that do talk to each other", async () => {
+  it("generates self-signed client and peer certificates, with which members can connect to each other", async () => {
     const own = ["--auto-tls", "--peer-auto-tls", "--self-signed-cert-validity=2"];
     const cluster = await Cluster.create({
       program,
@@ -196,7 +196,7 @@ function outcome(socket: Socket, words: string): Promise<"in" | "out"> {
   return new Promise((resolve) => {
     socket.on("error", () => undefined);
     socket.once("data", (chunk: Buffer) => {
-      // The fourth byte of a frame is its type; the server begins with its settings.
+      // The fourth byte of a frame is its type. The server's first frame is SETTINGS (4).
       resolve(chunk[3] === 4 ? "in" : "out");
       socket.destroy();
     });

@@ -10,8 +10,8 @@ import { buildNextVersion } from "./next-version.js";
 import { Load, outrun, polling, replace, shortLog, start } from "./rolling.js";
 
 /**
- * Cluster and storage version as each member tells them, and whether a downgrade is under way. A member calls what its own release
- * brought 3.7, and what the release before it had 3.6.
+ * Returns each member's cluster version, its storage version and whether a downgrade is in progress. A member reports its own release's
+ * version as 3.7 and the previous release's as 3.6.
  */
 function versions(members: readonly Member[]): Promise<readonly unknown[]> {
   return Promise.all(
