@@ -1,9 +1,9 @@
-# What each alert of deploy/monitoring/alerts.yml fires at, and what not. Run by promtool, from monitoring.test.ts.
+# Tests when each alert in deploy/monitoring/alerts.yml fires. monitoring.test.ts runs this file with promtool.
 rule_files:
   - ../../../deploy/monitoring/alerts.yml
 evaluation_interval: 1m
 tests:
-  - name: a member of three is gone
+  - name: one of three members is down
     interval: 1m
     input_series:
       - { series: 'up{job="litecd", instance="a"}', values: "1x20" }
@@ -17,16 +17,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: litecd, instance: c }
             exp_annotations:
-              summary: c does not answer
-              description: The cluster goes on while most of its members do. Start this one again, or replace it.
+              summary: c is down
+              description: The cluster stays available while a quorum is up. Restart or replace this member.
       - eval_time: 12m
         alertname: LitecdQuorumAtRisk
         exp_alerts:
           - exp_labels: { severity: critical, job: litecd }
             exp_annotations:
-              summary: litecd loses its quorum with the next member that fails, or has lost it
-              description: Without a quorum nothing can be written and nothing be read but stale data.
-  - name: one of five may fail without a word about the quorum
+              summary: litecd has lost its quorum, or will lose it if one more member fails
+              description: Without a quorum, writes fail and only stale reads are possible.
+  - name: no quorum alert when one of five members is down
     interval: 1m
     input_series:
       - { series: 'up{job="etcd", instance="a"}', values: "0x20" }
@@ -117,11 +117,11 @@ tests:
           - exp_labels: { severity: warning, instance: a, dir: /d }
             exp_annotations:
               summary: a has only 1.5kiB free in /d
-              description: Free space on that disk or enlarge it, before the member has to pause.
+              description: Free up space or enlarge the disk before the member has to pause.
       - eval_time: 22m
         alertname: LitecdDiskFull
         exp_alerts:
           - exp_labels: { severity: critical, instance: a, dir: /d }
             exp_annotations:
               summary: "The disk of a is nearly full: 512B free in /d"
-              description: The member pauses, or the cluster refuses writes if no quorum has space. Both end when there is space.
+              description: The member pauses, or the cluster rejects writes if no quorum has space. Both recover once space is freed.

@@ -1,4 +1,4 @@
-/** Metrics of a running server: their values match what was done, and their names, types and labels those of a real etcd. */
+/** Metrics of a running server: their values match the requests sent, and their names, types and labels match a real etcd's. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType, Compare_CompareResult } from "../../../proto/gen/etcd/rpc.js";
@@ -24,7 +24,7 @@ afterAll(async () => {
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
-/** Does a little of everything, so that every family has children. */
+/** Sends several kinds of requests, so that every metric family has samples. */
 async function touch(of: RawClient): Promise<void> {
   await of.put({ key: bytes("a"), value: bytes("1") });
   await of.put({ key: bytes("a"), value: bytes("2") });
@@ -41,7 +41,7 @@ async function touch(of: RawClient): Promise<void> {
 }
 
 describe("metrics", () => {
-  it("count, under load, exactly what was done", async () => {
+  it("count concurrent requests exactly", async () => {
     const before = await scrape(member.endpoint);
     const [puts, ranges, failures] = [150, 80, 20];
     const work: Promise<unknown>[] = [];
@@ -87,7 +87,7 @@ describe("metrics", () => {
     expect(more("etcd_network_client_grpc_received_bytes_total")).toBeGreaterThan(puts * 10);
   });
 
-  it("follow compactions, defragmentations, hashes, copies, alarms and users", async () => {
+  it("track compactions, defragmentations, hashes, snapshots, alarms and auth changes", async () => {
     const before = await scrape(member.endpoint);
     await touch(client);
     for (const action of [Action.ACTIVATE, Action.DEACTIVATE]) {
@@ -114,33 +114,33 @@ describe("metrics", () => {
     expect(after.value("etcd_disk_defrag_inflight")).toBe(0);
   });
 
-  it("are there from the first scrape for every method and every code", async () => {
+  it("exist from the first scrape for every gRPC method and status code", async () => {
     const seen = await scrape(member.endpoint);
     const never = { grpc_service: "etcdserverpb.Maintenance", grpc_method: "Downgrade", grpc_type: "unary" };
     expect(seen.value("grpc_server_handled_total", { ...never, grpc_code: "DataLoss" })).toBe(0);
     expect(seen.shapes.get("grpc_server_handled_total")).toBe("counter grpc_code,grpc_method,grpc_service,grpc_type");
   });
 
-  it.skipIf(!isInstalled("promtool"))("satisfy promtool, but for names that etcd has chosen", async () => {
+  it.skipIf(!isInstalled("promtool"))("pass promtool's checks, except for names taken from etcd", async () => {
     const text = await (await fetch(`http://${member.endpoint}/metrics`)).text();
     const { stderr, status } = spawnSync("promtool", ["check", "metrics"], { input: text, encoding: "utf8" });
     const complaints = stderr.split("\n").filter((line) => line !== "" && !line.startsWith("etcd_"));
     expect(complaints).toEqual([]);
-    // Exit code 3: promtool criticizes only names.
+    // Exit code 3 means lint problems only, here the etcd names.
     expect(status).toBe(3);
     expect(execFileSync("promtool", ["--version"], { encoding: "utf8" })).toContain("promtool");
   });
 });
 
-/** Names that mean nothing here, with the reasons in docs/guides/monitoring.md. */
+/** Metrics of etcd that do not apply to litecd. The reasons are in docs/reference/differences-from-etcd.md. */
 const foreign: readonly RegExp[] = [
   /^go_|^promhttp_|^process_(network_|virtual_memory_max)/,
   /^etcd_grpc_proxy_|^etcd_debugging_store_|^etcd_debugging_snap_save_/,
   /^etcd_debugging_disk_backend_commit_|^etcd_debugging_mvcc_index_compaction_/,
 ];
 
-describe("metrics beside a real etcd", () => {
-  it("have the same names, types, labels and buckets, except those that are listed as foreign", async () => {
+describe("metrics compared with a real etcd", () => {
+  it("have the same names, types, labels and buckets, except for the listed etcd-only metrics", async () => {
     await using etcd = await startEtcd(["--metrics=extensive"]);
     const theirClient = rawClient(etcd.endpoint);
     try {

@@ -1,4 +1,7 @@
-/** The files for Prometheus and Grafana: alerts fire when they should, and use only metrics that a member has. */
+/**
+ * Tests of the Prometheus alert rules and the Grafana dashboard: alerts fire when they should, and all queries use metrics that a member
+ * exports.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -35,29 +38,29 @@ function alerts(): readonly { readonly alert: string; readonly expr: string }[] 
   return groups.flatMap(({ rules }) => rules);
 }
 
-/** Names of metrics in a query. */
+/** Returns the metric names in a query. */
 function metricsIn(query: string): readonly string[] {
   return query.match(/\b(?:etcd|grpc_server|litecd|nodejs|process|os)_[a-z_0-9]+/g) ?? [];
 }
 
 describe("alert rules", () => {
-  it.skipIf(!isInstalled("promtool"))("satisfy promtool", () => {
+  it.skipIf(!isInstalled("promtool"))("pass promtool's checks", () => {
     expect(execFileSync("promtool", ["check", "rules", rulesPath], { encoding: "utf8" })).toContain("SUCCESS");
   });
 
-  it.skipIf(!isInstalled("promtool"))("fire when they are meant to, and not otherwise", () => {
+  it.skipIf(!isInstalled("promtool"))("fire only when they should", () => {
     const rules = path("alerts.test.yml");
     expect(execFileSync("promtool", ["test", "rules", rules], { encoding: "utf8" })).toContain("SUCCESS");
   });
 
-  it("are all in the tests", () => {
+  it("are all covered by alerts.test.yml", () => {
     const tested = readFileSync(path("alerts.test.yml"), "utf8");
     expect(alerts().filter(({ alert }) => !tested.includes(alert))).toEqual([]);
   });
 });
 
 describe("the dashboard", () => {
-  it("has panels that do not lie on each other, each with a query", () => {
+  it("has panels that do not overlap, each with a query", () => {
     const taken = new Set<string>();
     for (const { gridPos, type, targets, title } of dashboard.panels) {
       if (type !== "row") expect([title, targets?.length ?? 0]).not.toEqual([title, 0]);
@@ -71,7 +74,7 @@ describe("the dashboard", () => {
     }
   });
 
-  it.skipIf(!isInstalled("promtool"))("asks what Prometheus understands", () => {
+  it.skipIf(!isInstalled("promtool"))("has only valid PromQL queries", () => {
     const directory = mkdtempSync(join(tmpdir(), "litecd-queries-"));
     try {
       const rules = panelQueries.map((expr, at) => ({
@@ -97,12 +100,12 @@ describe("dashboard and rules", () => {
 
   afterAll(() => member?.dispose());
 
-  it("use only metrics that are in a scrape", async () => {
+  it("use only metrics that a member exports", async () => {
     const client = rawClient(member.endpoint);
     await client.alarm({ action: 1, memberID: 7n, alarm: 1 });
     client.close();
     const { shapes } = await scrape(member.endpoint);
-    // A lone member has no links to others.
+    // A single member has no peer metrics, so create them separately.
     const metrics = createMetrics();
     observePeers(metrics, 1n).roundTrip(2n, 0.001);
     const linked = read(await renderMetrics(metrics.all())).shapes;

@@ -1,4 +1,4 @@
-/** Metrics of events that a test cannot cause in a running cluster at will. */
+/** Metrics of events that a test cannot trigger reliably in a running cluster. */
 import { expect, it } from "vitest";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
 import { observeReplica } from "../../../src/server/metrics/replica.js";
@@ -7,7 +7,7 @@ import { HeartbeatPace } from "../../../src/server/replica/leadership.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { read } from "./scrape.js";
 
-it("counts heartbeats that a leader sent later than two intervals after those before", async () => {
+it("counts a leader's heartbeats that are sent more than two intervals after the previous ones", async () => {
   const metrics = createMetrics();
   const core = { role: "leader" as "leader" | "follower", membership: { voters: [1n, 2n], learners: [] } };
   const observer = observeReplica({ metrics, logger: silentLogger, slowApplyMs: 100 });

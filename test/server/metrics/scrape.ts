@@ -1,10 +1,10 @@
-/** Parses a scrape: the type, the labels and the values of each metric. */
+/** Parses Prometheus text output into the type, labels and values of each metric. */
 export interface Scrape {
-  /** Type, label names and bounds by name of metric. */
+  /** The type, label names and bucket bounds of each metric, by name. */
   readonly shapes: ReadonlyMap<string, string>;
-  /** The value of a sample, with exactly these labels; undefined if there is none. */
+  /** Returns the value of the sample with exactly these labels, or undefined if there is none. */
   value(sample: string, labels?: Readonly<Record<string, string>>): number | undefined;
-  /** Sum over all samples that have these labels. */
+  /** Returns the sum of all samples that have these labels. */
   sum(sample: string, labels?: Readonly<Record<string, string>>): number;
 }
 

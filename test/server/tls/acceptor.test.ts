@@ -1,4 +1,4 @@
-/** Handshakes as clients see them: which are let in, which are not, how soon, and what the log says. */
+/** Tests of the TLS acceptor: which handshakes it accepts, when they time out, and what it logs. */
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
@@ -38,7 +38,7 @@ interface TestPort {
   readonly letIn: Secured[];
 }
 
-/** A port that answers "in" to clients that it lets in. */
+/** Opens a TLS port that sends "in" to every client that it accepts. */
 async function openPort(config: TlsConfig, handshakeTimeoutMs = 10_000): Promise<TestPort> {
   const lines: string[] = [];
   const letIn: Secured[] = [];
@@ -76,7 +76,7 @@ interface Visit {
   readonly session: Buffer | undefined;
 }
 
-/** Connects, and returns what happened until the connection ended. */
+/** Connects, waits for the connection to close, and returns what happened. */
 async function shakeHands({ port }: TestPort, options: ConnectionOptions = {}): Promise<Visit> {
   const socket = connect({ port, host: "127.0.0.1", ca: ours.ca, ...options });
   let said = "";
@@ -102,7 +102,7 @@ const server = async (change: Partial<TlsConfig> = {}): Promise<TlsConfig> => ({
 });
 
 describe("a port with TLS", () => {
-  it("lets in whoever comes if it demands nothing, and asks for no name", async () => {
+  it("accepts every client and records no common name if it does not require a certificate", async () => {
     const tlsPort = await openPort(await server());
     const { cert, key } = await ours.issue({ commonName: "alice" });
     expect((await shakeHands(tlsPort)).said).toBe("in");
@@ -110,7 +110,7 @@ describe("a port with TLS", () => {
     expect(tlsPort.letIn.map(({ commonName }) => commonName)).toEqual([undefined, undefined]);
   });
 
-  it("says who came, if it demands a certificate", async () => {
+  it("records the client's common name if it requires a certificate", async () => {
     const tlsPort = await openPort(await mutualTls({ signedBy: ours }));
     const { cert, key } = await ours.issue({ commonName: "alice" });
     expect((await shakeHands(tlsPort, { cert, key })).said).toBe("in");
@@ -119,7 +119,7 @@ describe("a port with TLS", () => {
     expect(tlsPort.letIn.map(({ commonName }) => commonName)).toEqual(["alice", undefined]);
   });
 
-  it("tells a caller without a certificate what is missing", async () => {
+  it("sends the certificate_required alert to a client without a certificate, and logs the rejection", async () => {
     const tlsPort = await openPort(await mutualTls({ signedBy: ours }));
     const { said, error } = await shakeHands(tlsPort);
     expect([said, error]).toEqual(["", "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED"]);
@@ -128,7 +128,7 @@ describe("a port with TLS", () => {
     expect(told(tlsPort, '"remote-addr":"127.0.0.1:')).toBe(true);
   });
 
-  it("trusts an intermediate authority without its root, and a chain that leads to the root", async () => {
+  it("trusts an intermediate CA without its root, and a chain that leads to the root", async () => {
     const middle = await ours.intermediate("middle");
     const { cert, key } = await middle.issue({ commonName: "alice" });
     for (const trustedCaFile of [middle.caFile, ours.caFile]) {
@@ -140,7 +140,7 @@ describe("a port with TLS", () => {
     expect((await shakeHands(tlsPort, { cert: direct.cert, key: direct.key })).said).toBe("");
   });
 
-  it("revokes a whole branch by its authority's serial number", async () => {
+  it("rejects certificates from an intermediate CA whose serial number is revoked", async () => {
     const middle = await ours.intermediate("middle");
     const { cert, key } = await middle.issue();
     const crlFile = ours.write("branch.crl", await ours.revocationList([]));
@@ -153,14 +153,14 @@ describe("a port with TLS", () => {
   });
 
   describe.each(["TLSv1.2", "TLSv1.3"] as const)("with %s", (maxVersion) => {
-    it("takes up a session again", async () => {
+    it("resumes a session", async () => {
       const tlsPort = await openPort(await server());
       const { said, session } = await shakeHands(tlsPort, { maxVersion });
       expect(said).toBe("in");
       expect(await shakeHands(tlsPort, { maxVersion, session })).toMatchObject({ said: "in", isReused: true });
     });
 
-    it("knows who comes back to a session, and lets nobody in who would not be let in without it", async () => {
+    it("keeps the common name on a resumed session, and rejects the session once the certificate is revoked", async () => {
       const crlFile = ours.write("sessions.crl", await ours.revocationList([]));
       const tlsPort = await openPort(await mutualTls({ signedBy: ours, change: { crlFile } }));
       const middle = await ours.intermediate("middle");
@@ -186,17 +186,17 @@ describe("a port with TLS", () => {
       }
     });
 
-    it("takes up no session with a certificate that has expired meanwhile", async () => {
+    it("does not resume a session whose certificate has since expired", async () => {
       const tlsPort = await openPort(await mutualTls({ signedBy: ours }));
       const { cert, key } = await ours.issue({ commonName: "alice", validHours: { from: -1, until: 1 } });
       const { session } = await shakeHands(tlsPort, { cert, key, maxVersion });
       vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 2 * hourMs });
       expect((await shakeHands(tlsPort, { cert, key, maxVersion, session })).said).toBe("");
       vi.useRealTimers();
-      expect(told(tlsPort, "client certificate: it has expired")).toBe(true);
+      expect(told(tlsPort, "client certificate: expired")).toBe(true);
     });
 
-    it("does not let in who comes back after a refusal", async () => {
+    it("does not let a rejected client resume its session", async () => {
       const tlsPort = await openPort(await mutualTls({ signedBy: ours }));
       const { cert, key } = await theirs.issue({ commonName: "mallory" });
       const { said, session } = await shakeHands(tlsPort, { cert, key, maxVersion });
@@ -204,7 +204,7 @@ describe("a port with TLS", () => {
       expect((await shakeHands(tlsPort, { cert, key, maxVersion, session })).said).toBe("");
     });
 
-    it("ends all sessions when its certificate or its roots change", async () => {
+    it("invalidates all sessions when the trusted CAs change", async () => {
       const config = await mutualTls({ signedBy: ours });
       const caFile = ours.write("roots.pem", ours.ca);
       const tlsPort = await openPort({ ...config, trustedCaFile: caFile });
@@ -218,14 +218,14 @@ describe("a port with TLS", () => {
     });
   });
 
-  it("shows the certificate that its files hold now", async () => {
+  it("presents the new certificate once both of its files have been replaced", async () => {
     const config = await server();
     const tlsPort = await openPort(config);
-    if (config.identity?.kind !== "files") throw new Error("there are files");
+    if (config.identity?.kind !== "files") throw new Error("expected an identity from files");
     const next = await ours.issue({ commonName: "next" });
     expect((await shakeHands(tlsPort)).said).toBe("in");
     writeFileSync(config.identity.certFile, next.cert);
-    expect((await shakeHands(tlsPort)).said).toBe("in"); // with the old certificate
+    expect((await shakeHands(tlsPort)).said).toBe("in"); // still uses the old certificate
     writeFileSync(config.identity.keyFile, next.key);
     const socket = connect({ port: tlsPort.port, host: "127.0.0.1", ca: ours.ca });
     await once(socket, "secureConnect");
@@ -237,7 +237,7 @@ describe("a port with TLS", () => {
 describe("versions and ciphers", () => {
   const old = { minVersion: "TLSv1", maxVersion: "TLSv1.1", ciphers: "DEFAULT@SECLEVEL=0" } as const;
 
-  it("are those of today by default: no TLS 1.1, nothing weak", async () => {
+  it("exclude TLS 1.1 and weak ciphers by default", async () => {
     const rsa = showing(await ours.issue({ algorithm: "RSA" }));
     const tlsPort = await openPort(await server({ identity: rsa }));
     expect((await shakeHands(tlsPort, old)).error).toBe("ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION");
@@ -253,7 +253,7 @@ describe("versions and ciphers", () => {
     expect(told(tlsPort, "no shared cipher")).toBe(true);
   });
 
-  it("are as the operator wants them", async () => {
+  it("follow the configuration", async () => {
     const rsa = showing(await ours.issue({ algorithm: "RSA" }));
     const of = (protocol: Partial<TlsConfig["protocol"]>) =>
       server({ identity: rsa, protocol: { ...plainTls.protocol, ...protocol } }).then((config) => openPort(config));
@@ -268,15 +268,15 @@ describe("versions and ciphers", () => {
     expect((await shakeHands(oldSuite, { maxVersion: "TLSv1.2", ciphers: "ECDHE-RSA-AES128-GCM-SHA256" })).said).toBe(
       "",
     );
-    expect((await shakeHands(oldSuite, { minVersion: "TLSv1.3" })).said).toBe("in"); // as in Go, 1.3 stays as it is
+    expect((await shakeHands(oldSuite, { minVersion: "TLSv1.3" })).said).toBe("in"); // as in Go, TLS 1.3 is unaffected
     const new13 = await of({ ciphers: ["TLS_AES_256_GCM_SHA384", "AES128-SHA"] });
     expect((await shakeHands(new13, { minVersion: "TLSv1.3", ciphers: "TLS_AES_128_GCM_SHA256" })).said).toBe("");
     expect((await shakeHands(new13, { minVersion: "TLSv1.3" })).said).toBe("in");
   });
 });
 
-describe("a caller that wastes time", () => {
-  it("is cut when its handshake takes too long, however busy it looks", async () => {
+describe("a slow or misbehaving client", () => {
+  it("is disconnected when its handshake times out, even if it keeps sending bytes", async () => {
     const tlsPort = await openPort(await server(), 300);
     using _ = useStallFreeClock();
     const silent = connectTcp(tlsPort.port, "127.0.0.1");
@@ -296,7 +296,7 @@ describe("a caller that wastes time", () => {
     expect(tlsPort.letIn).toEqual([]);
   });
 
-  it("that was let in may take its time", async () => {
+  it("is not subject to the handshake timeout once it is accepted", async () => {
     const lines: string[] = [];
     const { admission } = await opened(await server(), logTo(lines));
     if (admission === undefined) throw new Error("there is no certificate");
@@ -323,7 +323,7 @@ describe("a caller that wastes time", () => {
     await new Promise((resolve) => void port.close(resolve));
   });
 
-  it("or sends nonsense is cut, and nothing else happens", async () => {
+  it("is disconnected if it sends garbage, without affecting other clients", async () => {
     const tlsPort = await openPort(await server());
     for (const bytes of [
       Buffer.of(22, 3, 1, 255, 255, 1, 2, 3),
@@ -339,24 +339,26 @@ describe("a caller that wastes time", () => {
     expect((await shakeHands(tlsPort)).said).toBe("in");
   });
 
-  it("cannot fill the log", async () => {
+  it("cannot flood the log", async () => {
     const tlsPort = await openPort(await mutualTls({ signedBy: ours }));
     for (let count = 0; count < 30; count += 1) await shakeHands(tlsPort);
     expect(tlsPort.lines.filter((line) => line.includes('"level":"warn"'))).toHaveLength(1);
   });
 
-  it("and only looks whether anybody listens is no cause for a warning", async () => {
+  it("causes no warning if it only connects and closes, like a TCP probe", async () => {
     const tlsPort = await openPort(await server());
     const socket = connectTcp(tlsPort.port, "127.0.0.1");
     await once(socket, "connect");
     socket.end();
-    await expect.poll(() => tlsPort.lines.some((line) => line.includes("the caller hung up")), polling).toBe(true);
+    await expect
+      .poll(() => tlsPort.lines.some((line) => line.includes("the client closed the connection")), polling)
+      .toBe(true);
     expect(tlsPort.lines.filter((line) => line.includes('"level":"warn"'))).toEqual([]);
   });
 });
 
-describe("complaints", () => {
-  it("are written once a window for each host and reason, and so many in all", () => {
+describe("the log of rejected connections", () => {
+  it("writes one line per host and reason in each window, up to a total limit", () => {
     const lines: string[] = [];
     let nowMs = 0;
     const complaints = new RefusalLog(logTo(lines), () => nowMs);

@@ -1,7 +1,4 @@
-/**
- * litecd and a real etcd, each a process with the same certificates and flags: both let the same clients in, and refuse
- * the same ones.
- */
+/** Runs litecd and a real etcd with the same certificates and flags, and checks that both accept and reject the same clients. */
 import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
@@ -16,7 +13,7 @@ import { feed } from "../../support/feed.js";
 import { litectl, Member } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 
-/** The common name of clients that are let in. */
+/** Certificate options of a client that is allowed to connect. */
 const friend = { commonName: "friend", names: [...loopbackNames, "DNS:friend.example"] };
 
 onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
@@ -54,7 +51,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
 
   const port = (): number => Number(member.endpoint.split(":")[1]);
 
-  /** What the server says to a caller with this certificate: its answer, or why there is none. */
+  /** Requests /version with this certificate. Resolves to "in" on success, or to "out:" and the error code. */
   function ask(certificate: Issued | undefined, options: ConnectionOptions = {}): Promise<string> {
     const { cert, key } = certificate ?? {};
     const shown = cert === undefined || key === undefined ? {} : { cert, key };
@@ -67,7 +64,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     });
   }
 
-  it("lets in who is known, by either version, over HTTP/1 and over HTTP/2", async () => {
+  it("accepts an allowed client over TLS 1.2 and 1.3, and over HTTP/1 and HTTP/2", async () => {
     expect(await ask(good)).toBe("in");
     expect(await ask(good, { maxVersion: "TLSv1.2" })).toBe("in");
     const { cert, key } = good;
@@ -81,38 +78,35 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
   });
 
   it.each<[string, () => Promise<Issued | undefined>, ConnectionOptions?]>([
-    ["nobody", async () => undefined],
-    ["another authority", () => theirs.issue(friend)],
+    ["no certificate", async () => undefined],
+    ["a certificate from another CA", () => theirs.issue(friend)],
     ["an expired certificate", () => ours.issue({ ...friend, validHours: { from: -3, until: -1 } })],
-    ["a certificate of tomorrow", () => ours.issue({ ...friend, validHours: { from: 1, until: 3 } })],
-    ["a certificate for servers only", () => ours.issue({ ...friend, usages: ["server"] })],
-    ["another name", () => ours.issue({ commonName: "friend.example", names: ["DNS:foe.example"] })],
+    ["a certificate that is not yet valid", () => ours.issue({ ...friend, validHours: { from: 1, until: 3 } })],
+    ["a server-only certificate", () => ours.issue({ ...friend, usages: ["server"] })],
+    ["a host name that is not allowed", () => ours.issue({ commonName: "friend.example", names: ["DNS:foe.example"] })],
     ["a revoked certificate", async () => revoked],
     ["TLS 1.1", async () => good, { minVersion: "TLSv1", maxVersion: "TLSv1.1", ciphers: "DEFAULT@SECLEVEL=0" }],
-    ["a cipher that is broken", async () => good, { maxVersion: "TLSv1.2", ciphers: "DHE-RSA-AES128-SHA" }],
-  ])("keeps out who comes with %s", async (_what, certificate, options = {}) => {
+    ["a weak cipher", async () => good, { maxVersion: "TLSv1.2", ciphers: "DHE-RSA-AES128-SHA" }],
+  ])("rejects a client with %s", async (_what, certificate, options = {}) => {
     expect(await ask(await certificate(), options)).toMatch(/^out: (ERR_SSL|ECONNRESET|EPIPE|EPROTO)/);
   });
 
-  it.runIf(target === "litecd")(
-    "keeps out, unlike etcd 3.5, who comes with a cipher without forward secrecy",
-    async () => {
-      const options = { maxVersion: "TLSv1.2", ciphers: "AES128-GCM-SHA256" } as const;
-      expect(await ask(good, options)).toMatch(/^out: (ERR_SSL|EPROTO)/);
-    },
-  );
+  it.runIf(target === "litecd")("rejects a cipher without forward secrecy, unlike etcd 3.5", async () => {
+    const options = { maxVersion: "TLSv1.2", ciphers: "AES128-GCM-SHA256" } as const;
+    expect(await ask(good, options)).toMatch(/^out: (ERR_SSL|EPROTO)/);
+  });
 
-  it("keeps out a stolen certificate without its key", async () => {
+  it("rejects a certificate without its key, and one from another CA with the same name", async () => {
     const { cert } = good;
     const { key } = await ours.issue(friend);
     expect(() => connect({ host: "127.0.0.1", port: port(), cert, key })).toThrow("key values mismatch");
-    // Any authority may have the same name.
+    // Any CA can use the same name.
     const impostor = await Authority.create("ours");
     expect(await ask(await impostor.issue(friend))).toMatch(/^out/);
     impostor.remove();
   });
 
-  it("ends with a caller who speaks in clear", async () => {
+  it("closes plaintext connections", async () => {
     for (const bytes of ["GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\0\0\0\0"]) {
       const socket = connectTcp(port(), "127.0.0.1");
       let answer = "";
@@ -123,7 +117,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     }
   });
 
-  it("serves etcdctl and litectl with certificates, and tells them from those without", async () => {
+  it("serves etcdctl and litectl with a client certificate, and rejects them without one", async () => {
     const certificates = ["--cacert", ours.caFile, "--cert", good.certFile, "--key", good.keyFile];
     const endpoint = ["--endpoints", `https://${member.endpoint}`];
     const programs: [string, string[]][] = [
@@ -139,7 +133,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     }
   });
 
-  it("talks with openssl as others do", async () => {
+  it("completes a handshake with openssl s_client", async () => {
     const words = ["s_client", "-connect", member.endpoint, "-CAfile", ours.caFile, "-verify_return_error", "-brief"];
     const { certFile, keyFile } = good;
     const said = await execute("openssl", [...words, "-cert", certFile, "-key", keyFile, "-alpn", "h2"], "Q\n");
@@ -147,7 +141,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     expect(said).toContain("Verification: OK");
   });
 
-  it("shows a certificate that was exchanged to those who come next, and lets the others be", async () => {
+  it("presents a rotated certificate to new connections and keeps existing connections open", async () => {
     const { cert, key } = good;
     const before = connectHttp2(`https://127.0.0.1:${port()}`, { ca: ours.ca, cert, key });
     before.on("error", () => undefined);
@@ -164,7 +158,7 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
         socket.on("error", reject);
       });
     await vi.waitFor(async () => expect(await shown()).toBe("next"), { timeout: 15_000 });
-    // To its end: a stream that is left open fails with the connection when the server goes.
+    // Read the response to its end. A stream that is left open would fail when the server stops.
     const status = await new Promise((resolve, reject) => {
       let answered: number | undefined;
       before
@@ -178,15 +172,19 @@ onClusterTargets("TLS for clients", ({ program, flags, name: target }) => {
     await new Promise<void>((resolve) => before.close(resolve));
   });
 
-  it.runIf(target === "litecd")("tells in its log who was kept out, and why", () => {
-    for (const reason of ["signed by unknown authority", "it has expired", "it is not for clients"]) {
+  it.runIf(target === "litecd")("logs the address of each rejected client and the reason", () => {
+    for (const reason of [
+      "signed by unknown authority",
+      "client certificate: expired",
+      "not valid for client authentication",
+    ]) {
       expect(member.log).toContain(reason);
     }
     expect(member.log).toMatch(/"msg":"rejected connection on client endpoint","remote-addr":"127\.0\.0\.1:\d+"/);
   });
 });
 
-/** What a program prints; if it fails, after its exit code and its errors. */
+/** Runs a program and returns its output, or its exit code and stderr if it fails. */
 function execute(command: string, args: readonly string[], input = ""): Promise<string> {
   return new Promise((resolve) => {
     const child = execFile(command, args, { env: { PATH: process.env["PATH"] } }, (error, stdout, stderr) => {

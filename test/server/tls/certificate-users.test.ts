@@ -1,11 +1,11 @@
-/** Users that are named by certificates, with etcdctl, on litecd and on a real etcd. */
+/** Authentication by the common name of a client certificate, tested with etcdctl against litecd and a real etcd. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { etcdctl } from "../../cluster/etcdctl.js";
 import { Authority, type Issued } from "../../support/certificates.js";
 import { onClusterTargets } from "../../support/cluster-targets.js";
 import { Member } from "../../support/member.js";
 
-onClusterTargets("Users by certificate", ({ program, flags }) => {
+onClusterTargets("Certificate users", ({ program, flags }) => {
   let authority: Authority;
   const certificates = new Map<string, Issued>();
 
@@ -28,7 +28,7 @@ onClusterTargets("Users by certificate", ({ program, flags }) => {
     return Object.assign(member, { [Symbol.asyncDispose]: () => member.dispose() });
   }
 
-  /** What etcdctl prints with this certificate. */
+  /** Runs etcdctl with the named certificate and returns its output, or its error. */
   async function as(member: Member, name: string, ...args: readonly string[]): Promise<string> {
     const { certFile = "", keyFile = "" } = certificates.get(name) ?? {};
     const words = ["--cacert", authority.caFile, "--cert", certFile, "--key", keyFile, "--command-timeout", "10s"];
@@ -50,7 +50,7 @@ onClusterTargets("Users by certificate", ({ program, flags }) => {
     for (const step of steps) expect(await as(member, "root", ...step)).not.toContain("Error");
   }
 
-  it("are who their certificates say, unless they log in as somebody else", async () => {
+  it("are identified by their common name, unless they log in as another user", async () => {
     await using member = await start(["--client-cert-auth"]);
     await setUp(member);
     expect(await as(member, "alice", "put", "a1", "1")).toBe("OK\n");
@@ -59,12 +59,12 @@ onClusterTargets("Users by certificate", ({ program, flags }) => {
     expect(await as(member, "root", "user", "list")).toBe("alice\nbob\nroot\n");
     expect(await as(member, "alice", "user", "list")).toContain("etcdserver: permission denied");
     expect(await as(member, "nobody", "put", "a1", "1")).toContain("etcdserver: permission denied");
-    // In litecd this is no user; in etcd one without a name, which may do as little.
+    // litecd treats this as no user, and etcd as a user with an empty name. Neither has any permissions.
     expect(await as(member, "", "put", "a1", "1")).toMatch(/user name is empty|permission denied/);
     expect(await as(member, "root", "--user", "bob:secret", "put", "c1", "1")).toContain("permission denied");
   });
 
-  it("are nobody where certificates are demanded, but not as names", async () => {
+  it("are not recognized without --client-cert-auth, even though a certificate is required", async () => {
     await using member = await start([]);
     await setUp(member);
     for (const name of ["alice", "root"]) {

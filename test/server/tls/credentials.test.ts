@@ -1,4 +1,4 @@
-/** Certificates and keys: what a start refuses, and what happens when files change while the server runs. */
+/** Certificate and key files: validation at startup, and reloading when they change. */
 import { generateKeyPairSync, X509Certificate } from "node:crypto";
 import { chmodSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -26,7 +26,7 @@ function load(files: { cert?: string; key?: string; ca?: string }, lines: string
   return new Credentials({ pair, ca: caFile, protocol: plainTls.protocol }, logTo(lines));
 }
 
-/** In DER, as the context would show it. */
+/** Returns the certificate that the TLS context would present, in DER. */
 function shownBy({ context }: LoadedCredentials): Buffer {
   return (context.context as { getCertificate(): Buffer }).getCertificate();
 }
@@ -36,37 +36,45 @@ function encryptedKey(): string {
   return privateKey.export({ type: "pkcs8", format: "pem", cipher: "aes-256-cbc", passphrase: "secret" }).toString();
 }
 
-describe("at the start", () => {
+describe("at startup", () => {
   it.each<[string, () => { cert?: string; key?: string; ca?: string }, RegExp]>([
     ["a missing certificate", () => ({ cert: "/no/c.crt" }), /^--cert-file=\/no\/c\.crt cannot be read: ENOENT/],
     ["a missing key", () => ({ key: "/no/c.key" }), /^--key-file=\/no\/c\.key cannot be read: ENOENT/],
     ["a missing CA", () => ({ ca: "/no/ca.crt" }), /^--trusted-ca-file=\/no\/ca\.crt cannot be read: ENOENT/],
     ["a directory", () => ({ cert: authority.directory }), /^--cert-file=.* cannot be read: EISDIR/],
-    ["an empty certificate", () => ({ cert: authority.write("e.crt", "") }), /holds no certificate in PEM$/],
-    ["a key for a certificate", () => ({ cert: first.keyFile }), /holds no certificate in PEM$/],
-    ["a certificate for a key", () => ({ key: first.certFile }), /cannot be used: it holds no private key in PEM$/],
-    ["an encrypted key", () => ({ key: authority.write("x.key", encryptedKey()) }), /cannot be used: it is encrypted$/],
+    ["an empty certificate", () => ({ cert: authority.write("e.crt", "") }), /contains no PEM certificate$/],
+    ["a key in place of the certificate", () => ({ cert: first.keyFile }), /contains no PEM certificate$/],
     [
-      "the key of another",
+      "a certificate in place of the key",
+      () => ({ key: first.certFile }),
+      /cannot be used: the file contains no PEM private key$/,
+    ],
+    [
+      "an encrypted key",
+      () => ({ key: authority.write("x.key", encryptedKey()) }),
+      /cannot be used: the key is encrypted$/,
+    ],
+    [
+      "the key of another certificate",
       () => ({ key: second.keyFile }),
-      /^--key-file=.*2\.key is not the key of the certificate in --cert-file=.*1\.crt$/,
+      /^--key-file=.*2\.key does not match the certificate in --cert-file=.*1\.crt$/,
     ],
     [
-      "a certificate that is garbage inside",
+      "a corrupt certificate",
       () => ({ cert: authority.write("g.crt", first.cert.replace(/^MII[^\n]*/m, "AAAA")) }),
-      /holds a certificate that cannot be read: /,
+      /contains an invalid certificate: /,
     ],
     [
-      "a bundle that breaks off",
+      "a truncated CA bundle",
       () => ({ ca: authority.write("half.crt", authority.ca + authority.ca.slice(0, 100)) }),
-      /breaks off within a block$/,
+      /is truncated in the middle of a PEM block$/,
     ],
     [
       "an empty CA",
       () => ({ ca: authority.write("none.crt", "") }),
-      /^--trusted-ca-file=.* holds no certificate in PEM$/,
+      /^--trusted-ca-file=.* contains no PEM certificate$/,
     ],
-  ])("%s is refused in one line", (_what, files, message) => {
+  ])("%s is refused with a one-line error", (_what, files, message) => {
     let refusal: unknown;
     try {
       load(files());
@@ -77,27 +85,27 @@ describe("at the start", () => {
     expect((refusal as Error).message).not.toContain("\n");
   });
 
-  it.skipIf(process.getuid?.() === 0)("a file that may not be read is refused", () => {
+  it.skipIf(process.getuid?.() === 0)("a file without read permission is refused", () => {
     const path = authority.write("secret.key", first.key);
     chmodSync(path, 0);
     expect(() => load({ key: path })).toThrow(/cannot be read: EACCES/);
   });
 
-  it("a certificate that has run out is told of and used", async () => {
+  it("an expired certificate is used, with a warning", async () => {
     const lines: string[] = [];
     const { certFile, keyFile } = await authority.issue({ validHours: { from: -2, until: -1 } });
     load({ cert: certFile, key: keyFile }, lines);
-    expect(lines.join("")).toContain("the certificate is not valid at this time");
+    expect(lines.join("")).toContain("certificate is expired or not yet valid");
   });
 });
 
 describe("while the server runs", () => {
-  it("the same files are the same credentials", () => {
+  it("unchanged files are not reloaded", () => {
     const credentials = load({ ca: authority.caFile });
     expect(credentials.current()).toBe(credentials.current());
   });
 
-  it("new files are new credentials, at once", () => {
+  it("changed files are reloaded immediately", () => {
     const [cert, key] = [authority.write("n.crt", first.cert), authority.write("n.key", first.key)];
     const lines: string[] = [];
     const credentials = load({ cert, key }, lines);
@@ -108,10 +116,10 @@ describe("while the server runs", () => {
     expect(after).not.toBe(before);
     expect(shownBy(after)).toEqual(new X509Certificate(second.cert).raw);
     expect(credentials.current()).toBe(after);
-    expect(lines.join("")).toContain("TLS files have changed and are in use now");
+    expect(lines.join("")).toContain("reloaded TLS files");
   });
 
-  it("new files are found, wherever the process has gone", () => {
+  it("relative paths still work after the working directory changes", () => {
     authority.write("moving.crt", first.cert);
     authority.write("moving.key", first.key);
     const home = process.cwd();
@@ -128,7 +136,7 @@ describe("while the server runs", () => {
     }
   });
 
-  it("half of a pair, half of a file and no file change nothing, and are told of once", () => {
+  it("a half-replaced pair or a truncated, empty or missing file keeps the old credentials and is logged once", () => {
     const [cert, key] = [authority.write("h.crt", first.cert), authority.write("h.key", first.key)];
     const lines: string[] = [];
     const credentials = load({ cert, key }, lines);
@@ -144,13 +152,15 @@ describe("while the server runs", () => {
       expect(credentials.current()).toBe(before);
       expect(credentials.current()).toBe(before);
     }
-    expect(lines.filter((line) => line.includes("cannot be used; those of before stay"))).toHaveLength(steps.length);
+    expect(
+      lines.filter((line) => line.includes("failed to reload TLS files; still using the previous ones")),
+    ).toHaveLength(steps.length);
     writeFileSync(cert, second.cert);
     writeFileSync(key, second.key);
     expect(credentials.current()).not.toBe(before);
   });
 
-  it("roots can be exchanged too", async () => {
+  it("the CA file is reloaded too", async () => {
     const other = await Authority.create("other");
     const ca = authority.write("roots.crt", authority.ca);
     const credentials = load({ ca });

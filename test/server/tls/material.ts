@@ -4,7 +4,7 @@ import type { TlsConfig } from "../../../src/server/tls/files.js";
 import { openTls } from "../../../src/server/tls/open.js";
 import type { Authority, CertificateOptions, Issued } from "../../support/certificates.js";
 
-/** No certificate is required, and none is shown. */
+/** A TLS configuration that neither requires nor presents a certificate. */
 export const plainTls: TlsConfig = {
   side: "peer",
   identity: undefined,
@@ -17,7 +17,7 @@ export const plainTls: TlsConfig = {
   protocol: { minVersion: "TLSv1.2", maxVersion: "TLSv1.3", ciphers: [] },
 };
 
-/** Those that trust `trusts` and show a certificate of `signedBy`. */
+/** Returns a mutual-TLS configuration that trusts the CA `trusts` and presents a certificate issued by `signedBy`. */
 export async function mutualTls(options: {
   readonly signedBy: Authority;
   readonly trusts?: Authority;
@@ -33,7 +33,7 @@ export function showing({ certFile, keyFile }: Issued): TlsConfig["identity"] {
   return { kind: "files", certFile, keyFile };
 }
 
-/** What the transport among members is given of it. */
+/** Loads a TLS configuration into the form that the peer transport takes. */
 export function opened(config: TlsConfig, logger: Logger = logTo([])) {
   return openTls(config, { directory: "", hosts: [], logger });
 }

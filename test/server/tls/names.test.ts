@@ -1,4 +1,4 @@
-/** Names in certificates, and whether a member calls from an address that fits its certificate. */
+/** Names in certificates, and the check that a peer connects from an address that its certificate covers. */
 import { X509Certificate } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { AddressCheck, type NameService, systemNames } from "../../../src/server/tls/address-check.js";
@@ -18,20 +18,20 @@ async function certificate(options: CertificateOptions): Promise<X509Certificate
 }
 
 describe("a common name", () => {
-  it("is that of the certificate, the last of several, or none", async () => {
+  it("is the certificate's last CN, or undefined if it has none", async () => {
     expect(commonNameOf(await certificate({ commonName: "alice" }))).toBe("alice");
     expect(commonNameOf(await certificate({ commonName: "alice, CN=bob" }))).toBe("bob");
     expect(commonNameOf(await certificate({}))).toBeUndefined();
   });
 
-  it("is not that of a stranger who writes it into another certificate", async () => {
+  it("cannot be spoofed with escaped separators", async () => {
     expect(commonNameOf(await certificate({ commonName: "mallory\\, CN\\=root" }))).toBe("mallory, CN=root");
     expect(commonNameOf(await certificate({ commonName: "mallory\\0ACN=root" }))).not.toBe("root");
   });
 });
 
-describe("a rule", () => {
-  it("lets in by common name exactly", async () => {
+describe("a name rule", () => {
+  it("matches common names exactly", async () => {
     const rule = { kind: "commonNames", names: ["alice", "carol"] } as const;
     expect(ruleProblem(await certificate({ commonName: "carol" }), rule)).toBeUndefined();
     for (const commonName of ["bob", "Alice", "alice "]) {
@@ -42,7 +42,7 @@ describe("a rule", () => {
     expect(ruleProblem(await certificate({}), rule)).toBe("client certificate authentication failed");
   });
 
-  it("lets in by host name: wildcards count, the common name does not", async () => {
+  it("matches host names, including wildcards, and ignores the common name", async () => {
     const rule = { kind: "hostnames", names: ["m1.example.com", "10.0.0.1"] } as const;
     const allowed = async (commonName: string, names: readonly string[]) =>
       ruleProblem(await certificate({ commonName, names }), rule) === undefined;
@@ -55,13 +55,13 @@ describe("a rule", () => {
     expect(await allowed("x", ["DNS:10.0.0.1"])).toBe(false);
   });
 
-  it("lets in anybody when there is none", async () => {
+  it("of kind any accepts every certificate", async () => {
     expect(ruleProblem(await certificate({}), { kind: "any" })).toBeUndefined();
   });
 });
 
 describe("alternative names", () => {
-  it("are taken apart as they were put in", async () => {
+  it("are parsed into DNS names and IP addresses", async () => {
     const names = ["DNS:a.example", "IP:10.0.0.1", "DNS:*.b.example", "IP:::1"];
     expect(alternativeNamesOf(await certificate({ names }))).toEqual({
       dnsNames: ["a.example", "*.b.example"],
@@ -70,7 +70,7 @@ describe("alternative names", () => {
     expect(alternativeNamesOf(await certificate({ names: [] }))).toEqual({ dnsNames: [], addresses: [] });
   });
 
-  it("cannot pose as two", async () => {
+  it("are not split at a comma inside a name", async () => {
     const cunning = await certificate({ names: ["DNS:a, IP Address:127.0.0.1", 'DNS:b", DNS:c'] });
     expect(alternativeNamesOf(cunning)).toEqual({
       dnsNames: ["a, IP Address:127.0.0.1", 'b", DNS:c'],
@@ -81,13 +81,13 @@ describe("alternative names", () => {
 });
 
 describe("a chain", () => {
-  it("ends, whatever vouches for what", async () => {
+  it("ends at a self-signed certificate", async () => {
     const selfSigned = new X509Certificate(authority.ca);
     expect([...chainOf(selfSigned)]).toHaveLength(1);
   });
 });
 
-describe("a caller's address", () => {
+describe("the peer address check", () => {
   const known: NameService = {
     reverse: (address) =>
       address === "10.0.0.7"
@@ -111,13 +111,13 @@ describe("a caller's address", () => {
     [["DNS:*.example.com"], "10.0.0.8", false],
     [["IP:10.0.0.1", "DNS:m8.example.com"], "10.0.0.8", true],
     [["IP:10.0.0.1", "DNS:m9.example.com"], "10.0.0.8", false],
-  ])("of a certificate for %j may be %s: %s", async (names, address, isAllowed) => {
+  ])("with a certificate for %j, accepts %s: %s", async (names, address, isAllowed) => {
     const problem = await new AddressCheck(known).problem(await certificate({ names }), address);
     expect(problem === undefined).toBe(isAllowed);
-    if (!isAllowed) expect(problem).toContain(`and its owner calls from ${address}`);
+    if (!isAllowed) expect(problem).toContain(`but the peer connected from ${address}`);
   });
 
-  it("is looked up by the system otherwise", async () => {
+  it("works with the system resolver", async () => {
     expect(
       await new AddressCheck(systemNames).problem(await certificate({ names: ["DNS:localhost"] }), "127.0.0.1"),
     ).toBeUndefined();
@@ -132,7 +132,7 @@ function after(_delayMs: number, callback: () => void): () => void {
   return () => clearImmediate(immediate);
 }
 
-/** Only the names in `hosts` resolve. */
+/** Returns an address check whose resolver responds only for the names in `hosts`, and the list of its lookups. */
 function silentExcept(hosts: Record<string, string>) {
   const asked: string[] = [];
   const lookUp = (subject: string): Promise<readonly string[]> => {
@@ -143,7 +143,7 @@ function silentExcept(hosts: Record<string, string>) {
   return { asked, check: new AddressCheck({ reverse: lookUp, addresses: lookUp }, { after }) };
 }
 
-describe("the address check with a silent name server", () => {
+describe("the address check with an unresponsive name server", () => {
   const address = "10.0.0.8";
 
   it.each([
@@ -177,6 +177,6 @@ describe("the address check with a silent name server", () => {
     const peer = await certificate({ names: ["DNS:good"] });
     expect(await check.problem(peer, address)).toBeUndefined();
     hosts.good = "10.0.0.9";
-    expect(await check.problem(peer, address)).toContain(`calls from ${address}`);
+    expect(await check.problem(peer, address)).toContain(`connected from ${address}`);
   });
 });

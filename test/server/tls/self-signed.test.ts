@@ -1,4 +1,4 @@
-/** Certificates that a server makes for itself. */
+/** Tests of the self-signed certificates that a server generates for itself. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -23,8 +23,8 @@ beforeEach(() => {
 
 afterEach(() => rmSync(root, { recursive: true, force: true }));
 
-describe("a certificate that a server makes", () => {
-  it("is for its hosts, for so many years, an authority of its own, and good for a handshake", async () => {
+describe("a self-signed certificate", () => {
+  it("covers the server's hosts, has the configured validity, is its own CA and matches its key", async () => {
     const { certFile, keyFile } = await selfSignedPair(options);
     const certificate = new X509Certificate(readFileSync(certFile));
     expect(certificate.subject).toBe("O=etcd");
@@ -38,7 +38,7 @@ describe("a certificate that a server makes", () => {
     expect(certificate.checkPrivateKey(createPrivateKey(readFileSync(keyFile)))).toBe(true);
   });
 
-  it("is for nobody else to read", async () => {
+  it("is readable only by its owner", async () => {
     const { certFile, keyFile } = await selfSignedPair(options);
     for (const file of [certFile, keyFile]) expect(statSync(file).mode & 0o777).toBe(0o600);
     for (const part of [["data"], ["data", "fixtures"], ["data", "fixtures", "client"]]) {
@@ -46,14 +46,14 @@ describe("a certificate that a server makes", () => {
     }
   });
 
-  it("is refused at once where no directory can be made, with the reason", async () => {
+  it("fails immediately, with the reason, if its directory cannot be created", async () => {
     const directory = "/proc/litecd/fixtures";
     await expect(selfSignedPair({ ...options, directory })).rejects.toThrow(
-      `no certificate can be made in ${directory}: `,
+      `failed to generate a certificate in ${directory}: `,
     );
   });
 
-  it("is made once, and again only when it is gone or has run out", async () => {
+  it("is generated once, and again only if a file is missing or it has expired", async () => {
     const { certFile, keyFile } = await selfSignedPair(options);
     const first = readFileSync(certFile, "utf8");
     await selfSignedPair(options);
@@ -69,16 +69,16 @@ describe("a certificate that a server makes", () => {
     expect(Date.parse(new X509Certificate(readFileSync(certFile)).validTo)).toBeGreaterThan(Date.now());
   });
 
-  it("is not replaced when it cannot be read: whose it is, nobody knows", async () => {
+  it("is not overwritten if it cannot be parsed", async () => {
     const { certFile } = await selfSignedPair(options);
     writeFileSync(certFile, "nonsense");
     await expect(selfSignedPair(options)).rejects.toThrow(
-      /cert\.pem cannot be used: .*remove it to have another one made$/,
+      /cert\.pem cannot be used: .*remove it to generate a new certificate$/,
     );
   });
 
-  it("needs a place to be kept", async () => {
+  it("fails if part of its directory's path is a file", async () => {
     writeFileSync(join(root, "data"), "a file");
-    await expect(selfSignedPair(options)).rejects.toThrow(/^no certificate can be made in .*client: ENOTDIR/);
+    await expect(selfSignedPair(options)).rejects.toThrow(/^failed to generate a certificate in .*client: ENOTDIR/);
   });
 });

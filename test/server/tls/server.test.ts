@@ -1,4 +1,4 @@
-/** A server with TLS as HTTP clients see it: one port, both versions of the protocol, and the rules that TLS changes. */
+/** HTTP clients of a TLS server: HTTP/1 and HTTP/2 on one port, and the behaviour that differs from plaintext. */
 import { get as getClear } from "node:http";
 import { connect as connectHttp2, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http2";
 import { get } from "node:https";
@@ -82,7 +82,7 @@ function ask2(url: string, headers: OutgoingHttpHeaders): Promise<Answer> {
 }
 
 describe("a server with TLS", () => {
-  it("gives the same answers over HTTP/1 and over HTTP/2", async () => {
+  it("returns the same responses over HTTP/1 and HTTP/2", async () => {
     await using server = await start();
     const [url = ""] = server.endpoints;
     for (const path of ["/version", "/health", "/livez?verbose", "/nothing", "/v3/nothing"]) {
@@ -98,7 +98,7 @@ describe("a server with TLS", () => {
     expect((await ask2(url, { ":path": "/version", ":method": "HEAD" })).status).toBe(405);
   });
 
-  it("knows gRPC by its content type alone", async () => {
+  it("recognizes gRPC only by its content type", async () => {
     await using server = await start();
     const [url = ""] = server.endpoints;
     const post = { ":path": "/etcdserverpb.KV/Range", ":method": "POST" };
@@ -109,14 +109,14 @@ describe("a server with TLS", () => {
     expect((await ask2(url, { ...post, "content-type": "application/json" })).status).toBe(404);
   });
 
-  it("serves gRPC alone on its port when HTTP has one of its own", async () => {
+  it("serves only gRPC on the client port when HTTP has a separate port", async () => {
     await using server = await start({ listenClientHttpUrls: [`https://127.0.0.1:${await freePort()}`] });
     const [url = ""] = server.endpoints;
     expect((await ask2(url, { ":path": "/version" })).status).toBe(415);
     await expect(ask1(url, "/version")).rejects.toThrow();
   });
 
-  it("keeps revoked callers out of the port that HTTP has of its own, too", async () => {
+  it("rejects revoked clients on the separate HTTP port too", async () => {
     const friend = await authority.issue();
     const foe = await authority.issue();
     const crlFile = authority.write("split.crl", await authority.revocationList([foe]));
@@ -130,11 +130,11 @@ describe("a server with TLS", () => {
     await expect(ask1(http, "/version")).rejects.toThrow();
   });
 
-  it("lets others in while many begin to shake hands and go no further", async () => {
+  it("keeps accepting clients while many handshakes are stalled", async () => {
     await using server = await start();
     const [url = ""] = server.endpoints;
     const { port } = new URL(url);
-    // The first record of a handshake, cut short: its length promises more.
+    // A truncated first handshake record: its length field announces more data.
     const beginning = Buffer.from("160301020001", "hex");
     const sockets = Array.from({ length: 300 }, () => connectTcp(Number(port), "127.0.0.1"));
     for (const socket of sockets) socket.on("error", () => undefined).write(beginning);
@@ -145,7 +145,7 @@ describe("a server with TLS", () => {
     }
   });
 
-  it("has no list of host names for those who proved whom they look for, and has it for all others", async () => {
+  it("applies the host whitelist to plaintext requests only", async () => {
     const clear = `http://127.0.0.1:${await freePort()}`;
     await using server = await start({
       listenClientUrls: [...anywhere, clear],
@@ -157,11 +157,11 @@ describe("a server with TLS", () => {
     expect((await ask2(url, { ":path": "/version", ":authority": "evil.example" })).status).toBe(200);
     const refused = await ask1(clear, "/version", headers);
     expect(refused.status).toBe(421);
-    expect(refused.body).toContain("use https, or name the host with --host-whitelist");
+    expect(refused.body).toContain("use https, or add the host to --host-whitelist");
     expect((await ask1(clear, "/version", { Host: "db.example" })).status).toBe(200);
   });
 
-  it("serves metrics and health over TLS where it is told to", async () => {
+  it("serves metrics and health over TLS on an https metrics URL", async () => {
     const metrics = `https://127.0.0.1:${await freePort()}`;
     await using server = await start({ listenMetricsUrls: [metrics] });
     expect(server.endpoints).toHaveLength(1);
@@ -169,7 +169,7 @@ describe("a server with TLS", () => {
     expect((await ask1(metrics, "/version")).status).toBe(404);
   });
 
-  it("does not start with a certificate that is no good, and makes nothing", async () => {
+  it("refuses to start with an unusable key", async () => {
     const { certFile } = issued;
     const identity = { kind: "files", certFile, keyFile: certFile } as const;
     const bad = start({ clientTls: { ...defaultConfig().clientTls, identity } });
