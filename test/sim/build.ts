@@ -1,6 +1,6 @@
 /**
- * Bundles the simulator: production source with the file system, the SQLite driver and, if asked for, one line of code
- * replaced. A mutation must match exactly once, so that it cannot silently stop mutating.
+ * Bundles the simulator from the production source, replacing the file system and the SQLite driver and optionally applying a mutation.
+ * Each patch must match exactly once, so that a stale mutation fails instead of doing nothing.
  */
 import { readFile } from "node:fs/promises";
 import { join, relative } from "node:path";
@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { build, type Plugin } from "esbuild";
 import { type Mutation, mutations } from "./mutations.js";
 
-/** The package's root, from test/sim or from the bundled launcher in dist/sim. */
+/** The package root. The path works both from test/sim and from the bundled launcher in dist/sim. */
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const replaced: Readonly<Record<string, string>> = {
   "src/server/sqlite/driver.ts": "test/sim/disk/sqlite.ts",
@@ -40,7 +40,7 @@ export async function buildSimulator(mutationName: string | undefined): Promise<
 function findMutation(name: string): Mutation {
   const mutation = mutations.find((one) => one.name === name);
   if (mutation === undefined)
-    throw new Error(`no mutation ${name}; there are ${mutations.map((one) => one.name).join(", ")}`);
+    throw new Error(`unknown mutation ${name}; available: ${mutations.map((one) => one.name).join(", ")}`);
   return mutation;
 }
 

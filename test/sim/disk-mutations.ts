@@ -1,7 +1,7 @@
-/** Mistakes about what a disk keeps, and about what a client may believe, as changes of our source; see mutations.ts. */
+/** Mutations that plant durability bugs and a lock-client bug. See mutations.ts. */
 import type { Mutation } from "./mutations.js";
 
-/** The sync before the pointer moves would hide an export that was not synced. */
+/** Removes the fsync before the state file pointer is switched, which would otherwise hide an unsynced export. */
 const noFinalSync = { file: "src/server/workers/inline.ts", find: "this.copy?.makeDurable()", replace: "undefined" };
 
 export const diskMutations: readonly Mutation[] = [
@@ -11,7 +11,7 @@ export const diskMutations: readonly Mutation[] = [
     seeds: 5,
     finder: 2,
     minutes: 2,
-    bug: "a member that has lost its data begins anew under its old id, and forgets its votes",
+    bug: "a member that lost its data bootstraps again under its old ID and forgets its votes",
     only: ["emptyDisk"],
     patches: [
       {
@@ -27,7 +27,7 @@ export const diskMutations: readonly Mutation[] = [
     seeds: 15,
     finder: 12,
     minutes: 2,
-    bug: "the pointer names a file whose name in the directory was never synced",
+    bug: "the state file pointer refers to a file whose directory entry was never synced",
     only: ["defrag", "power", "cutWrite"],
     patches: [
       {
@@ -44,7 +44,7 @@ export const diskMutations: readonly Mutation[] = [
     seeds: 5,
     finder: 2,
     minutes: 2,
-    bug: "the pointer names a file whose bytes were never synced",
+    bug: "the state file pointer refers to a file whose contents were never synced",
     only: ["defrag", "power", "cutWrite"],
     patches: [
       { file: "src/server/state/store.ts", find: "this.#database.writeCopy(() => syncFile(path));", replace: "" },
@@ -56,7 +56,7 @@ export const diskMutations: readonly Mutation[] = [
     finds: ["lock lost", "lock two holders"],
     seeds: 5,
     minutes: 2,
-    bug: "who waited for a lock does not look whether its own key is still there (Jepsen 2020)",
+    bug: "a client that waited for a lock does not check that its own key still exists (Jepsen 2020)",
     patches: [
       {
         file: "test/sim/clients/lock-client.ts",

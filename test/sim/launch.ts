@@ -1,4 +1,4 @@
-/** Builds the simulator, with a mutation if one is asked for, and runs it in this process. */
+/** Builds the simulator, with the mutation given by --mutate if any, and runs it in this process. */
 import { pathToFileURL } from "node:url";
 import { buildSimulator } from "./build.js";
 import { readOptions } from "./options.js";

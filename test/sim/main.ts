@@ -1,15 +1,18 @@
-/** The simulator as a program: runs seeds, says what it found, and how to see it again. Exit code 1 if a check failed. */
+/**
+ * The simulator's entry point: runs seeds and prints each result, with a command that reproduces a failure. Exits with code 1 if a check
+ * failed.
+ */
 import { setFlagsFromString } from "node:v8";
 import type { FaultKind } from "./cluster/nemesis.js";
 import { readOptions, type SimOptions } from "./options.js";
 import { type RunOptions, type RunResult, runSeed } from "./run.js";
 
-// Most of what runs here runs too seldom to be optimised; compiled at its first call it takes a quarter less time.
+// Most of the code runs too rarely to be optimised. Baseline-compiling it on first call cuts the run time by a quarter.
 setFlagsFromString("--always-sparkplug");
 const startedMs = performance.now();
 const now = performance.now.bind(performance);
 const options = readOptions(process.argv.slice(2));
-// A member under faults makes errors by the thousand; only a traced run shows where they come from.
+// Members create thousands of errors under faults, so only a traced run captures deep stack traces.
 Error.stackTraceLimit = options.trace ? 30 : 3;
 process.exitCode = await main(options);
 
@@ -76,7 +79,7 @@ function print(settings: SimOptions, result: RunResult): void {
     `seed ${seed}: ${violation === undefined ? "ok" : "FAILED"}, ${facts}, trace ${traceHash.toString(16)} [${faults.join(" ")}]\n`,
   );
   if (violation === undefined) return;
-  process.stdout.write(`  ${violation.message}\n  again: ${command(settings, seed, settings.only)}\n`);
+  process.stdout.write(`  ${violation.message}\n  reproduce: ${command(settings, seed, settings.only)}\n`);
 }
 
 function command(
@@ -93,7 +96,7 @@ function command(
   return parts.join(" ");
 }
 
-/** Takes away kinds of faults, and then clients, as long as the same check fails. */
+/** Shrinks a failing run by removing fault kinds and then clients, as long as the same check fails. */
 async function shrink(settings: SimOptions, { seed, faults, violation }: RunResult): Promise<void> {
   const fails = async (only: readonly FaultKind[], clientsMax: number | undefined): Promise<boolean> => {
     const result = await runSeed({ ...runOptions(settings, seed), only, clientsMax, onTrace: undefined });
@@ -106,7 +109,7 @@ async function shrink(settings: SimOptions, { seed, faults, violation }: RunResu
   }
   let clients = settings.clientsMax;
   for (const fewer of [4, 2, 1]) if (await fails(kept, fewer)) clients = fewer;
-  process.stdout.write(`  smaller: ${command(settings, seed, kept, clients)}\n`);
+  process.stdout.write(`  shrunk: ${command(settings, seed, kept, clients)}\n`);
 }
 
 interface Total {
@@ -130,7 +133,7 @@ function summary(settings: SimOptions, total: Total): void {
   const happened = [...tallies].map(([what, count]) => `${what} ${count}`).toSorted();
   process.stdout.write(
     `${happened.join(", ")}\n${seeds} seeds, ${failed} failed; ${hours.toFixed(2)} simulated hours in ${(realMs / 1000).toFixed(1)} s ` +
-      `and ${(cpuMs / 1000).toFixed(1)} s of processor: ${perMinute(realMs)} hours a minute, ${perMinute(cpuMs)} a processor minute; ` +
+      `(${(cpuMs / 1000).toFixed(1)} s of CPU): ${perMinute(realMs)} hours per minute, ${perMinute(cpuMs)} per CPU minute; ` +
       `${calls} calls, ${acknowledged} writes acknowledged, ${events} events\n`,
   );
 }

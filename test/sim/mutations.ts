@@ -1,12 +1,12 @@
 /**
- * Real bugs of etcd's history, and mistakes that every Raft is at risk of, as changes of our source. Each must be found by
- * some seed: a checker that cannot fail proves nothing.
+ * Mutations: source patches that plant bugs from etcd's history and common Raft mistakes. Some seed must find each of them, which shows
+ * that the simulator's checks can fail.
  */
 import type { FaultKind } from "./cluster/nemesis.js";
 import { diskMutations } from "./disk-mutations.js";
 
 export interface Patch {
-  /** Path from the package's root. */
+  /** Path relative to the package root. */
   readonly file: string;
   /** Must occur exactly once. */
   readonly find: string;
@@ -15,16 +15,16 @@ export interface Patch {
 
 export interface Mutation {
   readonly name: string;
-  /** What it stands for, with the number of etcd's issue if there is one. */
+  /** Describes the bug, with the etcd issue number if there is one. */
   readonly bug: string;
-  /** Which checks may find it; a run that breaks in any other way proves nothing. */
+  /** The checks that may detect the bug. A run that fails in any other way does not count. */
   readonly finds: readonly string[];
-  /** It is found within so many seeds, from 1 on, of so many simulated minutes. */
+  /** The bug must be found in seeds 1 to `seeds`, each simulating `minutes` minutes. */
   readonly seeds: number;
-  /** The seed that finds it as the code is now, which is tried first; 1 if absent. */
+  /** A seed that currently finds the bug, which is tried first. Defaults to 1. */
   readonly finder?: number;
   readonly minutes: number;
-  /** Faults that lead to it, for what would take too many seeds with all of them. */
+  /** Restricts the faults to those that trigger the bug, if finding it with all faults would take too many seeds. */
   readonly only?: readonly FaultKind[];
   readonly patches: readonly Patch[];
 }
@@ -35,7 +35,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["quorum durability", "durability"],
     seeds: 3,
     minutes: 2,
-    bug: "an entry counts and is answered before it is on disk (etcd 14370)",
+    bug: "an entry counts towards the quorum and is acknowledged before it is durable (etcd 14370)",
     patches: [
       {
         file: "src/server/replica/turn.ts",
@@ -50,7 +50,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 40,
     finder: 38,
     minutes: 2,
-    bug: "a member that was restarted does not know which revisions wait for the time of their term",
+    bug: "a restarted member forgets which revisions are still waiting for a timestamp from their term",
     patches: [
       {
         file: "src/server/state/times.ts",
@@ -64,7 +64,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["state machine", "failure"],
     seeds: 5,
     minutes: 2,
-    bug: "the applied index is not stored with what it describes (etcd 13766)",
+    bug: "the applied index is not stored atomically with the state (etcd 13766)",
     patches: [
       {
         file: "src/server/state/counters.ts",
@@ -79,7 +79,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 40,
     finder: 19,
     minutes: 3,
-    bug: "an answer to an earlier read request is taken for a later one (etcd 20418)",
+    bug: "the response to an earlier ReadIndex request is used for a later one (etcd 20418)",
     only: ["pause", "split", "reorder"],
     patches: [
       {
@@ -95,7 +95,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 20,
     finder: 2,
     minutes: 3,
-    bug: "a leader answers reads without asking whether it still leads (Jepsen 2014)",
+    bug: "a leader serves reads without confirming its leadership (Jepsen 2014)",
     only: ["island", "pause"],
     patches: [
       {
@@ -112,7 +112,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 10,
     finder: 2,
     minutes: 3,
-    bug: "a new leader answers reads before it has committed in its term (etcd 14258)",
+    bug: "a new leader serves reads before it has committed an entry in its term (etcd 14258)",
     only: ["delay", "crashAll", "bridge", "reorder"],
     patches: [{ file: "src/server/raft/reads.ts", find: "|| !state.committedInTerm) return;", replace: ") return;" }],
   },
@@ -122,7 +122,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 10,
     finder: 2,
     minutes: 3,
-    bug: "a leader that was stalled revokes leases that its successor has renewed (etcd 15247)",
+    bug: "a stalled leader revokes leases that its successor has renewed (etcd 15247)",
     patches: [
       {
         file: "src/server/state/machine.ts",
@@ -152,7 +152,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 30,
     finder: 9,
     minutes: 3,
-    bug: "a watcher does not go on from its own revision after a snapshot was installed (etcd 15271)",
+    bug: "a watcher does not resume from its own revision after a snapshot is installed (etcd 15271)",
     only: ["island", "hostDown", "pause"],
     patches: [
       {
@@ -167,7 +167,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["watch reliable", "watch bookmarkable"],
     seeds: 5,
     minutes: 2,
-    bug: "progress is told before the events that it covers (etcd 15220)",
+    bug: "a progress notification is sent before the events that it covers (etcd 15220)",
     patches: [
       {
         file: "src/server/watch/stream.ts",
@@ -200,7 +200,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["failure", "state machine", "invariant"],
     seeds: 10,
     minutes: 3,
-    bug: "after a crash the revision is older than what was acknowledged (etcd 17780)",
+    bug: "after a crash the revision is lower than one that was acknowledged (etcd 17780)",
     patches: [
       {
         file: "src/server/state/counters.ts",
@@ -214,7 +214,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["watch reliable", "watch resumable"],
     seeds: 10,
     minutes: 3,
-    bug: "compaction deletes the deletion at the compact revision itself (etcd 18089, 19179)",
+    bug: "compaction removes a tombstone at the compaction revision (etcd 18089, 19179)",
     only: ["compact"],
     patches: [
       {
@@ -238,7 +238,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 30,
     finder: 26,
     minutes: 3,
-    bug: "what is applied while the file is rewritten is lost, or the revision differs afterwards (etcd 14685)",
+    bug: "entries applied during defragmentation are lost, or the revision differs afterwards (etcd 14685)",
     patches: [
       {
         file: "src/server/replica/maintenance.ts",
@@ -252,7 +252,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["invariant", "state machine", "failure"],
     seeds: 10,
     minutes: 2,
-    bug: "the copy is taken for one that holds what was applied while it was written",
+    bug: "the defragmented copy is assumed to contain entries that were applied while it was written",
     only: ["defrag", "crash"],
     patches: [
       {
@@ -268,7 +268,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 10,
     finder: 4,
     minutes: 3,
-    bug: "a leader commits entries of earlier terms by counting (thesis 3.6.2)",
+    bug: "a leader commits entries of earlier terms by counting replicas (thesis 3.6.2)",
     only: ["crash", "island", "oneWayCut"],
     patches: [
       {
@@ -284,7 +284,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 10,
     finder: 2,
     minutes: 3,
-    bug: "the vote is forgotten in a crash, so that a member votes twice in a term",
+    bug: "the vote is lost in a crash, so a member votes twice in a term",
     patches: [
       {
         file: "src/server/raft/core.ts",
@@ -299,7 +299,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 15,
     finder: 2,
     minutes: 3,
-    bug: "a vote goes to a candidate whose log is behind (thesis 3.6.1)",
+    bug: "a member votes for a candidate whose log is behind its own (thesis 3.6.1)",
     patches: [
       {
         file: "src/server/raft/election.ts",
@@ -319,7 +319,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 20,
     finder: 4,
     minutes: 3,
-    bug: "a learner counts in the quorum that commits",
+    bug: "a learner counts towards the commit quorum",
     patches: [
       {
         file: "src/server/raft/replication.ts",
@@ -333,7 +333,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["changes", "invariant", "quorum durability", "state machine"],
     seeds: 60,
     minutes: 3,
-    bug: "a change of the membership is proposed while another one is under way (Ongaro 2015)",
+    bug: "a membership change is proposed while another one is pending (Ongaro 2015)",
     only: ["learner", "replace", "delay"],
     patches: [
       {
@@ -353,7 +353,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["invariant", "failure"],
     seeds: 5,
     minutes: 3,
-    bug: "the log is dropped up to what is applied and not up to what the state file holds durably",
+    bug: "the log is compacted up to the applied index instead of the state file's durable index",
     patches: [
       {
         file: "src/server/replica/compaction.ts",
@@ -383,7 +383,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 5,
     finder: 2,
     minutes: 3,
-    bug: "a leader applies what is on its own disk alone, although others have a vote",
+    bug: "a leader applies entries that only it has stored, although there are other voters",
     patches: [
       {
         file: "src/server/raft/core.ts",
@@ -398,7 +398,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 20,
     minutes: 3,
     only: ["slowDisk"],
-    bug: "a lease whose revocation is under way is renewed all the same (etcd 20615)",
+    bug: "a lease is renewed while its revocation is in flight (etcd 20615)",
     patches: [
       {
         file: "src/server/replica/lease-expiry.ts",
@@ -418,7 +418,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 20,
     finder: 4,
     minutes: 3,
-    bug: "a log that lost its end is believed",
+    bug: "a log that lost its last entries is accepted as complete",
     patches: [
       {
         file: "src/server/raft-log/log-store.ts",
@@ -448,7 +448,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["state machine"],
     seeds: 3,
     minutes: 2,
-    bug: "a new key of a large store is dropped when it is to be moved",
+    bug: "a new key of a large store is dropped instead of being moved out of the staging table",
     patches: [{ file: "src/server/state/keys.ts", find: "this.#move.run(this.#moved, last);", replace: "" }],
   },
   {
@@ -456,7 +456,7 @@ export const mutations: readonly Mutation[] = [
     finds: ["failure"],
     seeds: 3,
     minutes: 2,
-    bug: "a new key still counts as missing for the next write",
+    bug: "a new key is still cached as missing at the next write",
     patches: [{ file: "src/server/state/keys.ts", find: "this.#gaps.fill(keyText(key));", replace: "" }],
   },
   ...diskMutations,

@@ -11,15 +11,15 @@ export interface SimOptions {
   readonly trace: boolean;
   readonly shrink: boolean;
   readonly mutate: string | undefined;
-  /** Go on after a failure. */
+  /** Whether to continue with the next seed after a failure. */
   readonly keepGoing: boolean;
   /** Run every seed twice and compare the traces. */
   readonly twice: boolean;
-  /** One JSON line a seed instead of text. */
+  /** Print one JSON line per seed instead of text. */
   readonly json: boolean;
 }
 
-/** Throws with a text for the user. */
+/** Parses the arguments. Throws an error for the user if they are invalid. */
 export function readOptions(args: readonly string[]): SimOptions {
   const { values } = parseArgs({
     args: [...args],
@@ -65,7 +65,7 @@ function faultsOf(list: string): readonly FaultKind[] {
     .filter((name) => name !== "" && name !== "none")
     .map((name) => {
       const kind = faultKinds.find((one) => one === name);
-      if (kind === undefined) throw new Error(`no fault ${name}; there are ${faultKinds.join(", ")}`);
+      if (kind === undefined) throw new Error(`unknown fault ${name}; available: ${faultKinds.join(", ")}`);
       return kind;
     });
 }

@@ -1,6 +1,6 @@
 /**
- * One run of one seed: a cluster with clients and faults, checked all the time; then everything is healed, and the cluster
- * has to come back within a bound.
+ * Simulates one seed: runs a cluster with clients and faults under continuous checks, then heals all faults and requires the cluster to
+ * recover within a time limit.
  */
 import { setImmediate } from "node:timers/promises";
 import { StorageFailure } from "../../src/server/sqlite/failure.js";
@@ -26,12 +26,12 @@ import { Violation, World } from "./world/world.js";
 
 export interface RunOptions {
   readonly seed: number;
-  /** Simulated minutes before the healing. */
+  /** Simulated minutes before the faults are healed. */
   readonly minutes: number;
   /** The only faults allowed; if undefined, the seed chooses. */
   readonly only: readonly FaultKind[] | undefined;
   readonly opsPerSecond: number;
-  /** Fewer clients than the seed wants; for shrinking. */
+  /** Maximum number of clients of each kind, for shrinking. */
   readonly clientsMax: number | undefined;
   readonly onTrace: ((line: string) => void) | undefined;
 }
@@ -46,17 +46,17 @@ export interface RunResult {
   readonly entries: number;
   readonly events: number;
   readonly simulatedMs: number;
-  /** What happened how often: elections, restarts, installed snapshots and so on. */
+  /** Counts of notable events: elections, restarts, installed snapshots and so on. */
   readonly tallies: Readonly<Record<string, number>>;
 }
 
-/** Faults that may take away what was not synced. */
+/** Faults that may lose unsynced data. */
 const powerKinds: readonly FaultKind[] = ["power", "crashAll", "hostDown", "cutWrite"];
 const foundedIndex = 1;
-/** After the healing: for a leader, for answers, for equal members. */
+/** Time limit for each recovery step after healing, such as electing a leader, serving a write and converging. */
 const settleMs = 60_000;
 const lateLeaseMs = 6000;
-/** Larger than any entry that the clients make. */
+/** An upper bound on the size of the clients' entries. */
 const entryBytesMax = 1000;
 
 export async function runSeed(options: RunOptions): Promise<RunResult> {
@@ -107,7 +107,7 @@ class Run {
     this.world.onTrace = options.onTrace;
     const random = this.world.random("run");
     this.tuning = tune(this.world.random("tuning"), options.opsPerSecond);
-    // Low disks are drawn from a stream of their own, so that the seeds without them find the planted bugs as recorded.
+    // `lowDisk` is drawn from a separate random stream, so that it does not change the recorded seeds that find the planted bugs.
     const streamOf = (kind: FaultKind) => (kind === "lowDisk" ? this.world.random("low disk") : random);
     this.faults = options.only ?? faultKinds.filter((kind) => streamOf(kind).chance(0.3));
     const voters = SimCluster.founderIds(this.tuning.memberCount);
@@ -172,7 +172,7 @@ class Run {
     );
     const limitMs = this.options.minutes * 60_000 + 10 * settleMs;
     await this.world.run(limitMs, () => ended);
-    if (!ended) throw new Violation("liveness", "the run did not come to its end");
+    if (!ended) throw new Violation("liveness", "the run did not finish");
   }
 
   private async story(): Promise<void> {
@@ -203,11 +203,11 @@ class Run {
       this.background(new LockClient(this.shared, { leases: this.leases, locks: this.locks }, at).run());
   }
 
-  /** What members keep in memory has bounds, whatever happens. */
+  /** Checks every second that each member's in-memory log and number of watch streams are within bounds. */
   private async watchBounds(): Promise<void> {
     const { replica, raft } = this.tuning;
     const tailEntries = replica.catchUpEntries + replica.logSlackEntries + raft.applyEntriesMax;
-    // The log may be kept for a snapshot up to four times its limit; what is not committed comes on top.
+    // A snapshot may pin the log at up to four times its limit. Uncommitted entries are in addition to that.
     const logBytesMax = 5 * replica.logBytesMax + raft.uncommittedBytesMax + tailEntries * entryBytesMax;
     while (!this.stopping) {
       await this.world.sleep(1000);
@@ -215,10 +215,10 @@ class Run {
         if (parts === undefined) continue;
         const { logBytes } = parts.core;
         if (logBytes > logBytesMax)
-          throw new Violation("bounds", `${name(id)} keeps ${logBytes} bytes of log, more than ${logBytesMax}`);
+          throw new Violation("bounds", `${name(id)} holds ${logBytes} bytes of log, more than ${logBytesMax}`);
         const { streams } = parts.hub.stats();
         if (streams > 2 * (this.watchers.length + this.tuning.lockClientCount))
-          throw new Violation("bounds", `${name(id)} keeps ${streams} watch streams`);
+          throw new Violation("bounds", `${name(id)} has ${streams} open watch streams`);
       }
     }
   }
@@ -227,12 +227,12 @@ class Run {
     work.catch((error: unknown) => this.world.fail(error as Error));
   }
 
-  /** Waits for something; that it does not come in time is a violation of liveness. */
+  /** Waits for a condition. A timeout is a liveness violation. */
   private async until(what: string, withinMs: number, done: () => boolean | Promise<boolean>): Promise<void> {
     const untilMs = this.world.nowMs + withinMs;
     while (!(await done())) {
       if (this.world.nowMs > untilMs)
-        throw new Violation("liveness", `${what} did not come within ${withinMs} ms; ${this.situation()}`);
+        throw new Violation("liveness", `timed out after ${withinMs} ms waiting for ${what}; ${this.situation()}`);
       await this.world.sleep(100);
     }
   }
@@ -264,11 +264,11 @@ class Run {
 
   private async recover(): Promise<void> {
     const { world, cluster, operator } = this;
-    // A member that was added, whose operator was not told: the list of members tells of it, and it is started.
+    // Start any member that was added although the operator never got the response.
     const listed = [...this.raft.current.voters, ...this.raft.current.learners];
     for (const id of listed) operator.startJoiner(id);
     await this.until("a leader", settleMs, () => cluster.leader !== undefined);
-    await this.until("the end of what cannot be repaired", settleMs, async () => {
+    await this.until("the removal of unrecoverable members", settleMs, async () => {
       const { voters, learners } = this.raft.current;
       for (const id of [...voters, ...learners]) {
         const member = cluster.byId(id);
@@ -279,12 +279,12 @@ class Run {
       return true;
     });
     await this.until("a write", settleMs, () => this.write(anchorKey));
-    await this.until("equal members", settleMs, () => this.allEqual());
+    await this.until("the members to converge", settleMs, () => this.allEqual());
     for (const member of cluster.current) this.compareState(member);
     world.note("recovered");
   }
 
-  /** Members that have applied as much hold the same, byte for byte; one whose file was damaged may find that out now. */
+  /** Checks that members at the same applied index have identical state. Hashing may uncover injected damage, which is allowed. */
   private compareState({ id, parts, damaged }: SimMember): void {
     if (parts === undefined) return;
     const { state } = parts.replica;
@@ -297,7 +297,7 @@ class Run {
     }
   }
 
-  /** Every member of the cluster runs and has applied what the leader has. */
+  /** Whether every member that is not ruined is running and has applied nearly all committed entries. */
   private allEqual(): boolean {
     const { leader, current } = this.cluster;
     const index = leader?.parts?.core.commitIndex;
@@ -315,7 +315,7 @@ class Run {
     // A lease may have expired this instant, and its events are still in flight.
     await this.world.sleep(1000);
     for (const watcher of this.watchers) watcher.settle(revision);
-    await this.until("the end of all leases", 40_000, () => {
+    await this.until("all leases to expire", 40_000, () => {
       this.leases.settled(healthySinceMs, this.world.nowMs);
       const [finding] = this.leases.findings;
       if (finding !== undefined) throw new Violation(`lease ${finding.problem}`, finding.detail);
@@ -323,10 +323,10 @@ class Run {
     });
   }
 
-  /** Nothing is left of clients that have gone. */
+  /** Checks that no streams, events or proposals remain after the clients have disconnected. */
   private async checkLeaks(): Promise<void> {
     for (const watcher of this.watchers) watcher.leave();
-    await this.until("the end of all that clients asked for", 30_000, () =>
+    await this.until("all streams and proposals to be released", 30_000, () =>
       this.cluster.up.every(({ parts }) => {
         if (parts === undefined) return true;
         const { streams, pendingEvents } = parts.hub.stats();
@@ -335,12 +335,12 @@ class Run {
     );
   }
 
-  /** What was surely not done must not be in the log. */
+  /** Checks that no write that was reported as not applied is in the log. */
   private checkDenied(): void {
     for (const { denied } of this.kvClients) {
       for (const write of denied) {
         if (this.history.find(write) !== undefined)
-          throw new Violation("denied", `write ${write} was refused and is in the log all the same`);
+          throw new Violation("denied", `write ${write} was refused but is in the log`);
       }
     }
   }

@@ -1,4 +1,4 @@
-/** Many simulator seeds, which between them must cause every rare event. */
+/** Runs many simulator seeds, which together must trigger every rare event. */
 import { expect, it } from "vitest";
 import { isNightly, seeds } from "../support/settings.js";
 import { hourMs } from "../support/timing.js";

@@ -1,4 +1,4 @@
-/** Runs the simulator for tests. Each run is a process of its own, so that the simulator's traps do not catch the test. */
+/** Runs the simulator for tests. Each run is a separate process, so that the simulator's traps do not affect the test runner. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect } from "vitest";
@@ -13,12 +13,12 @@ export interface Outcome {
   readonly tallies: Readonly<Record<string, number>>;
 }
 
-/** Runs seeds and returns what each came to; a failed check ends the run early, unless it is told to go on. */
+/** Runs seeds and returns their outcomes. Stops at the first failed check unless `args` includes --keep-going. */
 export async function simulate(bundle: string, args: readonly string[]): Promise<Outcome[]> {
   const options = { maxBuffer: 64 * 1024 * 1024 };
   const { stdout } = await execute(process.execPath, [bundle, "--json", ...args], options).catch(
     (error: { code?: unknown; stdout: string; stderr: string }) => {
-      // Exit code 1 is how it says that a check failed.
+      // Exit code 1 means that a check failed.
       if (error.code !== 1 || error.stdout === "") throw new Error(error.stderr, { cause: error });
       return error;
     },

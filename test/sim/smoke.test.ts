@@ -14,7 +14,7 @@ describe("the simulator", { timeout: 5 * 60_000 }, () => {
     await expectNoViolation(bundle, seeds(4));
   });
 
-  it("repeats a seed exactly", async () => {
+  it("produces the same trace for the same seed", async () => {
     const outcomes = await Promise.all([1, 2].map(() => simulate(bundle, ["--seeds", "5..7", "--minutes", "1"])));
     const [first, second] = outcomes.map((runs) => runs.map(({ traceHash }) => traceHash));
     expect(new Set(first)).toHaveProperty("size", 3);

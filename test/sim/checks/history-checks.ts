@@ -1,6 +1,6 @@
 /**
- * White-box linearizability: the committed log is the witness. Each command is done once by the model when it is first
- * applied; what members make of it, what writers are told and what readers see is held against the model.
+ * White-box linearizability checks, with the committed log as the linearization order. A sequential model executes each command when any
+ * member first applies it. Apply results, write responses and read results are all compared with the model.
  */
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { decodeChange } from "../../../src/server/raft/membership.js";
@@ -19,15 +19,15 @@ import {
 import { Violation } from "../world/world.js";
 import { name } from "./raft-checks.js";
 
-/** What names a client's write in the log: something in it that no other write has. */
+/** Identifies a client's write in the log by content that no other write has. */
 export type WriteName = string;
 
-/** Where the model did a write. */
+/** The model's result for a write, and the write's log index. */
 export interface DoneWrite extends ModelResult {
   readonly index: number;
 }
 
-/** Entries from one hash of all states to the next; a hash reads everything, so they get rarer as a history gets longer. */
+/** Entries between comparisons of state hashes. A hash reads the whole state, so the interval grows with the history. */
 const hashEvery = { first: 256, later: 2048 } as const;
 
 export class HistoryChecks {
@@ -35,11 +35,11 @@ export class HistoryChecks {
   private readonly leases: LeaseValidator;
   private readonly nowMs: () => number;
   private readonly firstIndex: number;
-  /** What each entry did, from `firstIndex` on. */
+  /** The model's result for each entry, starting at `firstIndex`. */
   private readonly results: ModelResult[] = [];
   private readonly writes = new Map<WriteName, DoneWrite>();
   private readonly hashes = new Map<number, { readonly hash: number; readonly member: MemberId }>();
-  /** Highest revision and index that any client was told of. */
+  /** The highest revision and index that were returned to any client. */
   toldRevision = 1;
   toldIndex = 0;
 
@@ -53,23 +53,23 @@ export class HistoryChecks {
     return this.firstIndex + this.results.length - 1;
   }
 
-  /** A member has applied these entries. */
+  /** Compares a member's results for these entries with the model's. */
   applied(id: MemberId, entries: readonly Entry[], batch: readonly Applied[]): void {
     entries.forEach((entry, at) => {
       const applied = batch[at];
       if (applied === undefined || applied.index !== entry.index)
-        throw new Violation("apply", `${name(id)} gave no result for ${entry.index}`);
+        throw new Violation("apply", `${name(id)} returned no result for entry ${entry.index}`);
       if (entry.index > this.appliedIndex) this.advance(entry);
       this.compare(id, entry.index, applied);
     });
   }
 
-  /** Whether the state after this index is to be hashed. */
+  /** Whether to hash the state after this index. */
   wantsHash(index: number): boolean {
     return index % (index < hashEvery.later ? hashEvery.first : hashEvery.later) === 0;
   }
 
-  /** The hash of a member's whole state after an index. */
+  /** Compares the hash of a member's whole state after `index` with the other members' hashes. */
   hashed(id: MemberId, index: number, hash: number): void {
     const known = this.hashes.get(index);
     if (known === undefined) this.hashes.set(index, { hash, member: id });
@@ -78,19 +78,19 @@ export class HistoryChecks {
     }
   }
 
-  /** What the log made of a write; undefined if it is not in it (yet). */
+  /** Returns the result of a write, or undefined if it is not in the log yet. */
   find(write: WriteName): DoneWrite | undefined {
     return this.writes.get(write);
   }
 
-  /** The answer to a range at a revision, and an error's text if it must fail. */
+  /** Returns the model's response to a range at a revision, or the error message if the range must fail. */
   range(request: RangeRequest, revision: number): string {
     return this.model.range(request, revision);
   }
 
   private advance(entry: Entry): void {
     if (entry.index !== this.appliedIndex + 1)
-      throw new Violation("apply", `entry ${entry.index} was applied before those in front of it`);
+      throw new Violation("apply", `entry ${entry.index} was applied before earlier entries`);
     const body = bodyOf(entry);
     if (body === undefined) {
       const { revision } = this.model;
@@ -104,7 +104,7 @@ export class HistoryChecks {
     const write = writeName(body);
     if (write === undefined) return;
     if (this.writes.has(write))
-      throw new Violation("exactly once", `write ${write} is in the log again at ${entry.index}`);
+      throw new Violation("exactly once", `write ${write} is in the log a second time, at ${entry.index}`);
     this.writes.set(write, { ...result, index: entry.index });
   }
 
@@ -125,14 +125,14 @@ export class HistoryChecks {
       const got = `${failure ?? "ok"} at revision ${result.revision}`;
       throw new Violation(
         "state machine",
-        `${name(id)} says ${got} to entry ${index}, the model ${expected.failure ?? "ok"} at ${expected.revision}`,
+        `${name(id)} returned ${got} for entry ${index}, but the model returned ${expected.failure ?? "ok"} at ${expected.revision}`,
       );
     }
     const found = [...(changes?.changes ?? [])];
     const same =
       found.length === expected.changes.length && found.every((change, at) => sameChange(change, expected.changes[at]));
     if (!same)
-      throw new Violation("state machine", `${name(id)} made other changes with entry ${index} than the model`);
+      throw new Violation("state machine", `${name(id)} and the model made different changes for entry ${index}`);
   }
 }
 
@@ -154,8 +154,8 @@ function bodyOf(entry: Entry): CommandBody | undefined {
 }
 
 /**
- * Clients make sure that no two of their writes share it: unique values in puts, unique upper bounds in deletes, ids of
- * leases. Undefined for what no client writes.
+ * Returns the unique name of a client's write, or undefined for commands that clients do not send. Clients keep the names unique with
+ * unique values in puts, unique range ends in deletes, and unique lease IDs.
  */
 export function writeName(body: CommandBody): WriteName | undefined {
   switch (body.$case) {

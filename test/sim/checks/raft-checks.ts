@@ -1,13 +1,13 @@
 /**
- * The promises of Raft over all members at once, checked while they could break: election
- * safety, log matching, leader completeness, state machine safety, and every commit on a quorum of durable logs.
+ * Checks Raft's safety properties across all members after every event: election safety, log matching, leader completeness, state machine
+ * safety, and that every committed entry is durable on a quorum.
  */
 import { decodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, HardState, MemberId, Membership, Role } from "../../../src/server/raft/types.js";
 import type { InitialState, LogBatch } from "../../../src/server/raft-log/types.js";
 import { Violation } from "../world/world.js";
 
-/** The log of one member as its disk holds it. */
+/** The durable part of one member's log. */
 interface DurableLog {
   firstIndex: number;
   /** Terms of the entries from `firstIndex` on. */
@@ -16,12 +16,12 @@ interface DurableLog {
   commit: number;
 }
 
-/** What is looked at after every event of a member: its core. */
+/** The part of a member's Raft core that is checked after each of its events. */
 export interface MemberView {
   readonly role: Role;
   readonly term: number;
   readonly commitIndex: number;
-  /** Term of an entry in the member's memory; undefined if it is compacted or not there. */
+  /** Returns the term of an entry in the member's memory, or undefined if the entry is compacted or missing. */
   termAt(index: number): number | undefined;
   readonly firstIndex: number;
 }
@@ -42,21 +42,21 @@ export class RaftChecks {
   /** Highest index that some member has committed. */
   committedIndex: number;
   private readonly firstCommitted: number;
-  /** Term of each committed entry, from the index after the founding on. */
+  /** The term of each committed entry, starting at the first index after the bootstrap. */
   private readonly committedTerms: number[] = [];
-  /** In which term each of them was committed. */
+  /** The term in which each of those entries was committed. */
   private readonly committedIn: number[] = [];
   private readonly durable = new Map<MemberId, DurableLog>();
   private readonly seen = new Map<MemberId, Seen>();
   private readonly leaders = new Map<number, MemberId>();
-  /** The newest vote of each member that left it. */
+  /** The latest vote that each member has sent. */
   private readonly votes = new Map<MemberId, { readonly term: number; readonly candidate: MemberId }>();
   /** Every entry that was ever durable anywhere, by index and term. */
   private readonly known: Map<number, KnownEntry>[] = [];
   private membership: Membership;
   private readonly tally: (what: string) => void;
 
-  /** `foundedIndex` is where the log of every founder starts after. */
+  /** `foundedIndex` is the index after which the logs of the initial members start. */
   constructor(membership: Membership, foundedIndex: number, tally: (what: string) => void) {
     this.membership = membership;
     this.tally = tally;
@@ -64,7 +64,7 @@ export class RaftChecks {
     this.committedIndex = foundedIndex;
   }
 
-  /** As of the committed log. */
+  /** The membership according to the committed log. */
   get current(): Membership {
     return this.membership;
   }
@@ -73,7 +73,7 @@ export class RaftChecks {
     return this.membership.voters.includes(id) || this.membership.learners.includes(id);
   }
 
-  /** A member begins with this log: new, or after a restart. */
+  /** Records the log that a member has at its first start or after a restart. */
   opened(
     id: MemberId,
     { firstIndex, entries, hardState }: Pick<InitialState, "firstIndex" | "entries" | "hardState">,
@@ -83,7 +83,7 @@ export class RaftChecks {
     this.seen.delete(id);
   }
 
-  /** A vote was given, and its message is on its way: there is one for a term, over all restarts. */
+  /** Records a vote that was sent. A member may vote for only one candidate per term, even across restarts. */
   voted(id: MemberId, term: number, candidate: MemberId): void {
     const vote = this.votes.get(id);
     if (vote?.term === term && vote.candidate !== candidate) {
@@ -102,16 +102,16 @@ export class RaftChecks {
     const found = `term ${term}, vote ${vote === undefined ? "none" : name(vote)}`;
     throw new Violation(
       "one vote",
-      `${name(id)} voted for ${name(given.candidate)} in term ${given.term}; its disk says ${found}`,
+      `${name(id)} voted for ${name(given.candidate)} in term ${given.term}, but its disk has ${found}`,
     );
   }
 
-  /** The disk of the member is gone for good. What it held counts on: its acknowledgements may be on their way. */
+  /** Records that a member's disk was lost. Its log still counts as durable, since its acknowledgements may be in flight. */
   wiped(id: MemberId): void {
     this.seen.delete(id);
   }
 
-  /** The batch is durable on this member. */
+  /** Records that a batch is durable on this member. */
   written(id: MemberId, batch: LogBatch): void {
     const log = this.durable.get(id);
     if (log === undefined) return;
@@ -154,14 +154,14 @@ export class RaftChecks {
     if (known.kind !== entry.kind || !samePrevious || !sameBytes(known.data, entry.data)) {
       throw new Violation(
         "log matching",
-        `member ${name(id)} holds another entry ${entry.index} of term ${entry.term}`,
+        `member ${name(id)} has a different entry ${entry.index} of term ${entry.term}`,
       );
     }
   }
 
   /**
-   * A log holds one change that is not committed at most, and the commit index that is stored with a change covers
-   * the one before it, so that no restart counts votes with a configuration that is two changes old.
+   * Checks that a log has at most one uncommitted membership change, and that the commit index stored with a change covers the previous
+   * change. Otherwise a restarted member could count votes with a configuration that is two changes old.
    */
   private changeWritten(id: MemberId, log: DurableLog, { index }: Entry): void {
     for (let before = index - 1; before >= Math.max(log.firstIndex, log.commit + 1); before -= 1) {
@@ -170,12 +170,12 @@ export class RaftChecks {
       const committed = before <= this.committedIndex;
       throw new Violation(
         "changes",
-        `${name(id)} wrote the change ${index} ${committed ? `with commit ${log.commit}` : "while one is under way"} after the change ${before}`,
+        `${name(id)} wrote the change ${index} ${committed ? `with commit ${log.commit}` : "while another is uncommitted"} after the change ${before}`,
       );
     }
   }
 
-  /** After an event of this member. */
+  /** Checks a member after one of its events. */
   look(id: MemberId, view: MemberView): void {
     let seen = this.seen.get(id);
     if (seen === undefined) this.seen.set(id, (seen = { role: "follower", term: 0, commit: 0 }));
@@ -193,11 +193,11 @@ export class RaftChecks {
     const { term, firstIndex } = view;
     const other = this.leaders.get(term);
     if (other !== undefined && other !== id)
-      throw new Violation("election safety", `${name(other)} and ${name(id)} lead in term ${term}`);
+      throw new Violation("election safety", `${name(other)} and ${name(id)} are both leaders in term ${term}`);
     this.leaders.set(term, id);
     this.tally("elections");
     for (let index = Math.max(firstIndex, this.firstCommitted); index <= this.committedIndex; index += 1) {
-      // What was committed in a later term is no business of a leader that was elected late, after a pause, in an older one.
+      // After a pause, a member can win an old term late. It need not have entries that were committed in later terms.
       const committedIn = this.committedIn[index - this.firstCommitted] ?? 0;
       if (committedIn >= term || view.termAt(index) === this.committedTerm(index)) continue;
       throw new Violation(
@@ -219,21 +219,22 @@ export class RaftChecks {
       if (term === this.committedTerm(index) || term === undefined) continue;
       throw new Violation(
         "state machine safety",
-        `${name(id)} commits ${index} of term ${term}, not of ${this.committedTerm(index)}`,
+        `${name(id)} committed entry ${index} with term ${term} instead of ${this.committedTerm(index)}`,
       );
     }
-    // A leader counts for entries of its own term only; older ones ride along (thesis 3.6.2).
+    // A leader counts replicas only for entries of its own term. Older entries are committed indirectly (thesis 3.6.2).
     if (view.role === "leader" && commit > this.committedIndex && view.termAt(commit) !== view.term) {
       throw new Violation(
         "commit rule",
         `leader ${name(id)} of term ${view.term} commits ${commit} of term ${view.termAt(commit)}`,
       );
     }
-    // What is committed in one go with a change may rest on the voters before it: majorities of neighbours overlap.
+    // Entries committed together with a membership change may use the previous quorum, since the two majorities overlap.
     const before = this.membership;
     for (let index = this.committedIndex + 1; index <= commit; index += 1) {
       const term = view.termAt(index);
-      if (term === undefined) throw new Violation("commit", `${name(id)} committed ${index}, which it does not hold`);
+      if (term === undefined)
+        throw new Violation("commit", `${name(id)} committed entry ${index}, which is not in its log`);
       if (!this.onQuorum(before, index, term)) this.assertOnQuorum(index, term, id);
       this.committedTerms.push(term);
       this.committedIn.push(view.term);
@@ -284,12 +285,12 @@ export class RaftChecks {
     }
   }
 
-  /** What the only voter has on its disk is committed, and may be applied before the member says so. */
+  /** An entry that is durable on the only voter is committed, and may be applied before that member advances its commit index. */
   private decided(id: MemberId, index: number, term: number): void {
     const { voters } = this.membership;
     const isNext = index === this.committedIndex + 1;
     if (!isNext || voters.length > 1 || !voters.includes(id) || !this.holds(id, index, term)) {
-      throw new Violation("state machine safety", `${name(id)} applies ${index}, which nobody committed`);
+      throw new Violation("state machine safety", `${name(id)} applied entry ${index}, which is not committed`);
     }
     this.tally("applied early");
     this.committedTerms.push(term);
@@ -298,7 +299,7 @@ export class RaftChecks {
     this.followChange(index, term);
   }
 
-  /** The member applies these entries: they must be the committed ones. */
+  /** Checks that the entries that a member is about to apply are the committed ones. */
   applies(id: MemberId, entries: readonly Entry[]): void {
     for (const { index, term, data } of entries) {
       if (index > this.committedIndex) this.decided(id, index, term);
@@ -306,12 +307,12 @@ export class RaftChecks {
       const known = this.known[index]?.get(term);
       const same = committedTerm === term && known !== undefined && sameBytes(known.data, data);
       if (!same)
-        throw new Violation("state machine safety", `${name(id)} applies another entry ${index} of term ${term}`);
+        throw new Violation("state machine safety", `${name(id)} applied a different entry ${index} of term ${term}`);
     }
   }
 }
 
-/** Short, for people. */
+/** Returns a short form of a member ID, for messages. */
 export function name(id: MemberId): string {
   return `m${(id & 0xffffn).toString(16)}`;
 }

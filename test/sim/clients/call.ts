@@ -1,4 +1,4 @@
-/** How a client talks to a member: handlers called without gRPC, with a delay each way, a deadline, and members that die. */
+/** Simulated RPCs: calls a member's handlers without gRPC, with a delay in each direction, a deadline, and member crashes. */
 import { status, WireError } from "../../../proto/status.js";
 import type { CallContext, Services } from "../../../src/server/api/types.js";
 import { StorageFailure } from "../../../src/server/sqlite/failure.js";
@@ -6,18 +6,18 @@ import type { SimProcess } from "../world/process.js";
 import type { RandomStream } from "../world/random.js";
 import type { SimEvent, World } from "../world/world.js";
 
-/** What a call came to. `refused`: it surely reached no member. `lost`: it may have, or not. */
+/** The outcome of a call. `refused`: the call did not reach a member. `lost`: it may or may not have been executed. */
 export type Reply<T> =
   | { readonly kind: "ok"; readonly value: T }
   | { readonly kind: "error"; readonly error: WireError }
   | { readonly kind: "refused" }
   | { readonly kind: "lost" };
 
-/** The client port of a member that runs. */
+/** The client port of a running member. */
 export interface Port {
   readonly process: SimProcess;
   readonly services: Services;
-  /** Connections that break when the process ends. */
+  /** Callbacks that break the open connections when the process ends. */
   readonly connections: Set<() => void>;
 }
 
@@ -29,7 +29,7 @@ export interface CallOptions {
 
 const delayMs = (random: RandomStream): number => 0.2 + random.fraction() * 2;
 
-/** One call. Never rejects, unless the member fails with something that is no wire error. */
+/** Makes one call. Never rejects. An unexpected error in a live member fails the simulation. */
 export function call<T>(
   port: () => Port | undefined,
   { world, random, timeoutMs }: CallOptions,
@@ -46,13 +46,13 @@ export function call<T>(
         attempt(work, open.services, context).then(
           (value) => world.after(delayMs(random), () => state.end({ kind: "ok", value })),
           (error: unknown) => {
-            // Unlike a real process, one that dies here still runs its settled promises, and they find its files closed.
+            // Unlike a real process, a simulated process still runs pending promise callbacks after it dies, with its files closed.
             const isLost = !open.process.alive && !(error instanceof WireError);
             world.after(delayMs(random), () => (isLost ? state.end({ kind: "lost" }) : state.failed(error)));
           },
         );
       };
-      // A connection of its own: it may overtake what others sent before.
+      // Each call has its own connection, so it may overtake earlier calls.
       open.process.run(begin, state);
     });
   });
@@ -91,7 +91,7 @@ class OpenCall<T> {
 
   failed(error: unknown): void {
     if (error instanceof WireError) this.end({ kind: "error", error });
-    // Damage that a read has found; it ends the member.
+    // A read found corruption, which stops the member.
     else if (error instanceof StorageFailure) this.end({ kind: "lost" });
     else this.world.fail(error as Error);
   }

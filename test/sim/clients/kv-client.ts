@@ -1,4 +1,4 @@
-/** A client that does one request after another, and holds every answer against the committed log. */
+/** A key-value client that sends one request at a time and checks every response against the committed log. */
 import { status } from "../../../proto/status.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { describeDelete, describePut, describeRange, describeTxn } from "../../check/sequential-model.js";
@@ -8,22 +8,22 @@ import { Violation, type World } from "../world/world.js";
 import { type CallOptions, call, type Port, type Reply } from "./call.js";
 import { type Drawing, drawDelete, drawPut, drawRange, drawReadTxn, drawTxn } from "./requests.js";
 
-/** What all clients of a run share. */
+/** State shared by all clients of a run. */
 export interface ClientWorld {
   readonly world: World;
   readonly history: HistoryChecks;
   readonly keyCount: number;
   readonly thinkMs: number;
-  /** Leases that some client was granted, newest last. */
+  /** Leases granted to any client, oldest first. */
   readonly leases: bigint[];
   /** Client ports of all members, those that are down included. */
   ports(): readonly (() => Port | undefined)[];
-  /** Clients end when this is true. */
+  /** Whether the clients should stop. */
   stopping(): boolean;
   readonly counts: ClientCounts;
 }
 
-/** What the clients of a run came to. */
+/** Totals over all clients of a run. */
 export interface ClientCounts {
   calls: number;
   acknowledged: number;
@@ -37,7 +37,7 @@ interface Answer {
   readonly text: string;
 }
 
-/** Errors that promise that the request is not in the log and never will be. */
+/** Errors that guarantee that the request is not in the log and never will be. */
 const surelyNotDone: readonly string[] = [
   status.TooManyRequests.message,
   status.RequestTooLarge.message,
@@ -52,7 +52,7 @@ export class KvClient {
   private readonly name: string;
   private count = 0;
   private port: () => Port | undefined;
-  /** Writes that a member said were surely not done. */
+  /** Writes that a member rejected with one of the `surelyNotDone` errors. */
   readonly denied: string[] = [];
 
   constructor(shared: ClientWorld, name: string) {
@@ -69,7 +69,7 @@ export class KvClient {
       if (this.random.chance(0.1)) this.port = this.random.pick(this.shared.ports());
       const done = await this.one();
       if (!done) {
-        // Another member may do better.
+        // Try another member.
         this.port = this.random.pick(this.shared.ports());
         await world.sleep(this.random.around(100));
       }
@@ -80,7 +80,7 @@ export class KvClient {
     return { world: this.shared.world, random: this.random, timeoutMs: this.random.chance(0.2) ? 300 : 10_000 };
   }
 
-  /** One request. Answers whether the member answered. */
+  /** Sends one random request. Returns whether the member responded. */
   private one(): Promise<boolean> {
     this.count += 1;
     this.shared.counts.calls += 1;
@@ -140,15 +140,16 @@ export class KvClient {
     const done = history.find(name);
     if (reply.kind === "ok") {
       counts.acknowledged += 1;
-      if (done === undefined) throw new Violation("durability", `write ${name} was acknowledged and is not in the log`);
+      if (done === undefined) throw new Violation("durability", `write ${name} was acknowledged but is not in the log`);
       if (done.index <= floor)
         throw new Violation(
           "real time",
-          `write ${name} is at ${done.index}, before ${floor} that was acknowledged earlier`,
+          `write ${name} is at index ${done.index}, before index ${floor}, which was acknowledged earlier`,
         );
       const expected = `${done.failure ?? ""}${done.answer} at ${done.revision}`;
       const got = `${reply.value.text} at ${reply.value.revision}`;
-      if (got !== expected) throw new Violation("write answer", `write ${name} answered ${got}, the model ${expected}`);
+      if (got !== expected)
+        throw new Violation("write answer", `write ${name} returned ${got}, but the model returned ${expected}`);
       this.told(done.revision, done.index);
     } else if (reply.kind === "error") this.failed(name, reply.error.message);
     return reply.kind === "ok" || reply.kind === "error";
@@ -161,7 +162,7 @@ export class KvClient {
     if (isResult && done?.failure !== message) {
       throw new Violation(
         "write answer",
-        `write ${name} failed with ${message}, the model says ${done?.failure ?? "otherwise"}`,
+        `write ${name} failed with ${message}, but the model has ${done?.failure ?? "a different result"}`,
       );
     }
   }
@@ -199,7 +200,7 @@ export class KvClient {
 
   private assertFresh(revision: number, floor: number): void {
     if (revision < floor)
-      throw new Violation("stale read", `${this.name} read at revision ${revision} after ${floor} was told`);
+      throw new Violation("stale read", `${this.name} read at revision ${revision} after a client saw ${floor}`);
     if (revision > this.shared.history.model.revision)
       throw new Violation("read", `${this.name} read at revision ${revision}, which does not exist`);
     this.told(revision, 0);

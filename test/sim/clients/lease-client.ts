@@ -1,4 +1,4 @@
-/** A client with a lease: grants it, hangs keys on it, renews it for a while, and revokes it or lets it run out. */
+/** A lease client: grants a lease, attaches keys, renews it a few times, then revokes it or lets it expire. */
 import type { LeaseKeepAliveRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { LeaseValidator } from "../../check/lease-validators.js";
@@ -53,7 +53,7 @@ export class LeaseClient {
     for (let at = 0; at < attached; at += 1) await this.attach(id, at);
     const renewals = this.random.below(6);
     for (let at = 0; at < renewals && !this.shared.stopping(); at += 1) {
-      // Now and then as late as can be, or later.
+      // Occasionally renew just before or after the lease expires.
       const share = this.random.chance(0.15) ? 0.97 + this.random.fraction() * 0.15 : 1 / this.random.between(2, 4);
       await this.shared.world.sleep(ttlSeconds * 1000 * share);
       if (!(await this.renew(id))) return;
@@ -70,7 +70,7 @@ export class LeaseClient {
     this.note("grant", reply);
     if (reply.kind !== "ok") return false;
     this.acknowledged(writeName({ $case: "leaseGrant", value: { id, ttlSeconds: 0n } }), floor);
-    if (reply.value.ID !== id) throw new Violation("lease", `asked for lease ${id}, got ${reply.value.ID}`);
+    if (reply.value.ID !== id) throw new Violation("lease", `requested lease ${id}, got ${reply.value.ID}`);
     return true;
   }
 
@@ -125,7 +125,7 @@ export class LeaseClient {
       reply.error.message === status.LeaseNotFound.message &&
       this.shared.history.model.leases.has(id)
     ) {
-      throw new Violation("lease", `lease ${id} is not found, and it lives`);
+      throw new Violation("lease", `lease ${id} was reported as not found, but it exists`);
     }
   }
 
@@ -134,7 +134,10 @@ export class LeaseClient {
     counts.acknowledged += 1;
     const done = history.find(write ?? "");
     if (done === undefined || done.failure !== undefined) {
-      throw new Violation("durability", `${write} was acknowledged, the log says ${done?.failure ?? "nothing"}`);
+      throw new Violation(
+        "durability",
+        `${write} was acknowledged, but the log has ${done?.failure ?? "no such write"}`,
+      );
     }
     if (done.index <= floor) throw new Violation("real time", `${write} is at ${done.index}, before ${floor}`);
     history.toldIndex = Math.max(history.toldIndex, done.index);

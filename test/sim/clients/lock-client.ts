@@ -1,6 +1,6 @@
 /**
- * A client that takes a lock by the recipe of etcd's Go client: a lease, a key of its own under a prefix, and then it waits
- * until every key that is older is deleted. Some forget to renew, so that keys go while their owners wait.
+ * A lock client that follows the recipe of etcd's Go client: it creates a leased key under a prefix, then waits until all older keys are
+ * deleted. Some sessions stop renewing, so that keys expire while their owners are waiting.
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Compare_CompareResult as Result, Compare_CompareTarget as Target } from "../../../proto/gen/etcd/rpc.js";
@@ -13,7 +13,7 @@ import type { ClientWorld } from "./kv-client.js";
 import { anchorKey, putRequest, rangeRequest } from "./requests.js";
 import { ClientWatchStream } from "./watch-stream.js";
 
-/** All keys of the lock begin so. */
+/** Prefix of all keys of the lock. */
 export const lockPrefix = "lock/one/";
 const guardedKey = "guarded";
 const byCreation = 2;
@@ -22,12 +22,12 @@ const newestFirst = 2;
 
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"));
 
-/** A lease and the key that hangs on it. */
+/** A lease and its lock key. */
 interface Session {
   readonly lease: bigint;
   readonly ttlSeconds: number;
   readonly key: string;
-  /** Neither renewed nor waited for. */
+  /** True once the session has stopped renewing and waiting. */
   over: boolean;
 }
 
@@ -79,7 +79,7 @@ export class LockClient {
     });
   }
 
-  /** Asks until a member answers, or the session is over. For what may be done twice. */
+  /** Retries an idempotent call until it succeeds or the session is over. */
   private async persist<T>(
     session: Session,
     what: string,
@@ -104,7 +104,7 @@ export class LockClient {
     return { lease, ttlSeconds, key: `${lockPrefix}${lease.toString(16)}`, over: false };
   }
 
-  /** Until the session is over, or its lease is gone, or, with some, until they forget about it. */
+  /** Renews the lease until the session is over or the lease expires. Some sessions stop early on purpose. */
   private async renew(session: Session): Promise<void> {
     const { world } = this.shared;
     const { lease, ttlSeconds } = session;
@@ -122,12 +122,12 @@ export class LockClient {
       this.checks.leases.renewed(lease, ttl, askedMs);
       if (ttl <= 0) return;
     }
-    // It believes in its lease for a while; then it must give up.
+    // The client acts as if it still had the lease for a while, and then gives up.
     await world.sleep(3 * ttlSeconds * 1000);
     session.over = true;
   }
 
-  /** Resolves once this client may take itself for the holder; undefined if the session ended before. */
+  /** Resolves once this client considers itself the holder, or with undefined if the session ends first. */
   private async lock(session: Session): Promise<LockClaim | undefined> {
     const { key, lease } = session;
     const reply = await this.persist(session, "lock", (services, context) =>
@@ -139,7 +139,7 @@ export class LockClient {
     if (owner === undefined || Number(owner.createRevision) === createRevision)
       return this.claim({ key, createRevision, revision: Number(reply.header?.revision) });
     if (!(await this.waitForOlder(session, createRevision))) return undefined;
-    // The lease may have run out meanwhile (Jepsen's finding of 2020: the lock did not look again).
+    // The lease may have expired during the wait. Jepsen found in 2020 that etcd's lock did not check this.
     const own = await this.persist(session, "look again", (services, context) =>
       services.kv.range(rangeRequest(key), context),
     );
@@ -166,7 +166,7 @@ export class LockClient {
     if (early !== undefined) throw new Violation(`lease ${early.problem}`, early.detail);
   }
 
-  /** Waits for the deletion of the youngest key that is older, again and again until there is none. */
+  /** Waits for the deletion of the newest older key, and repeats until no older key remains. */
   private async waitForOlder(session: Session, createRevision: number): Promise<boolean> {
     const request = rangeRequest(lockPrefix, {
       rangeEnd: bytes(endOf(lockPrefix)),
@@ -185,7 +185,7 @@ export class LockClient {
     }
   }
 
-  /** Comes back when the key is deleted, or the watch ended. */
+  /** Returns when the key is deleted or the watch ends. */
   private async waitForDeletion(key: Uint8Array, startRevision: bigint): Promise<void> {
     const port = this.random.pick(this.shared.ports())();
     if (port === undefined) return this.shared.world.sleep(this.random.around(200));
@@ -208,7 +208,7 @@ export class LockClient {
     stream.end();
   }
 
-  /** Does what only the holder may do, while it takes itself for the holder. */
+  /** Makes fenced writes while the client considers itself the holder. */
   private async hold(session: Session, claim: LockClaim): Promise<void> {
     const count = this.random.between(1, 4);
     for (let done = 0; done < count && !session.over && !this.shared.stopping(); done += 1) {
@@ -227,10 +227,13 @@ export class LockClient {
     );
     if (reply.kind !== "ok") return;
     const done = history.find(`txn ${tag}`);
-    if (done === undefined) throw new Violation("durability", `${tag} was acknowledged and is not in the log`);
+    if (done === undefined) throw new Violation("durability", `${tag} was acknowledged but is not in the log`);
     const { succeeded } = reply.value;
     if (done.answer.startsWith("true") !== succeeded)
-      throw new Violation("write answer", `${tag} answered ${String(succeeded)}, the model ${done.answer}`);
+      throw new Violation(
+        "write answer",
+        `${tag} returned ${String(succeeded)}, but the model returned ${done.answer}`,
+      );
     if (done.index <= floor) throw new Violation("real time", `${tag} is at ${done.index}, before ${floor}`);
     history.toldIndex = Math.max(history.toldIndex, done.index);
     history.toldRevision = Math.max(history.toldRevision, done.revision);
@@ -240,7 +243,7 @@ export class LockClient {
     this.assertSound();
   }
 
-  /** Deletes its key, or lets go of the lease, or walks away. */
+  /** Deletes the key, revokes the lease, or abandons both. */
   private async unlock({ key, lease }: Session): Promise<void> {
     const draw = this.random.below(10);
     if (draw < 5) {
@@ -252,7 +255,7 @@ export class LockClient {
   }
 }
 
-/** As `TryAcquire` of Go's client: the key is made once, and the answer says as well which key holds the lock. */
+/** Like `TryAcquire` in the Go client: creates the key if it is missing, and also returns the key that holds the lock. */
 function lockTxn(key: string, lease: bigint): rpc.TxnRequest {
   const isNew: rpc.Compare = {
     result: Result.EQUAL,
@@ -271,7 +274,7 @@ function lockTxn(key: string, lease: bigint): rpc.TxnRequest {
   return { compare: [isNew], success: [put, get(owner)], failure: [get(rangeRequest(key)), get(owner)] };
 }
 
-/** A write that counts only while the holder's key is there; the first comparison always holds, and names it. */
+/** A write that succeeds only while the holder's key exists. The first compare is always true and carries the write's tag. */
 function guardedTxn(tag: string, key: string, createRevision: number): rpc.TxnRequest {
   const head = { rangeEnd: new Uint8Array(0) };
   const named: rpc.Compare = {

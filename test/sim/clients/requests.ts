@@ -1,4 +1,4 @@
-/** Requests as the clients of a run make them: every write has something in it that no other write has. */
+/** Generates random requests for the simulated clients. Every write carries a unique tag. */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Compare_CompareResult as Result, Compare_CompareTarget as Target } from "../../../proto/gen/etcd/rpc.js";
 import type { RandomStream } from "../world/random.js";
@@ -6,17 +6,17 @@ import type { RandomStream } from "../world/random.js";
 const bytes = (text: string): Uint8Array => Buffer.from(text, "latin1");
 const none = new Uint8Array(0);
 
-/** A key that is written first and never deleted, so that a comparison with it always has something to compare. */
+/** A key that is written first and never deleted, so that a value compare on it always finds a value. */
 export const anchorKey = "anchor";
 
 export interface Drawing {
   readonly random: RandomStream;
   readonly keyCount: number;
-  /** Never the same twice. */
+  /** Unique for each request. */
   readonly tag: string;
   /** A revision that exists. */
   readonly revision: number;
-  /** Leases that are there, or were. */
+  /** Leases that exist or once existed. */
   readonly leases: readonly bigint[];
 }
 
@@ -36,7 +36,7 @@ export function drawPut(drawing: Drawing): rpc.PutRequest {
   return putRequest(drawKey(drawing), tag, { lease, ignoreLease, prevKv: random.chance(0.3) });
 }
 
-/** Deletes a key, and what lies between it and the key with the tag behind it, which is nothing. */
+/** Deletes one key, or sometimes a range. The tag is appended to the range end, where it matches no additional keys. */
 export function drawDelete(drawing: Drawing): rpc.DeleteRangeRequest {
   const { random, tag } = drawing;
   const key = drawKey(drawing);
@@ -81,7 +81,7 @@ export function drawRange(drawing: Drawing): rpc.RangeRequest {
   return rangeRequest(drawKey(drawing), { serializable, revision: old, ...wide });
 }
 
-/** Its first comparison holds and carries the tag; what is written depends on the others. */
+/** Returns a transaction whose first compare is always true and carries the tag. Any other compare selects the branch. */
 export function drawTxn(drawing: Drawing): rpc.TxnRequest {
   const { random, tag, keyCount } = drawing;
   const keys = random.shuffled(Array.from({ length: keyCount }, (_, at) => `k${String(at).padStart(2, "0")}`));
@@ -113,14 +113,14 @@ function drawCompare(drawing: Drawing): rpc.Compare {
   return { ...head, target: Target.MOD, targetUnion: { $case: "modRevision", value } };
 }
 
-/** One to four steps, each on a key of its own; sometimes a transaction inside. */
+/** Returns one to four operations on distinct keys, sometimes including a nested transaction. */
 function drawSteps(drawing: Drawing, keys: readonly string[], tag: string): rpc.RequestOp[] {
   const { random } = drawing;
   const steps: rpc.RequestOp[] = [];
   const count = random.between(1, Math.min(4, keys.length));
   for (let at = 0; at < count; at += 1) {
     const key = keys[at] ?? "k00";
-    // A transaction that writes nothing would go around the log.
+    // The first operation is always a put, because a read-only transaction would bypass the log.
     const draw = random.below(10);
     if (at === 0 || draw < 4) {
       steps.push({
@@ -149,7 +149,7 @@ function innerTxn(drawing: Drawing, key: string, tag: string): rpc.TxnRequest {
   return { compare: [drawCompare(drawing)], success: [put, range], failure: [range] };
 }
 
-/** Reads only, so that it goes around the log. */
+/** Returns a read-only transaction, which bypasses the log. */
 export function drawReadTxn(drawing: Drawing): rpc.TxnRequest {
   const read = (): rpc.RequestOp => ({ request: { $case: "requestRange", value: rangeRequest(drawKey(drawing)) } });
   return { compare: [drawCompare(drawing)], success: [read(), read()], failure: [read()] };

@@ -1,4 +1,4 @@
-/** A client that watches, with pauses and from old revisions, and goes on elsewhere when its watch breaks. */
+/** A watch client that may read slowly or start at old revisions, and resumes on a random member when its watch breaks. */
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -12,7 +12,7 @@ import { ClientWatchStream } from "./watch-stream.js";
 
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"));
 
-/** No message keeps a client busy for longer: at the end of a run every client has to come through. */
+/** Maximum delay per message, so that every client can catch up at the end of a run. */
 const slowestMs = 5000;
 
 export class WatchClient {
@@ -20,7 +20,7 @@ export class WatchClient {
   private readonly random: RandomStream;
   private readonly name: string;
   private readonly history: WatchHistory;
-  /** How long it takes over a message; some clients are slow. */
+  /** Mean delay per message. Nonzero for slow clients. */
   private readonly slowMs: number;
   private validator: WatchValidator | undefined;
   private stream: ClientWatchStream | undefined;
@@ -43,7 +43,7 @@ export class WatchClient {
     };
   }
 
-  /** The revision that it waits for next; undefined while it has no watch. */
+  /** The next revision that the client expects, or undefined while it has no watch. */
   get waitsFor(): number | undefined {
     return this.stream === undefined ? undefined : this.validator?.resumeRevision;
   }
@@ -59,19 +59,19 @@ export class WatchClient {
     }
   }
 
-  /** Every event up to the last revision must have come by now. */
+  /** Checks that every event up to `revision` has arrived. */
   settle(revision: number): void {
     if (this.stream === undefined || this.validator === undefined) return;
     this.validator.quiet(revision);
     this.report();
   }
 
-  /** Lets go of its stream. */
+  /** Closes the current stream. */
   leave(): void {
     this.stream?.end();
   }
 
-  /** Goes on from where the last watch ended, mostly. */
+  /** Returns the options of the next watch, which usually resumes where the last one ended. */
   private nextWish(): WatchWish {
     const { random } = this;
     const before = this.validator?.resumeRevision;
@@ -90,7 +90,7 @@ export class WatchClient {
     };
   }
 
-  /** Now, some time ago, a little later, or exactly where the last compaction was. */
+  /** Picks a start revision: the current one, a recent one, a future one, or exactly the compaction revision. */
   private nextStart(): number {
     const { random } = this;
     const { toldRevision, model } = this.shared.history;
@@ -131,13 +131,13 @@ export class WatchClient {
     };
   }
 
-  /** Answers whether the watch goes on. */
+  /** Validates a response. Returns whether the watch is still open. */
   private take(response: WatchResponse, wish: WatchWish): boolean {
     const { world, counts } = this.shared;
     const revision = Number(response.header?.revision);
     world.note(`${this.name} got ${response.events.length}`, revision);
     if (response.canceled) {
-      // What was compacted away is lost to this watcher: the next one starts anew.
+      // The compacted events are lost, so the next watch does not resume from this one.
       this.validator = undefined;
       return false;
     }
@@ -145,13 +145,14 @@ export class WatchClient {
       this.validator = new WatchValidator(wish, revision, this.history, versionText);
       return true;
     }
-    if (this.validator === undefined) throw new Violation("watch", `${this.name} got a message before its creation`);
+    if (this.validator === undefined)
+      throw new Violation("watch", `${this.name} received a message before its watch was created`);
     counts.events += response.events.length;
     if (response.events.length > 0)
       this.validator.events(response.events.map(watched), { fragment: response.fragment });
     else this.validator.progress(revision);
     if (revision > this.shared.history.model.revision)
-      throw new Violation("watch", `${this.name} was told of revision ${revision}`);
+      throw new Violation("watch", `${this.name} received revision ${revision}, which does not exist`);
     this.report();
     return true;
   }

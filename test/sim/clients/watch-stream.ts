@@ -1,8 +1,8 @@
-/** One watch stream from a client to a member, without gRPC: requests one way, responses the other, until the line breaks. */
+/** A bidirectional watch stream between a client and a member, without gRPC. It breaks when the member's process ends. */
 import type { WatchCreateRequest, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { contextOf, type Port } from "./call.js";
 
-/** Requests of one stream, as the handler reads them. */
+/** The stream's requests, as an async iterable for the handler. */
 class Outbox implements AsyncIterable<WatchRequest> {
   private readonly waiting: WatchRequest[] = [];
   private wake: (() => void) | undefined;
@@ -25,7 +25,7 @@ class Outbox implements AsyncIterable<WatchRequest> {
   }
 }
 
-/** Its opener ends it. */
+/** The client's side of a watch stream. The caller must call `end`. */
 export class ClientWatchStream {
   private readonly port: Port;
   private readonly requests = new Outbox();
@@ -53,7 +53,7 @@ export class ClientWatchStream {
     this.requests.push({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 
-  /** The next message; its making is work of the member. Undefined when the stream has ended, by a dead member too. */
+  /** Returns the next response, which is produced in the member's process. Undefined if the stream has ended or the member has died. */
   next(): Promise<WatchResponse | undefined> {
     const message = new Promise<WatchResponse | undefined>((resolve) => {
       this.port.process.run(() => {
@@ -66,7 +66,7 @@ export class ClientWatchStream {
     return Promise.race([message, this.broken]);
   }
 
-  /** As the transport ends a call: the signal aborts, and the responses are not asked for any more. */
+  /** Ends the call as the transport would: aborts the signal and stops reading responses. */
   end(): void {
     this.port.connections.delete(this.cut);
     if (!this.port.process.alive) return;

@@ -1,4 +1,4 @@
-/** Plugs the rooms of one member together as production does, with the simulated world around them. */
+/** Assembles the modules of one member as production does, but with a simulated clock, network and disk. */
 import { type AssembledMember, assembleMember, createCore } from "../../../src/server/member/assemble.js";
 import type { RaftCore } from "../../../src/server/raft/core.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
@@ -22,7 +22,7 @@ export interface Running extends AssembledMember {
   readonly logger: Logger;
 }
 
-/** As in a large store, with a move at almost every new key. */
+/** Enables the staging table as in a large store, with limits so small that almost every new key causes a move. */
 const youngKeys = { fromPages: 0, keysMax: 5, movedKeys: 2 };
 
 export function assemble(member: SimMember, process: SimProcess, bootstrap: Bootstrap | undefined): Running {
@@ -114,7 +114,7 @@ function openDisk(
   return { log, state: watchedState(member, state) };
 }
 
-/** So long a copy of the state takes, while members apply. */
+/** Mean duration of a copy of the state. The member keeps applying entries meanwhile. */
 const copyMeanMs = 500;
 
 function slowCopies(member: SimMember, process: SimProcess, runner: StateRunner): StateRunner {
@@ -124,12 +124,12 @@ function slowCopies(member: SimMember, process: SimProcess, runner: StateRunner)
       exportTo(path, (result) =>
         process.after(member.random.around(copyMeanMs) * member.disk.slowness, () => done(result)),
       ),
-    // There is no write-ahead log to look at, ten times a second and in two events each.
+    // The simulated disk has no WAL. Checking it ten times a second, at two events each, would only slow the run.
     checkpoint: () => undefined,
   });
 }
 
-/** Work that takes as long as this disk takes; sometimes it is there already. */
+/** Returns a scheduler that delays work by the disk's latency. On a healthy disk, half of the work runs synchronously. */
 function delayed(member: SimMember, process: SimProcess, meanMs: number): (work: () => void) => void {
   const { disk, random } = member;
   return (work) => {
@@ -142,7 +142,7 @@ function delayed(member: SimMember, process: SimProcess, meanMs: number): (work:
   };
 }
 
-/** Tells the checks what is durable, and fails when the disk is told to. */
+/** Wraps the log store to report durable batches to the checks and to inject disk failures. */
 function watchedLog(member: SimMember, store: LogStore): LogStore {
   const { raft } = member.shared;
   return {
@@ -153,17 +153,17 @@ function watchedLog(member: SimMember, store: LogStore): LogStore {
     append: (batch) => {
       const { fails, logCommits } = member.disk;
       if (fails === "io" || fails === "full") {
-        // After a failed sync it is unknown what is on the disk.
+        // After a failed fsync, the batch may or may not be on disk.
         if (fails === "io" && member.random.chance(0.5)) {
           store.append(batch);
           raft.written(member.id, batch);
         }
-        throw new StorageFailure(fails, "the simulated disk fails");
+        throw new StorageFailure(fails, "simulated disk failure");
       }
       try {
         store.append(batch);
       } finally {
-        // What is cut off after the commit is on the disk.
+        // If the power fails after the commit, the batch is still durable.
         if (member.disk.logCommits > logCommits) raft.written(member.id, batch);
       }
     },
@@ -173,7 +173,7 @@ function watchedLog(member: SimMember, store: LogStore): LogStore {
   };
 }
 
-/** Tells the checks what is applied. */
+/** Wraps the state to report applied entries to the checks. */
 function watchedState(member: SimMember, state: State): State {
   const { raft, history } = member.shared;
   return {
@@ -182,7 +182,7 @@ function watchedState(member: SimMember, state: State): State {
       return state.file;
     },
     apply: (entries) => {
-      // What is applied may have been committed in this very event.
+      // The entries may have been committed earlier in this same event.
       if (member.parts !== undefined) raft.look(member.id, member.parts.core);
       raft.applies(member.id, entries);
       const batch = state.apply(entries);

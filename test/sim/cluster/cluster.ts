@@ -1,4 +1,4 @@
-/** All members of a run, those that are gone included, and what an operator does with them. */
+/** The simulated cluster: all members of a run, including removed ones, and the hooks that inject disk faults. */
 import { memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
 import type { Bootstrap } from "../../../src/server/raft-log/types.js";
@@ -20,7 +20,7 @@ export class SimCluster {
     disk.beforeRemove = (path) => this.beforeRemove(path);
   }
 
-  /** Ids of the founders of a cluster of this size, as production computes them. */
+  /** Returns the IDs of the initial members of a cluster of this size, computed as in production. */
   static founderIds(count: number): MemberId[] {
     return Array.from({ length: count }, (_, at) => memberIdOf([founderUrl(at)], founderToken));
   }
@@ -42,7 +42,7 @@ export class SimCluster {
     for (const member of this.members) member.start();
   }
 
-  /** A member that joins: its disk is empty. */
+  /** Adds a joining member with an empty disk. */
   join(id: MemberId): SimMember {
     const identity = { clusterId: this.shared.clusterId, memberId: id };
     return this.add(id, { kind: "join", identity, membership: { voters: [], learners: [] } });
@@ -56,7 +56,7 @@ export class SimCluster {
     return this.members.filter(({ state }) => state === "up");
   }
 
-  /** Members of the cluster as the committed log has it, whatever state they are in. */
+  /** The members according to the committed log, whether or not they are running. */
   get current(): readonly SimMember[] {
     return this.members.filter(({ id }) => this.shared.raft.isMember(id));
   }
@@ -77,7 +77,7 @@ export class SimCluster {
     return member;
   }
 
-  /** A disk that is told to fail fails at the next write, whatever file it is for. */
+  /** Fails the write if the disk of the file's owner has an injected fault. */
   private beforeWrite(path: string): void {
     const owner = this.ownerOf(path);
     const fails = owner?.disk.fails;
@@ -89,13 +89,13 @@ export class SimCluster {
     if (path.endsWith("/raft.db")) owner.disk.logCommits += 1;
   }
 
-  /** Counts the writes that are left; the one after them is cut off. */
+  /** Counts down the remaining writes, and cuts the power at the first write after them. */
   private mayCut(owner: SimMember): void {
     owner.disk.writesLeft -= 1;
     if (owner.disk.writesLeft === -1) owner.cutOff();
   }
 
-  /** Without power nothing is deleted either. */
+  /** Fails deletions after a power cut. */
   private beforeRemove(path: string): void {
     const owner = this.ownerOf(path);
     if (owner?.isCutOff === true) throw new FsError("EIO", path);
@@ -105,7 +105,7 @@ export class SimCluster {
     return this.members.find(({ dir }) => path.startsWith(`${dir}/`) || path === dir);
   }
 
-  /** After an event: the process that ran may have moved its log or its term. */
+  /** Runs the Raft checks after an event, which may have changed the log or term of the process that ran. */
   private look(): void {
     const process = runningProcess();
     if (process === undefined || !process.alive) return;
@@ -117,7 +117,7 @@ export class SimCluster {
   }
 }
 
-/** What founders take for the token of their cluster. */
+/** The initial cluster token. */
 export const founderToken = "simulated";
 
 function founderUrl(at: number): string {

@@ -1,6 +1,6 @@
 /**
- * A member whose disk was replaced by an empty one comes back under its old flags, as an unsuspecting operator would start
- * it. It has forgotten its votes and what it acknowledged, so a member that knows that it was there must make it refuse.
+ * Restarts a member on an empty disk with its old flags, as an unsuspecting operator would. The member has lost its votes and acknowledged
+ * entries, so it must refuse to start if any peer reports that it has run before.
  */
 import type { Answer } from "../../../proto/gen/internal/peer.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";
@@ -15,10 +15,10 @@ import { Violation } from "../world/world.js";
 import { founderToken } from "./cluster.js";
 import type { SimMember } from "./member.js";
 
-/** `unheard`: no member answered that knew that it was there before. */
+/** `unheard`: the bootstrap went ahead, which is correct only if no peer reported that the member has run before. */
 export type EmptyStart = "refused" | "unheard";
 
-/** Starts the member as production starts one without data. `known` are the members as the operator has them. */
+/** Runs the production bootstrap for a member without data. `known` is the member list in the operator's flags. */
 export async function startWithEmptyDisk(member: SimMember, known: readonly Member[]): Promise<EmptyStart> {
   const { id, shared } = member;
   const { world, network } = shared;
@@ -50,7 +50,7 @@ export async function startWithEmptyDisk(member: SimMember, known: readonly Memb
   world.tally(`empty disk ${outcome}`);
   world.note(`empty disk ${outcome}`, Number(id & 0xffffn));
   if (outcome === "unheard" && remembered)
-    throw new Violation("empty disk", `${name(id)} has lost its data and would have begun anew`);
+    throw new Violation("empty disk", `${name(id)} lost its data but would have bootstrapped again`);
   return outcome;
 }
 
@@ -66,7 +66,7 @@ function configOf({ id, begins }: SimMember, known: readonly Member[]): ServerCo
   };
 }
 
-/** Whether this answer told it that it was there before. */
+/** Whether this peer response shows that the member has run before. */
 function remembers({ kind }: Answer, id: MemberId): boolean {
   if (kind?.$case !== "clusterView") return false;
   const { members, removed } = kind.value;

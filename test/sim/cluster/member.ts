@@ -1,6 +1,6 @@
 /**
- * One member of the simulated cluster: its disk, which outlives it, and its process, which is the production code from the
- * stores up to the handlers, started and killed at will.
+ * One member of the simulated cluster: a disk that survives restarts, and a process that runs the production code from the stores up to the
+ * handlers and can be killed at any time.
  */
 import { InvariantError } from "../../../src/base/invariant.js";
 import { memberVersion } from "../../../src/base/versions.js";
@@ -23,7 +23,7 @@ import { Violation, type World } from "../world/world.js";
 import { assemble, type Running } from "./assemble.js";
 import type { Tuning } from "./tuning.js";
 
-/** What the members of a run share. */
+/** State shared by all members of a run. */
 export interface MemberWorld {
   readonly world: World;
   readonly network: Network;
@@ -31,32 +31,32 @@ export interface MemberWorld {
   readonly clusterId: bigint;
   readonly raft: RaftChecks;
   readonly history: HistoryChecks;
-  /** Whether a member's clock may go wrong. */
+  /** Whether members' clocks may run at the wrong rate. */
   readonly clockFaults: boolean;
-  /** Whether the power may go off while a member starts for the first time. */
+  /** Whether the power may fail during a member's first start. */
   readonly cutFaults: boolean;
 }
 
-/** `ruined`: its disk is damaged, and it noticed. `removed`: it left the cluster and ended. */
+/** `ruined`: the member detected damage on its disk. `removed`: it was removed from the cluster and exited. */
 export type MemberState = "down" | "up" | "ruined" | "removed";
 
-/** How the disk of a member behaves. */
+/** The faults currently injected into a member's disk. */
 export interface DiskWeather {
   /** Multiplies every delay. */
   slowness: number;
-  /** Probability of a stall of half a second. */
+  /** Probability of a stall of up to half a second. */
   stalls: number;
-  /** The next durable write fails; the process must end. `power`: it goes off in the middle of what is being written. */
+  /** How the next durable write fails, which must end the process. `power` cuts the power after `writesLeft` more writes. */
   fails: "io" | "full" | "power" | undefined;
-  /** Writes that still pass before the power goes off. */
+  /** Writes that succeed before the power fails. */
   writesLeft: number;
-  /** Commits of the log since the process began. */
+  /** Number of commits to the log database. */
   logCommits: number;
 }
 
 export class SimMember {
   readonly id: MemberId;
-  /** How it came to the cluster. */
+  /** Whether the member bootstrapped the cluster or joined it. */
   readonly begins: Bootstrap["kind"];
   readonly dir: string;
   readonly shared: MemberWorld;
@@ -69,7 +69,7 @@ export class SimMember {
     logCommits: 0,
   };
   state: MemberState = "down";
-  /** Its disk was damaged: it may refuse to run. */
+  /** True if its disk was damaged, in which case it may refuse to run. */
   damaged = false;
   process: SimProcess | undefined;
   parts: Running | undefined;
@@ -77,7 +77,7 @@ export class SimMember {
   private readonly bootstrap: Bootstrap;
   private hasBooted = false;
   private reserveBytes: number | undefined;
-  /** What is being stopped in good order. */
+  /** The components that are shutting down gracefully, if any. */
   private stopping: Running | undefined;
   /** Aborts when the process ends. */
   private life = new AbortController();
@@ -97,17 +97,17 @@ export class SimMember {
     return this.parts?.core.role === "leader";
   }
 
-  /** Whether it can be up again, and has all that it ever acknowledged. */
+  /** Whether the member can run again and still has everything that it acknowledged. */
   get sound(): boolean {
     return !this.damaged && this.state !== "ruined" && this.state !== "removed";
   }
 
-  /** The power has gone off in the middle of a write. */
+  /** True if the power failed during a write. */
   get isCutOff(): boolean {
     return this.disk.fails === "power" && this.disk.writesLeft < 0;
   }
 
-  /** Starts the process from what is on its disk. */
+  /** Starts the process from the data on its disk. */
   start(): void {
     if (this.state !== "down") return;
     const { world, clockFaults, cutFaults } = this.shared;
@@ -141,12 +141,12 @@ export class SimMember {
       const clientUrls = ["http://client.example:2379"];
       publish({ replica, clock, logger, name: name(this.id), clientUrls, signal }).catch(() => undefined);
     } catch (error) {
-      // What opens the state may have told of it already.
+      // The code that opens the state may already have reported this error.
       if (this.process === process) this.failed(error);
     }
   }
 
-  /** The disk is measured: low on space with so many bytes in reserve, or not low. That outlives the process. */
+  /** Simulates a disk space measurement: low with `reserveBytes` left, or not low if undefined. It persists across restarts. */
   setReserve(reserveBytes: number | undefined): void {
     if (reserveBytes === undefined && this.reserveBytes === undefined) return;
     this.reserveBytes = reserveBytes;
@@ -159,7 +159,7 @@ export class SimMember {
     this.parts?.replica.diskMeasured(reserveBytes === undefined ? undefined : { shortage, reserveBytes });
   }
 
-  /** What ends the process from within: allowed only if its disk was made to fail. */
+  /** Handles a fatal error in the process. It is a violation unless a disk fault was injected. */
   failed(error: unknown): void {
     const { world } = this.shared;
     world.note("failed", Number(this.id & 0xffffn));
@@ -170,7 +170,7 @@ export class SimMember {
     this.disk.fails = undefined;
     this.end();
     if (isCutOff) {
-      // It was gone before it could fail.
+      // The power failed first, so a real process would not have seen this error.
       this.losePower();
       this.startLater();
       return;
@@ -180,7 +180,7 @@ export class SimMember {
     else if (!(expected && diskFailed)) world.fail(asViolation(this, error));
   }
 
-  /** Kill -9: the disk keeps what it has. With `power` it loses what was not synced. */
+  /** Kills the process as kill -9 does. With `power`, the disk also loses unsynced data. */
   kill(how: "process" | "power"): void {
     if (this.state !== "up") return;
     this.shared.world.tally(`kill ${how}`);
@@ -197,13 +197,13 @@ export class SimMember {
     if (names > 0) world.tally("lost names");
   }
 
-  /** The power will go off in the middle of what one of the next writes is part of. */
+  /** Schedules a power failure during one of the next few writes. */
   cutSoon(): void {
     this.disk.fails = "power";
     this.disk.writesLeft = this.random.below(12);
   }
 
-  /** A write is cut off: nothing reaches the disk any more, and the process is gone before anything else happens. */
+  /** Cuts the power during a write. Nothing more reaches the disk, and the process is killed before any other event. */
   cutOff(): void {
     const { process } = this;
     this.shared.world.tally(process === undefined || this.state !== "up" ? "cut starts" : "cut writes");
@@ -221,7 +221,7 @@ export class SimMember {
     });
   }
 
-  /** As SIGTERM would, without the transfer, which is asked for apart. */
+  /** Shuts down as on SIGTERM, but without a leadership transfer, which the caller requests separately. */
   async stop(): Promise<void> {
     const { parts } = this;
     if (this.state !== "up" || parts === undefined || parts === this.stopping) return;
@@ -231,7 +231,7 @@ export class SimMember {
     if (this.parts === parts) this.end();
   }
 
-  /** The disk is replaced by an empty one: this member can not come back. */
+  /** Replaces the disk with an empty one. The member cannot rejoin afterwards. */
   wipe(): void {
     this.shared.world.note("wiped", Number(this.id & 0xffffn));
     this.end();
@@ -241,7 +241,7 @@ export class SimMember {
     this.state = "ruined";
   }
 
-  /** This member was told that it was removed from the cluster. */
+  /** Called when the member finds that it was removed from the cluster. */
   removed(): void {
     this.shared.world.tally("told removed");
     this.shared.world.note("removed", Number(this.id & 0xffffn));
@@ -271,7 +271,7 @@ function asViolation(member: SimMember, error: unknown): Violation {
 
 const versionOptions = { memberVersion, foundingMs: 5000, downgradeCheckMs: 0, onVersion: () => undefined };
 
-/** Authentication is off in the simulated world: no client has a password or a token. */
+/** Authentication is disabled in the simulator, so no client has a password or a token. */
 const noAuthentication = {
   tokens: { assign: () => Promise.reject(new Error("no tokens")), identify: async () => undefined },
   passwords: {

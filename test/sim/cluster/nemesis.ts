@@ -1,6 +1,6 @@
 /**
- * What goes wrong. Every seed allows a random part of the kinds, so that rare combinations are not drowned. Damage that
- * cannot be repaired is kept to a minority, so that the cluster can always recover.
+ * Fault injection for the simulator. Each seed enables a random subset of the fault kinds, so that rare combinations are not drowned out.
+ * Permanent damage is limited to a minority of members, so that the cluster can always recover.
  */
 import type { MemberId } from "../../../src/server/raft/types.js";
 import { loseSentinel, loseTail, rotLogEntry, rotRevision } from "../disk/faults.js";
@@ -54,7 +54,7 @@ export interface NemesisOptions {
   readonly kinds: readonly FaultKind[];
   /** Mean time between two faults. */
   readonly everyMs: number;
-  /** The revision of the store. */
+  /** Returns the store's current revision. */
   readonly revision: () => number;
 }
 
@@ -80,12 +80,12 @@ export class Nemesis {
       if (this.stopped) return;
       const kind = this.random.pick(kinds);
       this.world.note(`fault ${kind}`);
-      // Faults overlap; each ends by itself, or with the healing.
+      // Faults overlap. Each one ends by itself or when `heal` is called.
       this.strike(kind).catch((error: unknown) => this.world.fail(error as Error));
     }
   }
 
-  /** No new faults, and everything that can be mended is. */
+  /** Stops injecting faults and heals all that can be healed. */
   heal(): void {
     this.stopped = true;
     const { network } = this.cluster.shared;
@@ -172,13 +172,13 @@ export class Nemesis {
     return leader !== undefined && this.random.chance(0.4) ? leader : this.random.pick(up);
   }
 
-  private async weather(weather: typeof fairWeather): Promise<void> {
+  private async weather(conditions: typeof fairWeather): Promise<void> {
     const { network } = this.cluster.shared;
     const everywhere = this.random.chance(0.3);
     const changed: [SimMember, SimMember][] = [];
     for (const [from, to] of this.pairs()) {
       if (!everywhere && !this.random.chance(0.4)) continue;
-      network.setWeather(from.id, to.id, weather);
+      network.setWeather(from.id, to.id, conditions);
       changed.push([from, to]);
     }
     await this.world.sleep(this.random.around(10_000));
@@ -220,12 +220,12 @@ export class Nemesis {
     });
   }
 
-  /** Cuts links of some members one by one, and mends them in another order. */
+  /** Cuts some links one by one, then restores them in a different order. */
   private async swizzle(): Promise<void> {
     const { network } = this.cluster.shared;
     const pairs = this.random.shuffled(this.pairs()).slice(0, this.random.between(1, 6));
     for (const [from, to] of pairs) {
-      // Whatever was cut before is mended by the healing.
+      // `heal` restores the links that were already cut.
       if (this.stopped) return;
       network.cut(from.id, to.id);
       await this.world.sleep(this.random.around(800));
@@ -268,7 +268,7 @@ export class Nemesis {
     }
   }
 
-  /** The machine is gone for a while: connections are not refused, they find nothing. */
+  /** Takes a host down for a while, so that connections time out instead of being refused. */
   private async hostDown(): Promise<void> {
     const member = this.victim();
     if (member === undefined) return;
@@ -297,7 +297,7 @@ export class Nemesis {
     this.restart(member);
   }
 
-  /** One disk or several are nearly full for a while, some with a reserve that is small or used up. */
+  /** Makes one or more disks nearly full for a while, some with a small or exhausted reserve. */
   private async lowDisks(): Promise<void> {
     const victims = Array.from({ length: this.random.pick([1, 1, 2, 5]) }, () => this.victim());
     const reserves = victims.map(() => this.random.pick([0, 300, 1_000_000, 1_000_000]));
@@ -312,15 +312,15 @@ export class Nemesis {
   }
 
   /**
-   * Whether this member may be lost for good, by damage or by leaving: members that can vote must stay more than those
-   * that cannot. Damage counts before it is noticed, and a removal while it may still happen.
+   * Whether this member may be lost permanently, through damage or removal. Intact voters must continue to outnumber broken members.
+   * Undetected damage and pending removals both count.
    */
   private mayLose(id: MemberId, how: "damaged" | "leaves"): boolean {
     const { voters, learners } = this.cluster.shared.raft.current;
     const { leaving } = this.options.operator;
     const sound = (one: MemberId): boolean => this.cluster.byId(one)?.sound === true;
     const staying = voters.filter((one) => one !== id && !leaving.has(one) && sound(one)).length;
-    // A removal that takes away a damaged member may yet fail, and a learner may be promoted.
+    // The removal of a damaged member may still fail, and a learner may be promoted.
     const broken = [...voters, ...learners].filter((one) => one !== id && !sound(one)).length;
     const more = how === "damaged" || !sound(id) ? 1 : 0;
     return staying > broken + more;
@@ -341,7 +341,7 @@ export class Nemesis {
     member.start();
   }
 
-  /** The power goes off in the middle of a write of a member that runs, or that starts. */
+  /** Cuts the power during a write of a running or starting member. */
   private async cutWrite(): Promise<void> {
     const member = this.victim();
     if (member === undefined) return;
@@ -355,7 +355,7 @@ export class Nemesis {
     member.disk.fails = undefined;
   }
 
-  /** The disk is gone, and its member is started again and again, until it is told that it cannot be. */
+  /** Wipes a member's disk, then restarts the member repeatedly until it refuses to start. */
   private async emptyDisk(): Promise<void> {
     const member = this.victim();
     const known = this.cluster.leader?.parts?.replica.state.members() ?? [];
@@ -390,7 +390,7 @@ export class Nemesis {
     await operator.promote(joiner.id, 20);
   }
 
-  /** Answers whether the member is gone. */
+  /** Returns whether the member was removed. */
   private async remove(id: MemberId): Promise<boolean> {
     return this.mayLose(id, "leaves") && this.options.operator.remove(id);
   }

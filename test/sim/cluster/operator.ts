@@ -1,4 +1,4 @@
-/** An operator with etcdctl: changes the membership, moves the leader and tidies up. */
+/** A simulated operator that changes the membership, transfers leadership, compacts and defragments. */
 import { status } from "../../../proto/status.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
 import { name } from "../checks/raft-checks.js";
@@ -8,7 +8,7 @@ import type { World } from "../world/world.js";
 import { type SimCluster, urlOf } from "./cluster.js";
 import type { SimMember } from "./member.js";
 
-/** Texts of errors that promise that the change was not proposed. */
+/** Error messages that guarantee that the change was not proposed. */
 const refusals: readonly string[] = [
   status.MemberNotEnoughStarted.message,
   status.MemberNotFound.message,
@@ -23,7 +23,7 @@ export class Operator {
   private readonly cluster: SimCluster;
   private readonly world: World;
   private readonly random: RandomStream;
-  /** Members that it asked to be removed, and may yet be. */
+  /** Members whose removal was requested and may still take effect. */
   readonly leaving = new Set<MemberId>();
   private joined = 0;
 
@@ -33,7 +33,7 @@ export class Operator {
     this.random = this.world.random("operator");
   }
 
-  /** Adds a member and starts it; gives up after a while. */
+  /** Adds a member and starts it. Returns undefined if the request fails or times out. */
   async addMember(learner: boolean): Promise<SimMember | undefined> {
     this.joined += 1;
     const peerURLs = [urlOf(`joiner${this.joined}`)];
@@ -53,7 +53,7 @@ export class Operator {
     return member;
   }
 
-  /** Waits until the learner may vote; tries for so many seconds. */
+  /** Tries to promote a learner once a second, up to `seconds` times. */
   async promote(id: MemberId, seconds: number): Promise<boolean> {
     for (let tries = 0; tries < seconds; tries += 1) {
       await this.world.sleep(1000);

@@ -1,6 +1,6 @@
 /**
- * Limits and times of a run, drawn from its seed: small batches, short windows and early compaction make what is rare in
- * production common here. Every run has its own.
+ * Limits and timings of a run, drawn from its seed. Small batches, short windows and early compaction make events that are rare in
+ * production common in the simulator.
  */
 import type { RaftLimits } from "../../../src/server/raft/types.js";
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
@@ -20,7 +20,7 @@ export interface Tuning {
   readonly watchProgressMs: number;
   readonly markIntervalEntries: number;
   readonly leaseCheckpoint: boolean;
-  /** Mean time of a durable write, and of an applied batch, in milliseconds. */
+  /** Mean duration of a durable write (`syncMs`) and of applying a batch (`applyMs`), in ms. */
   readonly syncMs: number;
   readonly applyMs: number;
   readonly clientCount: number;
@@ -33,10 +33,10 @@ export interface Tuning {
 }
 
 const mebibyte = 1024 * 1024;
-/** A revision of a few changes takes several slices. */
+/** Limits so small that a revision with a few changes takes several time slices. */
 const tinyWatchLimits = { catchUpMessageBytesMax: 256, sliceCostMax: 6, backlogBytesMax: 200 };
 
-/** `opsPerSecond` is what all clients together ask for. */
+/** `opsPerSecond` is the combined request rate of all clients. */
 export function tune(random: RandomStream, opsPerSecond: number): Tuning {
   const clientCount = random.between(3, 8);
   const [heartbeatMs, electionMs] = random.pick([

@@ -1,4 +1,4 @@
-/** What happens to the files of one member: power loss, and the damage that its checks must notice. */
+/** Disk faults of one member: power loss, and corruption that the member's checks must detect. */
 import type { RandomStream } from "../world/random.js";
 import { namesPending, namesSynced } from "./names.js";
 import { databaseOf } from "./sqlite.js";
@@ -7,8 +7,8 @@ import { type DatabaseContent, fileAt, pathsUnder, putBack, rmSync, type Virtual
 const sectorBytes = 512;
 
 /**
- * What was not synced may be gone, be as it was some time ago, or be there in part; that goes for names as well. Answers
- * what it did.
+ * Simulates a power loss. Unsynced data may be lost, reverted or partly written, and unsynced directory entries may be reverted. Returns
+ * the number of torn files and of reverted entries.
  */
 export function losePower(dir: string, random: RandomStream): { readonly torn: number; readonly names: number } {
   let torn = 0;
@@ -36,7 +36,7 @@ function loseCommits(database: DatabaseContent, random: RandomStream): void {
   database.copies = [copy];
 }
 
-/** A sector is there or not; of several some may be. Answers how many files are neither what they were nor what they are. */
+/** Keeps, reverts or tears an unsynced file. Each sector is written atomically. Returns 1 if the file was torn, otherwise 0. */
 function loseBytes(file: VirtualFile, random: RandomStream): number {
   if (file.synced || file.former.length === 0) return 0;
   const former = random.pick(file.former);
@@ -51,12 +51,12 @@ function loseBytes(file: VirtualFile, random: RandomStream): number {
   return 1;
 }
 
-/** Flips a bit in an entry of the log. Answers whether there was one. */
+/** Flips a bit in a log entry. Returns false if there is no entry. */
 export function rotLogEntry(dir: string, random: RandomStream): boolean {
   return rotRow(`${dir}/raft.db`, { table: "log", key: "idx", column: "data" }, random);
 }
 
-/** Flips a bit in a revision of the state. Answers whether there was one. */
+/** Flips a bit in a revision of the state. Returns false if there is no revision. */
 export function rotRevision(dir: string, random: RandomStream): boolean {
   const path = pathsUnder(dir).find((one) => /state-\d+\.db$/.test(one));
   return path !== undefined && rotRow(path, { table: "rev", key: "id", column: "kv" }, random);
@@ -84,7 +84,7 @@ function rotRow(path: string, { table, key, column }: RowPlace, random: RandomSt
   return true;
 }
 
-/** Drops the last entries of the log behind its back, as SQLite does with a damaged write-ahead log. */
+/** Silently drops the last entries of the log, as SQLite does with a damaged WAL. */
 export function loseTail(dir: string, random: RandomStream): boolean {
   const connection = fileAt(`${dir}/raft.db`)?.database?.connection;
   if (connection === undefined) return false;
@@ -103,7 +103,7 @@ export function loseSentinel(dir: string): void {
   namesSynced(dir);
 }
 
-/** Everything is gone, for good. */
+/** Deletes all of a member's files durably. */
 export function wipeDisk(dir: string): void {
   rmSync(dir, { recursive: true, force: true });
   namesSynced(dir);

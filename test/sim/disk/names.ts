@@ -1,24 +1,24 @@
 /**
- * Names in directories: a file that was created, renamed or deleted is so for good only once its directory was synced. Until
- * then a power loss may bring back what the directory on disk still says.
+ * Tracks unsynced directory entries. Creating, renaming or deleting a file is durable only once its directory is synced. Until then, a
+ * power loss may restore the old entry.
  */
 import { dirname } from "node:path";
 import type { VirtualFile } from "./virtual-fs.js";
 
-/** By path: what the directory on disk has under this name, where that is not what it has in memory. */
+/** The durable entry of each path whose in-memory entry has changed since the last sync. */
 const pending = new Map<string, VirtualFile | undefined>();
 
-/** The name is about to stand for another file, or for none; `present` is what it stands for now. */
+/** Records that the entry for `path` is about to change. `present` is the file that it refers to now. */
 export function nameChanges(path: string, present: VirtualFile | undefined): void {
   if (!pending.has(path)) pending.set(path, present);
 }
 
-/** The directory is on disk as it is now. */
+/** Marks all entries of the directory as durable. */
 export function namesSynced(dir: string): void {
   for (const path of pending.keys()) if (dirname(path) === dir) pending.delete(path);
 }
 
-/** The names in this directory that a power loss may change, and what they would stand for then. */
+/** Returns the unsynced paths in the directory, each with the file that a power loss would restore. */
 export function namesPending(dir: string): readonly (readonly [path: string, onDisk: VirtualFile | undefined])[] {
   return [...pending].filter(([path]) => dirname(path) === dir);
 }

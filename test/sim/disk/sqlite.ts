@@ -1,7 +1,7 @@
 /**
- * Stands in for `sqlite/driver.ts` in the simulated world. A database is one of SQLite in memory, belongs to a file of
- * virtual-fs.ts and outlives its process. Every connection to a file shares it; pragmas about the write-ahead log, which a
- * database in memory does not have, are answered as a file would.
+ * Replaces `sqlite/driver.ts` in the simulator. Each database is an in-memory SQLite database that belongs to a file of virtual-fs.ts,
+ * outlives its process and is shared by all connections to that file. In-memory databases have no WAL, so WAL pragmas return what they
+ * would for a file.
  */
 import { dirname } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -18,25 +18,25 @@ const imitated: Readonly<Record<string, string | number>> = {
 const synchronousCodes = { OFF: 0, NORMAL: 1, FULL: 2 } as const;
 const copyCountMax = 3;
 
-/** A database must lie in the path of a file, an empty one or one that holds a database. */
+/** Opens the file at `path`, creating it if necessary. The file must be empty or contain a database. */
 export function openSqlite(path: string): BetterSqlite3.Database {
   const file = fileAt(path) ?? createFileAt(path);
   file.database ??= load(file);
   return new SharedConnection(file, path) as unknown as BetterSqlite3.Database;
 }
 
-/** The production check of the driver's version has no meaning here. */
+/** Replaces the production check of the driver's version, which does not apply here. */
 export function assertLoadable(): void {
   return undefined;
 }
 
-/** What was not synced when it became a database may be gone after a power loss. */
+/** Loads a file as a database. Contents that were unsynced at this point may be lost in a power failure. */
 function load({ bytes, synced, former }: VirtualFile): DatabaseContent {
   const copies = synced ? [bytes] : [former[0] ?? bytes];
   return { connection: databaseOf(bytes), synchronous: "NORMAL", namesSynced: false, copies };
 }
 
-/** A database in memory with the content of a file. */
+/** Opens an in-memory database with the given file contents. */
 export function databaseOf(content: Buffer): BetterSqlite3.Database {
   return content.length > 0 ? new BetterSqlite3(content) : new BetterSqlite3(":memory:");
 }
@@ -71,7 +71,7 @@ class SharedConnection {
 
   private get content(): DatabaseContent {
     const { database } = this.file;
-    if (database === undefined) throw new Error(`the database ${this.path} is gone`);
+    if (database === undefined) throw new Error(`the database ${this.path} no longer exists`);
     return database;
   }
 
@@ -108,7 +108,7 @@ class SharedConnection {
     return this.connection.pragma(source, options);
   }
 
-  /** The content stays with the file. */
+  /** Leaves the underlying database open, since it belongs to the file. */
   close(): void {
     this.open = false;
   }
@@ -124,11 +124,11 @@ class SharedConnection {
     };
   }
 
-  /** Remembers what a power loss may bring back; the log's own commits are durable, each of them. */
+  /** Saves copies that a power loss may revert to. The Raft log needs none, because all its commits are durable. */
   private committed(): void {
     const { content } = this;
     if (content.synchronous === "FULL" && !content.namesSynced) {
-      // SQLite syncs the directory when it syncs a write-ahead log that it has created.
+      // SQLite syncs the directory when it syncs a WAL that it has created.
       content.namesSynced = true;
       namesSynced(dirname(this.path));
     }

@@ -1,6 +1,6 @@
 /**
- * The file system of the simulated world: stands in for `node:fs` and `node:fs/promises` in the code under test. Files live
- * in memory; databases are files whose content an open connection holds (see sqlite.ts). What was not synced can be lost.
+ * The simulator's in-memory file system, which replaces `node:fs` and `node:fs/promises` in the code under test. The content of a database
+ * file is held by an open connection (see sqlite.ts). Unsynced data can be lost.
  */
 import { constants } from "node:fs";
 import type BetterSqlite3 from "better-sqlite3";
@@ -11,16 +11,16 @@ import { forgetNames, nameChanges, namesSynced } from "./names.js";
 export interface DatabaseContent {
   connection: BetterSqlite3.Database;
   synchronous: "OFF" | "NORMAL" | "FULL";
-  /** Whether a durable commit has made the names in its directory durable, its own above all. */
+  /** Whether a durable commit has synced the directory, including this file's own entry. */
   namesSynced: boolean;
-  /** Copies that a power loss may bring back; the first one is durable. */
+  /** Copies that a power loss may revert to. The first one is durable. */
   copies: Buffer[];
 }
 
 export interface VirtualFile {
   bytes: Buffer;
   synced: boolean;
-  /** What the file held before, newest last, since it was last synced: a power loss may bring one back. */
+  /** Earlier contents since the last sync, oldest first. A power loss may revert to one of them. */
   former: Buffer[];
   database: DatabaseContent | undefined;
 }
@@ -34,18 +34,18 @@ const descriptors = new Map<
 let lastDescriptor = 100;
 const formerCountMax = 4;
 
-/** What the disks of this run do; set by the world. */
+/** Fault-injection settings and hooks, which each run sets. */
 export const disk = {
   random: undefined as RandomStream | undefined,
-  /** How likely a commit of a state file is remembered for a power loss. */
+  /** Probability that a commit to a state file is saved as a copy that a power loss may revert to. */
   copyChance: 0,
   /** Throws if the file cannot be written now (full or broken disk). */
   beforeWrite: (_path: string): void => undefined,
-  /** Throws if the file cannot be deleted now: a disk without power. */
+  /** Throws if the file cannot be deleted because the power has failed. */
   beforeRemove: (_path: string): void => undefined,
 };
 
-/** Empties the disks for another run. */
+/** Deletes all files before the next run. */
 export function resetFiles(): void {
   for (const file of files.values()) file.database?.connection.close();
   files.clear();
@@ -66,7 +66,7 @@ export function createFileAt(path: string): VirtualFile {
   return file;
 }
 
-/** What a power loss makes of a name: it stands for this file now, or for none. */
+/** Reverts a directory entry after a power loss, to `file` or to no file. */
 export function putBack(path: string, file: VirtualFile | undefined): void {
   if (file === undefined) files.delete(path);
   else files.set(path, file);
@@ -76,7 +76,7 @@ export function pathsUnder(dir: string): string[] {
   return [...files.keys()].filter((path) => path.startsWith(`${dir}/`));
 }
 
-/** An error as the file system or SQLite would give it. */
+/** An error with a file system or SQLite error code. */
 export class FsError extends Error {
   readonly code: string;
   constructor(code: string, path: string) {
@@ -91,7 +91,7 @@ function must(path: string): VirtualFile {
   return file;
 }
 
-/** The bytes of a file as a reader finds them. */
+/** Returns the current contents of a file. */
 export function contentOf(path: string): Buffer {
   const file = must(path);
   return file.database === undefined ? file.bytes : file.database.connection.serialize();
@@ -126,7 +126,7 @@ export function rmSync(name: string | Buffer, options: { force?: boolean; recurs
   else if (options.force !== true && !directories.has(path)) throw new FsError("ENOENT", path);
 }
 
-/** Its content stays where it is until the directory is synced: a power loss may bring it back. */
+/** Unlinks a file. A power loss may restore it until the directory is synced. */
 function removeFile(path: string): void {
   disk.beforeRemove(path);
   nameChanges(path, files.get(path));
@@ -145,7 +145,7 @@ export function renameSync(from: string, to: string): void {
   files.set(to, file);
 }
 
-/** There are no links. */
+/** The virtual file system has no symbolic links. */
 export const realpathSync = { native: (path: string): Buffer => Buffer.from(must(path) && path) };
 
 export function openSync(path: string, flags: string | number = "r"): number {
@@ -199,7 +199,7 @@ export function fdatasyncSync(descriptor: number): void {
   fsyncSync(descriptor);
 }
 
-/** Where bytes go or come from, as `node:fs` has it: offset and length in the buffer, position in the file. */
+/** The optional arguments of `node:fs` reads and writes: offset and length in the buffer, and position in the file. */
 type Slice = [offset?: number | undefined, length?: number | undefined, position?: number | null | undefined];
 
 export function readSync(descriptor: number, buffer: Uint8Array, ...slice: Slice): number {
@@ -246,7 +246,7 @@ interface VirtualStat {
   isSymbolicLink(): boolean;
 }
 
-/** There are no links. */
+/** The virtual file system has no symbolic links. */
 export function lstatSync(path: string): VirtualStat {
   return statOf(path);
 }
@@ -279,7 +279,7 @@ export function writeFileSync(path: string, data: Uint8Array): void {
   closeSync(descriptor);
 }
 
-/** `FileHandle` as far as the code under test uses it. */
+/** The subset of `FileHandle` that the code under test uses. */
 class VirtualHandle {
   readonly fd: number;
   constructor(descriptor: number) {
@@ -349,12 +349,12 @@ export async function rename(from: string, to: string): Promise<void> {
   renameSync(from, to);
 }
 
-/** Always large: disks run full only when the nemesis makes them. */
-/** Simulated databases have no pages outside their files, so no checkpoint asks. */
+/** Never called: simulated databases have no WAL pages, so no checkpoint measures the free space. */
 export function statfsSync(): never {
   throw new Error("the simulated file system cannot measure free space synchronously");
 }
 
+/** Always reports plenty of space. Disks are full only when the nemesis injects that fault. */
 export async function statfs(): Promise<{ readonly bavail: number; readonly blocks: number; readonly bsize: number }> {
   return { bavail: 2 ** 30, blocks: 2 ** 30, bsize: 4096 };
 }

@@ -1,6 +1,6 @@
 /**
- * The wires between the members: each direction has its own delay, loss and bandwidth and can be cut. Gives every member
- * the `Peers` that the replica asks for.
+ * The simulated network between members. Each direction of a link has its own delay, loss and bandwidth, and can be cut. Implements the
+ * `Peers` interface that each replica needs.
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code, WireError } from "../../../proto/status.js";
@@ -19,7 +19,7 @@ export interface LinkWeather {
   readonly loss: number;
   readonly duplicate: number;
   readonly reorder: number;
-  /** Bytes a millisecond; 0 for no limit. */
+  /** Bytes per ms, or 0 for no limit. */
   readonly bandwidth: number;
 }
 
@@ -35,33 +35,33 @@ export const fairWeather: LinkWeather = {
 interface Link {
   weather: LinkWeather;
   cut: boolean;
-  /** Messages that meet a cut link arrive after it is mended, instead of being lost. */
+  /** Whether messages sent while the link is cut are delivered once it is restored, instead of being lost. */
   holds: boolean;
   held: (() => void)[];
   lastArrivalMs: number;
-  /** Since when both ends are up and both directions are open. */
+  /** The time since which both ends have been up and both directions open. */
   openSinceMs: number;
   lastRefusedMs: number;
 }
 
-/** What the network knows of a member: where its messages go while it runs. */
+/** A member's attachment to the network. `process` and `listener` are set while the member runs. */
 export interface Endpoint {
   readonly id: MemberId;
   process: SimProcess | undefined;
   listener: PeerListener | undefined;
-  /** Whether this member knows that another one was removed. */
+  /** Whether this member has applied the removal of another member. */
   knowsRemoved: (id: MemberId) => boolean;
-  /** Members that have called this process, and said where they are. */
+  /** Members that have connected to this process and announced their address. */
   readonly callers: Set<MemberId>;
-  /** The machine is there, so a connection is refused and not swallowed. */
+  /** Whether the host is up, so that connections to a stopped member are refused instead of timing out. */
   hostUp: boolean;
 }
 
-/** Knows the cluster as a whole. */
+/** The network's access to the global checks. */
 export interface NetworkWatcher {
-  /** Whether the committed log has this member as part of the cluster. */
+  /** Whether the member is part of the cluster according to the committed log. */
   isMember(id: MemberId): boolean;
-  /** A vote leaves its member. */
+  /** Called when a member sends a vote. */
   voted(id: MemberId, term: number, candidate: MemberId): void;
 }
 
@@ -97,13 +97,13 @@ export class Network {
     return endpoint;
   }
 
-  /** The member runs (again). */
+  /** Connects a member that has started or restarted. */
   attach(id: MemberId, parts: Pick<Endpoint, "process" | "listener" | "knowsRemoved">): void {
     Object.assign(this.endpoint(id), parts);
     this.touch(id);
   }
 
-  /** The member's process is gone; its peers notice at once if the host is still there. */
+  /** Disconnects a member whose process has ended. If its host is up, its peers get refused connections immediately. */
   detach(id: MemberId): void {
     const endpoint = this.endpoint(id);
     endpoint.process = undefined;
@@ -148,7 +148,7 @@ export class Network {
     return !this.link(from, to).cut && !this.link(to, from).cut;
   }
 
-  /** What a member that joins is told of the others. */
+  /** Returns the initial peer addresses of a joining member. */
   addressesFor(id: MemberId): readonly PeerAddress[] {
     const others = [...this.endpoints.keys()].filter((other) => other !== id && this.watcher.isMember(other));
     return others.map((other) => ({ id: other, peerUrls: [] }));
@@ -157,7 +157,7 @@ export class Network {
   peersOf(id: MemberId, process: SimProcess): Peers {
     const endpoint = this.endpoint(id);
     let known = new Set<MemberId>();
-    // As the transport, which sends nothing to whom it has no address of.
+    // Like the real transport, drop messages to members whose address is unknown.
     const isReachable = ({ to }: Message): boolean => known.has(to) || endpoint.callers.has(to);
     return {
       send: (messages) => this.send(endpoint, messages.every(isReachable) ? messages : messages.filter(isReachable)),
@@ -254,7 +254,7 @@ export class Network {
       return;
     }
     for (const message of messages) this.world.note(message.kind, message.term, Number(to & 0xffffn));
-    // In production's encoding: what the frames do not carry must not arrive here either.
+    // Round-trip through the production encoding, so that fields that frames do not carry are lost here too.
     const arrived = decodeFrame(encodeFrame({ to, messages, pingMs: 0 }), from.id).messages;
     process.run(() => {
       if (!target.callers.has(from.id) && !target.knowsRemoved(from.id)) target.callers.add(from.id);
@@ -262,7 +262,7 @@ export class Network {
     }, `peer ${from.id}`);
   }
 
-  /** Links are opened again now and then: a member that was removed is told so, even if it has nothing to say. */
+  /** Simulates periodic reconnects, through which a removed member learns of its removal even if it sends no messages. */
   private shakeHands(): void {
     this.world.after(handshakeEveryMs, () => this.shakeHands());
     for (const stranger of this.endpoints.values()) {
@@ -276,7 +276,7 @@ export class Network {
     }
   }
 
-  /** As a reconnecting transport would: not for every message. */
+  /** Reports a refused connection, at most as often as a real transport would reconnect. */
   private tellRefused(teller: Endpoint, id: MemberId): void {
     const { listener, process } = teller;
     const link = this.link(teller.id, id);
@@ -289,7 +289,7 @@ export class Network {
     });
   }
 
-  /** As production does when it has no stream: proposals that never left are given back. */
+  /** Hands unsent proposals back to the replica, as the real transport does when it has no stream. */
   private tellUnsent({ listener, process }: Endpoint, messages: readonly Message[]): void {
     const proposals = messages.filter((message) => message.kind === "proposeForward");
     if (proposals.length > 0) process?.after(0, () => listener?.unsent(proposals));
@@ -303,7 +303,7 @@ export class Network {
         over = true;
         process.run(work);
       };
-      this.world.after(timeoutMs, () => finish(() => reject(unavailable("no answer in time"))));
+      this.world.after(timeoutMs, () => finish(() => reject(unavailable("timed out waiting for a response"))));
       this.hop(from, to, (target, listener) => {
         if (listener === undefined || target === undefined)
           return finish(() => reject(unavailable("connection refused")));
@@ -316,7 +316,7 @@ export class Network {
     });
   }
 
-  /** Calls back at the other end, unless the wire loses it. */
+  /** Calls `arrived` after the link's delay, unless the link drops the message. */
   private hop(
     from: MemberId,
     to: MemberId,
@@ -349,7 +349,7 @@ export class Network {
     }
   }
 
-  /** Runs something at the other end and comes back with its result; rejects if it does not come in time. */
+  /** Runs `work` on the remote member and returns its result. Rejects on timeout. */
   private remote<T>(
     { from, process, to }: Hop,
     work: (listener: PeerListener) => T | Promise<T>,

@@ -1,19 +1,19 @@
 /**
- * One process of the simulated world: it runs until it is killed, stands still while it is paused, and has a clock that
- * goes a little too fast or too slow. What reaches a paused process waits and comes all at once.
+ * A simulated process. It can be paused and killed, and its clock may run slightly fast or slow. Work that arrives during a pause is queued
+ * and runs in a burst on resume.
  */
 import type { Clock } from "../../../src/server/runtime/clock.js";
 import type { RandomStream } from "./random.js";
 import type { SimEvent, World } from "./world.js";
 
 export interface ClockFaults {
-  /** Virtual milliseconds of this process in one of the world: 0.95 to 1.05. */
+  /** Speed of the process's clock relative to simulated time, from 0.95 to 1.05. */
   readonly rate: number;
-  /** Where its wall clock stands at the start of the world. */
+  /** The process's wall-clock time at the start of the simulation. */
   readonly wallMs: number;
 }
 
-/** The channel of what the process asked for itself. */
+/** The default channel, for work that the process scheduled itself. */
 const timers = "timers";
 
 export class SimProcess {
@@ -23,7 +23,7 @@ export class SimProcess {
   private wallMs: number;
   private stopped = false;
   private paused = false;
-  /** What has come during a pause, by where it came from. */
+  /** Work that arrived during a pause, by channel. */
   private waiting = new Map<unknown, (() => void)[]>();
   private readonly order: RandomStream;
 
@@ -50,12 +50,12 @@ export class SimProcess {
     return this.paused;
   }
 
-  /** Runs work of this process after so many milliseconds of the world; never once it is dead. */
+  /** Runs `work` in this process after `delayMs` of simulated time, unless the process has died. */
   after(delayMs: number, work: () => void): SimEvent {
     return this.world.after(delayMs, () => this.run(work));
   }
 
-  /** Runs work of this process now, or when it goes on. What comes over one channel stays in order. */
+  /** Runs `work` in this process now, or on resume if it is paused. Work on the same channel stays in order. */
   run(work: () => void, channel: unknown = timers): void {
     if (this.stopped) return;
     if (!this.paused) {
@@ -71,7 +71,7 @@ export class SimProcess {
     this.paused = true;
   }
 
-  /** Everything that waits is handled now, one channel mixed with the other. */
+  /** Resumes and runs all queued work, interleaving the channels randomly. */
   resume(): void {
     this.paused = false;
     const queues = [...this.waiting.values()];
@@ -88,7 +88,7 @@ export class SimProcess {
     this.wallMs += byMs;
   }
 
-  /** Nothing of it happens any more. */
+  /** Kills the process. None of its pending work runs. */
   stop(): void {
     this.stopped = true;
     this.waiting.clear();
@@ -101,7 +101,7 @@ function cancel(event: SimEvent): void {
 
 let running: SimProcess | undefined;
 
-/** The process whose code runs right now; its promises settle before another one gets its turn. */
+/** Returns the process whose code is running. Its microtasks finish before any other process runs. */
 export function runningProcess(): SimProcess | undefined {
   return running;
 }

@@ -1,7 +1,7 @@
-/** One generator a subject, all drawn from the run's seed, so that a draw added in one place does not reshuffle the rest. */
+/** Named random streams derived from the run's seed. Each component has its own, so adding a draw to one does not change the others. */
 import type { Random } from "../../../src/server/runtime/clock.js";
 
-/** A small, fast generator (sfc32). The same seed and name give the same numbers for ever. */
+/** A small, fast PRNG (sfc32). The same seed and name always produce the same sequence. */
 export class RandomStream implements Random {
   private a: number;
   private b: number;
@@ -46,14 +46,14 @@ export class RandomStream implements Random {
     return this.fraction() < probability;
   }
 
-  /** Exponentially distributed around a mean. */
+  /** Returns an exponentially distributed number with this mean. */
   around(mean: number): number {
     return -Math.log(1 - this.fraction()) * mean;
   }
 
   pick<T>(choices: readonly T[]): T {
     const choice = choices[this.below(choices.length)];
-    if (choice === undefined) throw new Error("nothing to pick from");
+    if (choice === undefined) throw new Error("cannot pick from an empty list");
     return choice;
   }
 

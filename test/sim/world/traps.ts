@@ -1,10 +1,10 @@
-/** What the code under test must not touch: real time, real chance, real timers. Using them fails the run. */
+/** Traps for sources of nondeterminism: the real clock, `Math.random` and real timers. Using one fails the run. */
 import { runningProcess } from "./process.js";
 import { Violation } from "./world.js";
 
 type Restore = () => void;
 
-/** Replaces the world's globals until the returned function is called. `setImmediate` becomes an event of the process. */
+/** Replaces those globals until the returned function is called. `setImmediate` schedules a simulated event instead. */
 export function setTraps(onTrap: (violation: Violation) => void): Restore {
   const trapped = (name: string) => (): never => {
     const violation = new Violation("determinism", `${name} was used by the code under test`);

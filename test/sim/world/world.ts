@@ -1,12 +1,12 @@
 /**
- * Virtual time: events in the order of (time, sequence), run one after another in one thread. Promises settle inside the
- * event that woke them: the next event starts only when no microtask is left.
+ * The simulator's event loop and virtual clock. Events run one at a time, ordered by time and then by sequence number. All microtasks that
+ * an event triggers finish before the next event starts.
  */
 import { setFlagsFromString } from "node:v8";
 import { runInThisContext } from "node:vm";
 import { RandomStream } from "./random.js";
 
-/** Something that will happen at a time, in virtual milliseconds. */
+/** A scheduled event. Its time is in virtual milliseconds. */
 export interface SimEvent {
   readonly timeMs: number;
   readonly sequence: number;
@@ -14,7 +14,7 @@ export interface SimEvent {
   run: (() => void) | undefined;
 }
 
-/** A check that failed, or code under test that did what it must not do. Its message is what the run ends with. */
+/** A failed check, or a forbidden action by the code under test. The run ends with its message. */
 export class Violation extends Error {
   override readonly name = "Violation";
   readonly check: string;
@@ -27,14 +27,14 @@ export class Violation extends Error {
 
 const eventsPerTick = 1000;
 
-/** Runs microtasks until none is left, in the middle of the running code: a turn of the event loop for every event is dear. */
+/** Drains the microtask queue synchronously, because a real event-loop iteration per event would be too slow. */
 const settlePromises = microtaskCheckpoint();
 
 function microtaskCheckpoint(): () => void {
-  // V8's own function for this has no name in the language unless this flag is set.
+  // V8 exposes this function only with natives syntax enabled.
   setFlagsFromString("--allow-natives-syntax");
   const checkpoint = runInThisContext("() => %PerformMicrotaskCheckpoint()") as () => void;
-  // It is compiled at its first call.
+  // Call it while the flag is still set, because V8 compiles it lazily.
   checkpoint();
   setFlagsFromString("--no-allow-natives-syntax");
   return checkpoint;
@@ -44,12 +44,12 @@ export class World {
   readonly seed: number;
   nowMs = 0;
   eventCount = 0;
-  /** Folds what happened; two runs of one seed must agree. */
+  /** A running hash of the trace. Two runs of one seed must produce the same value. */
   traceHash = 0;
   readonly tallies = new Map<string, number>();
   /** Called with each line of the trace. */
   onTrace: ((line: string) => void) | undefined;
-  /** Called after every event, promises of it not yet settled. */
+  /** Called after every event, before its microtasks run. */
   afterEvent: () => void = () => undefined;
   private readonly heap: SimEvent[] = [];
   private sequence = 0;
@@ -78,7 +78,7 @@ export class World {
     return new Promise((resolve) => this.after(delayMs, resolve));
   }
 
-  /** Ends the run with this violation (the first one counts). */
+  /** Ends the run with this error. Only the first error is reported. */
   fail(error: Error): void {
     this.failure ??= error;
   }
@@ -87,12 +87,12 @@ export class World {
     return this.failure !== undefined;
   }
 
-  /** Counts what a run went through, so that one can see that it went through anything. */
+  /** Counts an occurrence, so that tests can check that runs cover rare events. */
   tally(what: string): void {
     this.tallies.set(what, (this.tallies.get(what) ?? 0) + 1);
   }
 
-  /** Adds a fact to the trace and its hash. */
+  /** Adds a line to the trace and its hash. */
   note(what: string, a = 0, b = 0): void {
     let hash = this.traceHash;
     for (let at = 0; at < what.length; at += 1) hash = Math.imul(hash ^ what.charCodeAt(at), 16_777_619);
@@ -102,7 +102,7 @@ export class World {
     this.onTrace?.(`${this.nowMs.toFixed(3)} ${what} ${a} ${b}`);
   }
 
-  /** Runs everything up to a time, or until it is over. Rejects with the first failure. */
+  /** Runs events until `untilMs` or until `over` returns true. Rejects with the first failure. */
   async run(untilMs: number, over: () => boolean = () => false): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       const turn = (): void => {
@@ -115,15 +115,15 @@ export class World {
         } catch (error) {
           return reject(error);
         }
-        // Now and then the process gets its turn: it reports rejections that are not handled.
+        // Yield periodically, so that Node can report unhandled rejections.
         process.nextTick(turn);
       };
-      // Not from within a microtask, where the others would have to wait for the end of this one.
+      // Do not start inside a microtask, where the microtask queue cannot be drained.
       process.nextTick(turn);
     });
   }
 
-  /** One event; false when none is left before `untilMs`. */
+  /** Runs one event. Returns false if there is none before `untilMs`. */
   private step(untilMs: number): boolean {
     const event = this.heap[0];
     if (event === undefined || event.timeMs > untilMs) return false;
